@@ -301,7 +301,7 @@ impl Soak {
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
             let from = &self.site.agents[agents[from]];
             let send =
-                |to: &String| self.site.world.run(&["send", "--dir", from.dir(), to, "hello"]);
+                |to: &String| self.site.world.run(&["request", "--dir", from.dir(), to, "hello"]);
             let done = [&self.site.agents[to].id, &self.broadcaster.0].map(send);
             for failed in done.iter().filter(|done| done.code != Some(0)) {
                 self.report_failure(&format!("no reply: {failed:?}"));

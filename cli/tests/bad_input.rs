@@ -39,9 +39,9 @@ fn tools_report_invalid_input() {
         ("abc", "no member is called \"abc\""),
         ("m-0000", "not a member id"),
     ] {
-        for command in ["explain", "send"] {
+        for command in ["explain", "request"] {
             let mut args = vec![command, "--dir", agent.dir(), member];
-            args.extend((command == "send").then_some("text"));
+            args.extend((command == "request").then_some("text"));
             world.run(&args).expect_code(2).expect_stderr(&[expected]);
         }
     }
@@ -143,7 +143,7 @@ fn unreachable_agent_suggests_advertise_flag() {
     let lost = world.agent("lost", &["--join", &invite, "--advertise", &unused_addr]).started();
     wait_with_context(
         "the agent logs that it is unreachable",
-        || lost.process.output()[1].contains("the CA does not reach it there").then_some(()),
+        || lost.process.output()[1].contains("the CA cannot reach this member").then_some(()),
         || lost.process.output().concat(),
     );
     assert!(

@@ -149,10 +149,10 @@ fn limits_from_config_file_are_applied() {
     a.wait_for_live(&world, 2);
     // Agent `a` rejects all messages.
     world
-        .run(&["send", "--dir", b.dir(), &a.id, "hello"])
+        .run(&["request", "--dir", b.dir(), &a.id, "hello"])
         .expect_code(1)
         .expect_stderr(&["too many concurrent requests"]);
-    assert_eq!(world.ok(&["send", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
+    assert_eq!(world.ok(&["request", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
     // Agent `b` retains only the last of the up, accused and down events.
     a.process.kill();
     b.wait_for_state(&world, &a.id, "down");

@@ -177,7 +177,7 @@ fn metrics_reflect_crash_and_traffic() {
     }
     // Requests are counted under their own `purpose` label.
     let [(first, port), (second, _)] = &agents[..] else { panic!("expected two agents") };
-    assert_eq!(first.query(&world, "send", &[&second.id, "hello"])[0]["text"], "hello");
+    assert_eq!(first.query(&world, "request", &[&second.id, "hello"])[0]["text"], "hello");
     let f = scrape(*port);
     assert_eq!(f["ifrit_requests_total{direction=\"sent\"}"], 1.0);
     assert!(f["ifrit_sent_bytes_total{purpose=\"requests\"}"] >= 5.0);

@@ -26,7 +26,7 @@ fn agents_join_send_crash_restart_and_leave() {
     ca.stop();
 
     let [first, second] = [&agents[0], &agents[1]];
-    let reply = first.query(&world, "send", &[&second.id, "hello"]);
+    let reply = first.query(&world, "request", &[&second.id, "hello"]);
     assert_eq!(
         (&reply[0]["text"], &reply[0]["from"]),
         (&"hello".into(), &second.id.as_str().into())

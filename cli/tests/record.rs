@@ -50,9 +50,15 @@ fn recording_can_be_replayed_after_sigkill() {
     );
     assert_eq!(std::fs::metadata(&files[0]).unwrap().permissions().mode() & 0o777, 0o600);
 
-    // An existing recording is not overwritten.
+    // A restart keeps the earlier recording.
     let before = std::fs::read(&files[0]).unwrap();
-    let mut again = world.agent("one", &["--record", files[0].to_str().unwrap()]);
-    again.process.expect_failure(2, &["one.trace", "already exists", "record to a different file"]);
-    assert_eq!(std::fs::read(&files[0]).unwrap(), before);
+    let _again = recording(&world, "one", &files[0], &[]);
+    assert_eq!(std::fs::read(world.path("one.trace.1")).unwrap(), before);
+
+    // Any other file is not overwritten.
+    let key = world.path("two").join("key.pem");
+    let mut refused = world.agent("two", &["--record", key.to_str().unwrap()]);
+    refused
+        .process
+        .expect_failure(2, &["key.pem", "not a recording", "record to a different file"]);
 }

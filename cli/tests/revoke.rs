@@ -186,7 +186,7 @@ fn r14_agents_renew_their_certificates() {
         agents.iter().all(|agent| renewed(&agent.id)).then_some(())
     });
     wait_for("the new certificate is on disk", || (certificate() != first).then_some(()));
-    let reply = world.ok(&["send", "--dir", agents[0].dir(), &agents[1].id, "still there"]);
+    let reply = world.ok(&["request", "--dir", agents[0].dir(), &agents[1].id, "still there"]);
     assert_eq!(reply.trim(), "still there");
     let events = monitor.lines();
     let alarming = |event: &&serde_json::Value| {

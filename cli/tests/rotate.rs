@@ -77,7 +77,7 @@ fn r14_root_can_be_rotated_without_downtime() {
     wait_for("all online members have renewed", || {
         (pending_renewals(&world, &ca) <= 1).then_some(())
     });
-    let reply = world.ok(&["send", "--dir", a.dir(), &b.id, "still there"]);
+    let reply = world.ok(&["request", "--dir", a.dir(), &b.id, "still there"]);
     assert_eq!(reply.trim(), "still there");
 
     // With the CA stopped, bring back the offline member and restart another member.

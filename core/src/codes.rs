@@ -65,7 +65,17 @@ pub const FRAME_VALUES_TELL: u8 = 18;
 pub const FRAME_DOWN_ASK: u8 = 19;
 /// Lists the members that are down in the sender's view.
 pub const FRAME_DOWN: u8 = 20;
+/// Carries an application message, or its last part.
+pub const FRAME_MESSAGE: u8 = 21;
+/// Carries a part of an application message that continues in the next frame.
+pub const FRAME_MESSAGE_PART: u8 = 22;
+/// Reports that the oldest unanswered message was delivered.
+pub const FRAME_MESSAGE_ACCEPTED: u8 = 23;
+/// Reports that the oldest unanswered message was discarded.
+pub const FRAME_MESSAGE_REFUSED: u8 = 24;
 
+/// Carries a small change to the sender's own values, without a request.
+pub const FRAME_VALUES_PUSH: u8 = 25;
 /// Marks a saved view that was not confirmed by enough contacts. Not a frame tag.
 pub const SAVED_UNCONFIRMED: u8 = 254;
 

@@ -2,10 +2,10 @@
 //! which members are alive, even when some of them are Byzantine.
 //!
 //! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Event`]: a
-//! packet, a timer or a [`Command`]. [`Protocol::poll_action`] returns each resulting [`Action`]: a
-//! packet to send, a dial, a [`Notification`] or the next deadline. [`Protocol::view`] answers
-//! queries. The crate is `no_std` and has no sockets, clocks or threads; its only randomness comes
-//! from an [`RngSeed`].
+//! packet, a timer, a message to [send](Event::Send) or a [`Command`]. [`Protocol::poll_action`]
+//! returns each resulting [`Action`]: a packet to send, a dial, a [`Notification`] or the next
+//! deadline. [`Protocol::view`] answers queries. The crate is `no_std` and has no sockets, clocks
+//! or threads; its only randomness comes from an [`RngSeed`].
 //!
 //! ```
 //! use ifrit_core::{Action, Event, Mono, Now, Protocol};
@@ -26,6 +26,37 @@
 //! the attack that each rule prevents. [`recorder`] records a run and replays it bit for bit.
 //! [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived
 //! from [`params`].
+//!
+//! # Writing a transport
+//! `ifrit-node` supplies QUIC, storage, enrolment and renewal in the same sans-IO style; embed this
+//! crate directly only if you need your own transport. The example `tls` does so over TCP.
+//!
+//! * **Authenticate every link in both directions.** The peer must prove that it holds the key of
+//!   the certificate in [`Event::LinkUp`], and the link must protect the integrity of all data. The
+//!   core trusts the sender that you name. After an [`Action::Dial`], check that the right member
+//!   responded.
+//! * **Keep one link per peer.** If both sides dial at once, both must keep the same link, for
+//!   example the one dialled by the lower id. Another `LinkUp` replaces the peer's previous link;
+//!   pass in no frames from that link afterwards.
+//! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
+//!   [`FRAME_MAX`](limits::FRAME_MAX) bytes. Earlier lanes should not wait for later ones.
+//!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued.
+//! * **Report the outcome of each action**, as in the table below. The core warns with
+//!   [`Notification::Unreported`] if a kind of outcome never arrives.
+//! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
+//!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
+//! * **Never block for long.** A loop that stalls for the network's patience (2 s) is reported
+//!   down.
+//! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's revocation
+//!   lists with [`Command::SetRevocations`]. The core does not contact the CA.
+//!
+//! | action | outcome |
+//! |---|---|
+//! | [`Action::Dial`] | [`Event::Dialing`], then [`Event::LinkUp`] or [`Event::LinkDown`] |
+//! | [`Action::DialSeed`] | `LinkUp` and [`Event::SeedUp`], or [`Event::SeedDown`] |
+//! | [`Action::Frame`] | [`Event::Written`], once the frame has left your send queue |
+//! | [`Action::Datagram`] | [`Event::SendFailed`], only if it could not be sent |
+//! | [`Action::Persist`] | [`Event::Persisted`], once the data is durable |
 //!
 //! # Guarantees
 //! **No correct member is down in the view of another correct member, and a crashed member is down
@@ -73,7 +104,7 @@
 //! │ rebuttal       local note and rebuttals         │ health        flap damping    │
 //! │ intake, trust  validation of received records   │ dissemination gossip and sync │
 //! │ bootstrap      joining and healing              │ links         queues, quotas  │
-//! │ values         published key-value pairs        │                               │
+//! │ values         published key-value pairs        │ messages      app messages    │
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
 //! │ rings, merkle  ring ordering, view digest                                       │
 //! │ records, wire  signed statements, frames        │ params, limits                │
@@ -108,9 +139,9 @@
 //! first note in `Membership::apply_note`, which emits [`Notification::Up`].
 //!
 //! # Walkthrough: a value update
-//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and
-//! announces it. Each member requests the changes, verifies the hash of the whole set, re-announces
-//! it, and emits [`Notification::ValuesChanged`].
+//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and pushes
+//! or announces the change. Each member obtains it, verifies the hash of the whole set,
+//! re-announces it, and emits [`Notification::ValuesChanged`].
 //!
 //! `RULES.md` in this crate's directory lists the module and the tests of each rule. `cargo doc
 //! --document-private-items` documents the private modules too. The `planted!` and `mark!` macros
@@ -129,6 +160,8 @@
 )]
 
 extern crate alloc;
+#[cfg(feature = "std")]
+extern crate std;
 
 #[cfg(not(ifrit_bug))]
 #[macro_use]
@@ -160,6 +193,7 @@ mod join_burst;
 mod links;
 mod membership;
 mod merkle;
+mod messages;
 mod persistence;
 mod protocol;
 mod rate_limit;
@@ -172,14 +206,18 @@ mod stalls;
 mod tests;
 mod time;
 mod trust;
+mod unreported;
 mod values;
 mod wire;
 
 pub use self::{
     api::{
-        action::{Action, DisconnectReason, Misbehaviour, Notification, Persist, WaitReason},
+        action::{
+            Action, DisconnectReason, Misbehaviour, Notification, Persist, SendError, Unreported,
+            WaitReason,
+        },
         config::{Config, ConfigError, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-        event::{Command, Event, Lane, Refused, SetValue},
+        event::{Command, Event, Inbox, Lane, Refused, SetValue},
     },
     id::{MemberId, NetworkId, ParseIdError},
     protocol::{Protocol, view},

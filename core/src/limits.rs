@@ -7,12 +7,14 @@ pub const ADDRS_MAX: usize = 4;
 /// Maximum size of a note's tags in bytes, as in memberlist and serf. A higher limit would make
 /// every push larger.
 pub const TAGS_MAX: usize = 512;
-/// Maximum size in bytes of the fields after a note's tags. This version needs 4; the rest is
+/// Maximum size in bytes of the fields after a note's tags. This version needs 24; the rest is
 /// reserved for later versions.
 pub const NOTE_FIELDS_MAX: usize = 256;
 /// Maximum broadcast size in bytes. Every member stores and forwards broadcasts, so use streams for
 /// larger data.
 pub const BROADCAST_MAX: usize = 64 * 1024;
+/// Maximum length in bytes of the name to which a request, stream or broadcast is addressed.
+pub const NAME_MAX: usize = 64;
 /// Maximum certificate size in bytes. Certificates issued by the CA take about 450, and members
 /// cannot modify them.
 pub const CERTIFICATE_MAX: usize = 1024;
@@ -288,6 +290,9 @@ pub const VALUES_BURST: u64 = 32 * 1024;
 /// Fixed overhead in bytes charged per change, for announcements, requests, the signature and
 /// packet headers (R21).
 pub const VALUES_CHANGE: usize = 768;
+/// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R22). It then
+/// fits in one packet, and costs less than the announcements and the request that it replaces.
+pub const VALUES_PUSH_MAX: usize = 768;
 /// Maximum number of value sets requested but not yet processed (R22), which is at most 272 KiB.
 pub const VALUES_ASKED_MAX: usize = 16;
 /// Maximum number of sets requested from one peer at a time (R22). This is half of the total, so an
@@ -308,3 +313,22 @@ pub const VALUES_WALK_RATE: u64 = 300;
 /// Burst size of the value sync budget in bytes per known member (R22). A newcomer syncs with
 /// several peers.
 pub const VALUES_WALK_BURST: u64 = 128;
+
+/// Maximum size of an application message in bytes (R26). A larger message would delay all others
+/// on its link; use a stream instead.
+pub const MESSAGE_MAX: usize = 64 * 1024;
+/// Number of unanswered message bytes per recipient at which further messages are rejected (R26).
+/// Allows 128 MB/s at a round-trip time of 1 ms, and fits in a lane together with one more message.
+pub const MESSAGE_WINDOW: usize = 128 * 1024;
+/// Bytes added to the size of each message, which limits a window to 512 messages.
+pub const MESSAGE_OVERHEAD: usize = 256;
+/// Maximum number of message bytes waiting for a link, across all recipients: 64 full windows.
+pub const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
+/// Time for which messages wait for a link: enough for three dials, given [`DIAL_BACKOFF_MIN`].
+pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Time after which an event loop is warned that it has never reported the outcome of a kind of
+/// action. It exceeds the usual handshake and name resolution timeouts of 10 s.
+pub const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
+pub const STALL_REPORT_MIN: Duration = Duration::from_millis(500);

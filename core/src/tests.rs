@@ -10,6 +10,7 @@ use crate::{
         Prefix, Trie,
         walk::{RemoteNode, WalkRequest, WalkResponse},
     },
+    messages::MessageFrame,
     params::{NetworkParams, NetworkSpec},
     records::{
         accusation, application_body,
@@ -83,6 +84,8 @@ impl Records {
             mask,
             addrs: addrs.into(),
             tags: b"web".to_vec(),
+            run: Some(EPOCH - 15),
+            values: Some(EPOCH + 1),
         };
         let accusation =
             accusation::AccusationFields { accused: OTHER, epoch: EPOCH, ring: 2, accuser: ME };
@@ -93,7 +96,6 @@ impl Records {
             |number, previous: Option<&ValueSet>, pairs: &[(&'static str, &'static [u8])]| {
                 let pairs = pairs.iter().copied();
                 ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer)
-                    .expect("pairs have changed")
             };
         let first = set(EPOCH, None, &[("old", b"1"), ("port", b"8400")]);
         let values = set(EPOCH + 1, Some(&first), &[("port", b"8400")]);
@@ -120,7 +122,7 @@ impl Records {
         let run_id = RunId { author: ME, run: EPOCH + 15 };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
         let broadcast =
-            BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), b"hello", &mut sign);
+            BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), ("chat", b"hello"), &mut sign);
         let application = Signed::sign(&application_body(&network, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
@@ -185,6 +187,7 @@ impl Records {
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
+            ("frame values-push", Frame::ValuesPush(EPOCH, self.values.change_since(EPOCH))),
             ("frame values-ask", Frame::ValuesAsk(request)),
             ("frame values-tell", Frame::ValuesTell(response)),
         ];
@@ -195,6 +198,13 @@ impl Records {
                 .zip(&all)
                 .all(|((_, frame), (_, bytes))| Frame::decode(bytes).as_ref() == Ok(frame))
         );
+        let messages = [
+            ("frame message", MessageFrame::Data { bytes: b"hello", is_last: true }),
+            ("frame message-part", MessageFrame::Data { bytes: b"hello", is_last: false }),
+            ("frame message-accepted", MessageFrame::Response { is_accepted: true }),
+            ("frame message-refused", MessageFrame::Response { is_accepted: false }),
+        ];
+        all.extend(messages.map(|(name, frame)| (name, frame.encode())));
         all.push(("frame packed", pack(Frame::Revocations(&[0x55; 300]).encode())));
         all
     }
@@ -207,6 +217,7 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         digest: ShortHash([9; 16]),
         late_percentage: 20,
         values,
+        lacks_values: kind == Kind::Pong,
     };
     vec![
         ("datagram ping", datagram(Kind::Ping, ValuesDigest::default()).encode()),

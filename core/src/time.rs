@@ -68,3 +68,30 @@ pub struct Now {
     /// The wall clock, which may jump (R9).
     pub wall: Wall,
 }
+
+#[cfg(feature = "std")]
+#[expect(clippy::disallowed_types, reason = "the caller reads the clocks")]
+impl Now {
+    /// Converts readings of the standard library's clocks. `origin` is any instant that stays fixed
+    /// for the member's lifetime. A wall clock before 1970 is clamped to 1970.
+    ///
+    /// On Linux and macOS, `Instant` stops while the machine is suspended. `ifrit_node::Clock`
+    /// compensates for that on Linux.
+    ///
+    /// ```
+    /// use ifrit_core::Now;
+    /// use std::time::{Instant, SystemTime};
+    ///
+    /// let origin = Instant::now();
+    /// let now = || Now::from_std(origin, Instant::now(), SystemTime::now());
+    /// assert!(now().mono <= now().mono);
+    /// ```
+    pub fn from_std(
+        origin: std::time::Instant,
+        now: std::time::Instant,
+        wall: std::time::SystemTime,
+    ) -> Self {
+        let wall = wall.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        Self { mono: Mono(0) + now.saturating_duration_since(origin), wall: Wall(0) + wall }
+    }
+}

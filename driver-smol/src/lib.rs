@@ -63,13 +63,15 @@ pub use ifrit_node;
 #[doc(inline)]
 pub use ifrit_node::client::*;
 
-use ifrit_node::driver::{Datagrams, ReadBuffer, Runtime, Socket, Udp};
-use smol::{Async, Timer, future::FutureExt, unblock};
+use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Runtime, Socket, Udp};
+use smol::{Async, Executor, Timer, future::FutureExt, unblock};
 use std::{
+    cell::RefCell,
     future::Future,
     io,
     net::{SocketAddr, UdpSocket},
     panic::AssertUnwindSafe,
+    rc::Rc,
     time::Instant,
 };
 
@@ -81,7 +83,12 @@ pub fn builder() -> Builder {
     Builder::new(Smol)
 }
 
-/// Runs a member on smol's global executor and reactor. `SMOL_THREADS` sets the number of threads.
+thread_local! {
+    /// The private executor of a member's event loop thread.
+    static LOOP_EXECUTOR: RefCell<Option<Rc<Executor<'static>>>> = const { RefCell::new(None) };
+}
+
+/// Runs a member's handlers on smol's global executor. `SMOL_THREADS` sets the number of threads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Smol;
 
@@ -102,7 +109,23 @@ impl Runtime for Smol {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        smol::spawn(task).detach();
+        match LOOP_EXECUTOR.with_borrow(Clone::clone) {
+            Some(executor) => executor.spawn(task).detach(),
+            None => smol::spawn(task).detach(),
+        }
+    }
+
+    fn isolation(&self) -> Option<Isolation> {
+        Some(Isolation {
+            spawn: Box::new(|task| smol::spawn(task).detach()),
+            block_on: |task| {
+                let executor = Rc::new(Executor::new());
+                LOOP_EXECUTOR.set(Some(executor.clone()));
+                smol::block_on(executor.run(task));
+                LOOP_EXECUTOR.take();
+                Ok(())
+            },
+        })
     }
 
     async fn spawn_blocking<T: Send + 'static>(

@@ -65,7 +65,7 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
                             jobs.push_front(job);
                         }
                     }
-                    Change::Added(_) | Change::Updated(_) => {}
+                    Change::Added(_) | Change::Updated(_) | Change::Restarted(_) => {}
                 }
             },
             Some(finished) = running.join_next() => {

@@ -21,13 +21,16 @@
 //! - [`builder`] takes a data directory and, on first start, an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
 //! - [`Client::peers`] lists the live members, [`Client::watch`] tracks changes to that list, and [`Client::events`] streams membership events. [`Client::explain`] returns the signed evidence for a member's state.
 //! - [`Client::request`] sends a request to one member and [`Client::request_each`] to several; [`Builder::on_request`] registers the handler. Every request completes exactly once, with a reply or a [`RequestError`]. Both ends are authenticated by certificate.
+//! - [`Client::send`] sends a one-way message, with back-pressure, to [`Builder::on_message`].
 //! - [`Client::values`] publishes key-value pairs to all members, including those that join later, and queries or watches the values of peers.
 //! - [`Client::owner`] returns the member responsible for a key, consistently across members.
 //! - [`Client::broadcast`] delivers messages to all members, once and in order. [`Client::open_stream`] opens a [`MessageStream`]: a bidirectional message channel with backpressure, which can also serve as a connection for hyper and similar libraries.
-//! - [`Service`] combines all of a member's handlers in one type. Each handler receives a [`Context`].
+//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::named`]. [`Service`] combines handlers in one type. Each handler receives a [`Context`].
 //! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
 //! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.
-//! - [`Client::leave`] leaves the network gracefully. If the last client is dropped or the process is killed, the member stops responding and its peers report it down.
+//! - [`Client::leave`] finishes running handlers and pending broadcasts, and leaves the network. If the last client is dropped or the process is killed, the member stops responding and its peers report it down.
+//!
+//! The protocol runs on its own thread, and handlers on your runtime. A busy or hung application therefore stays *live*; see [`Builder::single_runtime`] for the exceptions and the alternative.
 //!
 //! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
 //!
@@ -46,9 +49,15 @@ pub use ifrit_node;
 #[doc(inline)]
 pub use ifrit_node::client::*;
 
-use ifrit_node::driver::{Datagrams, ReadBuffer, Runtime, Socket, Udp};
+use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Runtime, Socket, Udp};
 use std::{future::Future, io, net::SocketAddr, thread, time::Instant};
-use tokio::{io::Interest, net::UdpSocket, runtime::Handle, sync::oneshot, task, time};
+use tokio::{
+    io::Interest,
+    net::UdpSocket,
+    runtime::{self, Handle},
+    sync::oneshot,
+    task, time,
+};
 
 #[doc = include_str!("migration.md")]
 pub mod migration {
@@ -64,7 +73,7 @@ pub fn builder() -> Builder {
     Builder::new(Tokio)
 }
 
-/// Runs a member on the tokio runtime from which [`Builder::start`] is called.
+/// Runs a member's handlers on the tokio runtime from which [`Builder::start`] is called.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tokio;
 
@@ -82,6 +91,21 @@ impl Runtime for Tokio {
 
     fn now(&self) -> Instant {
         time::Instant::now().into_std()
+    }
+
+    fn isolation(&self) -> Option<Isolation> {
+        let application = Handle::current();
+        Some(Isolation {
+            spawn: Box::new(move |task| drop(application.spawn(task))),
+            block_on: |task| {
+                runtime::Builder::new_current_thread()
+                    .enable_io()
+                    .enable_time()
+                    .build()?
+                    .block_on(task);
+                Ok(())
+            },
+        })
     }
 
     async fn sleep_until(&self, at: Instant) {

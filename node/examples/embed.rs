@@ -1,107 +1,96 @@
-// A member driven by a custom event loop. `embed DIR HOST:PORT` loads the identity created by
-// `ifrit ca issue --out DIR` and joins through HOST:PORT. It sends a "who are you?" request to each
-// member that comes up, and responds to incoming requests. It can be killed and restarted at any
-// time.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "the event loop reads the clocks and passes the time in"
-)]
+// A complete member on mio. `embed DIR IP:PORT [SEED]...` listens on IP:PORT, and keeps its state
+// in DIR. On its first start, it enrols with the invite in `IFRIT_JOIN`. It sends a request to each
+// member that comes up, and responds to theirs. It can be killed and restarted at any time.
 use ifrit_node::{
-    Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
-    ifrit_core::{Mono, Notification, Now, RecoveryPolicy, RngSeed, Wall},
-    limits::Limits,
-    store::Store,
+    Clock, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, enrol::enrol,
+    ifrit_core::Notification, store::Store,
 };
+use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
-    net::{SocketAddr, ToSocketAddrs, UdpSocket},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    error::Error,
+    net::ToSocketAddrs,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
 };
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().collect();
-    let [_, dir, seed_addr] = &args[..] else { return Err("usage: embed DIR HOST:PORT".into()) };
-    let (origin, socket) = (Instant::now(), UdpSocket::bind("0.0.0.0:0")?);
-    let probe = UdpSocket::bind("0.0.0.0:0")?;
-    probe.connect(seed_addr)?; // sends nothing, but selects the local address that routes to the seed
-    let local_addr = SocketAddr::new(probe.local_addr()?.ip(), socket.local_addr()?.port());
-    let now = || Now {
-        mono: Mono(0) + origin.elapsed(),
-        wall: Wall(
-            SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(0, |since| since.as_millis() as u64),
-        ),
+    let [_, dir, listen, seeds @ ..] = &args[..] else {
+        return Err("usage: embed DIR IP:PORT [SEED]...".into());
     };
-    let mut random = [0; 32];
-    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut random)?;
+    let (mut poll, mut socket) = (Poll::new()?, UdpSocket::bind(listen.parse()?)?);
+    poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
+    let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
+    let (clock, addrs) = (Clock::system(), vec![socket.local_addr()?]);
+
     let mut store = Store::open(dir.as_ref())?;
-    let config = NodeConfig {
-        identity: store.identity()?.ok_or("no identity found in the directory")?,
-        addrs: vec![local_addr],
-        tags: Vec::new(),
-        seeds: vec![seed_addr.clone()],
-        contacts: None,
-        stored: store.load().stored,
-        seed: RngSeed(random),
-        limits: Limits::default(),
-        recovery: RecoveryPolicy::default(),
+    if store.identity()?.is_none() {
+        let invite = std::env::var("IFRIT_JOIN").map_err(|_| "set IFRIT_JOIN to an invite")?;
+        enrol(&invite, &mut store, &addrs, clock.now().wall).map_err(|error| error.to_string())?;
+    }
+    let config =
+        NodeConfig { addrs, seeds: seeds.to_vec(), ..store.node_config(clock.now().wall)? };
+    let (me, mut node) = (config.identity.id(), Node::new(config, clock.origin(), clock.now())?);
+
+    // Anything that can block for long runs on another thread, and sends its result back.
+    let (results, finished) = mpsc::sync_channel(16);
+    let in_background = |work: Box<dyn FnOnce() -> Input<'static> + Send>| {
+        let (results, waker) = (results.clone(), waker.clone());
+        thread::spawn(move || results.send(work()).map(|()| waker.wake()));
     };
-    let (me, mut node) = (config.identity.id(), Node::new(config, origin, now())?);
-    let mut buffer = [0; 65_536];
+    let (mut events, mut buffer) = (Events::with_capacity(2), [0; 65_536]);
     loop {
-        match node.poll(now()) {
+        match node.poll(clock.now()) {
             Output::Datagram { to, segment, bytes, .. } => {
                 for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                    let _ = socket.send_to(datagram, to); // a failed send is equivalent to packet loss
+                    let _ = socket.send_to(datagram, to); // a failed send is like packet loss
                 }
             }
             Output::Persist { seq, what } => {
-                store.save(&what)?; // save first, then confirm (R15)
+                store.save(&what)?; // use another thread if the disk can stall
                 if let Some(seq) = seq {
-                    node.handle(now(), Input::Persisted { seq })?;
+                    node.handle(clock.now(), Input::Persisted { seq })?;
                 }
             }
             Output::Resolve { seed, name } => {
-                let addrs: Vec<_> =
-                    name.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
-                node.handle(now(), Input::Resolved { seed, addrs: &addrs })?;
+                let name = name.to_owned();
+                in_background(Box::new(move || {
+                    let addrs = name.to_socket_addrs().into_iter().flatten().collect();
+                    Input::Resolved { seed, addrs }
+                }));
             }
-            Output::Notify(event) => match event {
-                NodeEvent::Member(Notification::Up { member, .. }) if member != me => {
-                    println!("{member} is up");
-                    node.requests(now()).send(
-                        member,
-                        "who are you?".into(),
-                        Duration::from_secs(10),
-                    ); // completes with a `Reply` event
-                }
-                NodeEvent::Member(notification) => println!("{notification:?}"),
-                NodeEvent::Request { token, from, body } => {
-                    println!("request from {from}: {}", String::from_utf8_lossy(&body));
-                    node.requests(now())
-                        .respond(token, Ok(format!("{me}, running a custom event loop").into()));
-                }
-                NodeEvent::Reply { result: Ok(body), .. } => {
-                    println!("reply: {}", String::from_utf8_lossy(&body))
-                }
-                NodeEvent::Reply { result: Err(error), .. } => println!("no reply: {error}"),
-                // Unused streams must be closed, or the peer will keep waiting.
-                NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
-                    node.stream(now(), id).stop(0);
-                    node.stream(now(), id).reset(0);
-                }
-                other => println!("{other:?}"),
-            },
+            Output::Ca(request) => in_background(Box::new(|| Input::Ca(request.perform()))),
+            Output::Notify(NodeEvent::Member(Notification::Up { member, .. })) => {
+                println!("{member} is up");
+                let timeout = Duration::from_secs(10);
+                node.requests(clock.now()).send(member, "who are you?".into(), timeout);
+            }
+            Output::Notify(NodeEvent::Request { token, from, body, .. }) => {
+                println!("request from {from}: {}", body.escape_ascii());
+                let response = format!("{me}, running a custom event loop");
+                node.requests(clock.now()).respond(token, Ok(response.into()));
+            }
+            Output::Notify(NodeEvent::Reply { result: Ok(body), .. }) => {
+                println!("reply: {}", body.escape_ascii())
+            }
+            // Unused streams must be closed, or the peer will keep waiting.
+            Output::Notify(NodeEvent::Stream(StreamEvent::Incoming { id, .. })) => {
+                node.stream(clock.now(), id).stop(ifrit_node::CODE_NO_HANDLER);
+                node.stream(clock.now(), id).reset(ifrit_node::CODE_NO_HANDLER);
+            }
+            Output::Notify(event) => println!("{event:?}"),
             Output::Wait { until, .. } => {
-                let timeout = until.map_or(Duration::from_secs(1), |until| until.since(now().mono));
-                socket.set_read_timeout(Some(timeout.max(Duration::from_millis(1))))?;
-                let input = match socket.recv_from(&mut buffer) {
-                    Ok((len, from)) => {
-                        Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
-                    }
-                    Err(_) => Input::Wake, // timed out; waking early is harmless
+                let input = if let Ok(result) = finished.try_recv() {
+                    result
+                } else if let Ok((len, from)) = socket.recv_from(&mut buffer) {
+                    Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
+                } else {
+                    // Waking early, for example after a signal, is harmless.
+                    let _ = poll.poll(&mut events, until.map(|until| clock.until(until)));
+                    Input::Wake
                 };
-                node.handle(now(), input)?;
+                node.handle(clock.now(), input)?;
             }
         }
     }

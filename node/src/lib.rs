@@ -10,7 +10,7 @@
 //! │ client       the async API: Client, Builder, events, streams       │ feature `client`
 //! │ driver       the event loop: UDP socket, timer, disk, tasks        │ feature `client`
 //! ├───────────────────────── sans-IO boundary ─────────────────────────┤
-//! │ proto        Node                                                  │
+//! │ proto        Node, with the schedule of CA requests                │
 //! │   app        requests, message streams, gossip, broadcasts         │
 //! │   transport  QUIC and mutual TLS, on top of quinn-proto            │
 //! ├────────────────────────────────────────────────────────────────────┤
@@ -37,15 +37,19 @@
 //!
 //! | | ordering | delivery | duplicates |
 //! |---|---|---|---|
-//! | request | none | completes exactly once; after an error, the handler may have run | the handler runs at most once |
+//! | one-way message | in order, per recipient | success means that the recipient has accepted it; after [`SendError::Lost`](ifrit_core::SendError::Lost), it may have been delivered | none |
+//! | request | none | completes exactly once; after an error, see [`RequestError::may_have_run`] | the handler runs at most once |
 //! | message stream | in order, per direction | complete while the link is up. If the link is lost, both ends get an error, and the last messages may be lost. After a successful finish, the peer's transport has received everything | none |
-//! | gossip | none; only the current content is sent | once per Δ to the current ring neighbours, without retries; late replies are dropped | the same content is sent again in every round |
-//! | broadcast | in order, per run of an author | to every correct member that has joined and is connected through correct members, while the broadcast is stored (10 minutes, 4 MiB per author). Gaps are reported, unless the author crashed before any member fetched the broadcast. If an author equivocates, members may receive different payloads | none within a run of the receiver; after a restart, broadcasts that are still stored are delivered again |
+//! | gossip | none; only the current content is sent | once per interval (Δ by default) to the current ring neighbours, without retries; late replies are dropped | the same content is sent again in every round |
+//! | broadcast | in order, per run of an author | to every correct member that has joined and is connected through correct members, while the broadcast is stored (10 minutes, 4 MiB per author). Gaps are reported, unless the author crashed before any member fetched the broadcast. If an author equivocates, members may receive different payloads | none, unless the receiver crashes or has no storage: it then receives the broadcasts that are still stored again |
 //!
 //! # Custom event loops
 //!
-//! This example runs a member on a plain [`std::net::UdpSocket`], without a runtime. Send
-//! [`Input::Persisted`] only after the data is on disk, so that an epoch is never reused (R15).
+//! A loop that performs every [`Output`] is a complete member: the node itself schedules
+//! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
+//! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`Input::Persisted`]
+//! only after the data is on disk, so that an epoch is never reused (R15). This example runs on
+//! mio:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/embed.rs")]
@@ -59,6 +63,7 @@
 pub mod ca;
 #[cfg(feature = "client")]
 pub mod client;
+mod clock;
 #[cfg(feature = "client")]
 pub mod driver;
 pub mod enrol;
@@ -75,17 +80,20 @@ mod types;
 #[cfg(feature = "metrics")]
 pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
 pub use self::{
+    clock::Clock,
     proto::{
         AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR,
-        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Contacts, Counters, Failure,
-        History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence, Offenders, Output, Queue,
-        Received, RequestError, RequestId, RequestToken, Requests, Save, Sent, Stream, StreamError,
-        StreamEvent, StreamId, Target, Transition, TransportCounters, Verdict, WaitFor, Wills,
+        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaRequest, CaResponse, Contacts,
+        Counters, Failure, History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence,
+        Offenders, Output, Queue, Received, RequestError, RequestId, RequestToken, Requests, Save,
+        Sent, Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
+        Unfinished, Verdict, WaitFor, Wills,
     },
     types::{
         addr::{dialable, host_of},
         event::{DownReason, Event, Evidence},
         member::Member,
+        name::{Name, NameTooLong},
         tags::{TagError, Tags, is_unprintable},
     },
 };

@@ -23,10 +23,14 @@ macro_rules! networks_for {
         #[doc(inline)]
         pub use $crate::testing::{Network, NetworkError};
 
-        /// Starts a CA and `count` members, and waits until all members see each other.
+        /// Starts a CA and `count` members, and waits until all members see each other. The members
+        /// run entirely on the calling runtime, so they follow its clock even if that is paused.
         ///
         /// # Errors
         /// Returns [`NetworkError`] if the network fails to start.
+        ///
+        /// # Cancel safety
+        /// If cancelled, everything that was started stops in the background.
         pub async fn network(count: usize) -> Result<Network, NetworkError> {
             network_with(count, |_, builder| builder).await
         }
@@ -36,6 +40,9 @@ macro_rules! networks_for {
         ///
         /// # Errors
         /// Returns [`NetworkError`] if the network fails to start.
+        ///
+        /// # Cancel safety
+        /// If cancelled, everything that was started stops in the background.
         pub async fn network_with(
             count: usize,
             with: impl FnMut(
@@ -89,6 +96,9 @@ pub enum NetworkError {
 ///
 /// # Errors
 /// Returns [`NetworkError`] if the network fails to start.
+///
+/// # Cancel safety
+/// If cancelled, everything that was started stops in the background.
 pub async fn network<R: Runtime>(
     runtime: R,
     count: usize,
@@ -104,8 +114,10 @@ pub async fn network<R: Runtime>(
     let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
     let mut starts = (0..count).map(|n| {
-        let builder =
-            Builder::new(runtime.clone()).data_dir(dir.path().join(n.to_string())).invite(&invite);
+        let builder = Builder::new(runtime.clone())
+            .data_dir(dir.path().join(n.to_string()))
+            .invite(&invite)
+            .single_runtime(true);
         with(n, builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).start()
     });
     let mut members = Vec::new();
@@ -146,9 +158,13 @@ impl Network {
     }
 
     /// Stops all members and the CA, and removes their files.
+    ///
+    /// # Cancel safety
+    /// If cancelled, everything that was started stops in the background.
     pub async fn stop(self) {
         // Ignore errors: some members may already have been stopped.
-        join_all(self.members.iter().map(Client::stop)).await;
+        join_all(self.members.iter().map(|member| member.stop_with(std::time::Duration::ZERO)))
+            .await;
         self.ca.stop().await;
     }
 }

@@ -8,13 +8,12 @@ mod clock;
 
 use clock::cpu;
 use ifrit_core::{
-    Mono, Now, PersistedState, RecoveryPolicy, RngSeed, Wall,
+    Mono, Now, RngSeed, Wall,
     crypto::{P256Signer, Signer, Verifier},
     params::NetworkSpec,
 };
 use ifrit_node::{
     Input, Node, NodeConfig, Output,
-    limits::Limits,
     pki::{Identity, RingVerifier},
 };
 use ifrit_sim::world::{CounterRng, Credentials, Crypto, Pki};
@@ -62,17 +61,13 @@ fn address(index: usize) -> SocketAddr {
 fn node(pki: &Pki, index: usize) -> Node {
     let Credentials { certificate, scalar, .. } = pki.enrol(index);
     let signer = P256Signer::from_scalar(&scalar).expect("valid scalar");
+    let identity =
+        Identity::new(pki.root().der(), &certificate, signer).expect("certificate matches the key");
     let config = NodeConfig {
-        identity: Identity::new(pki.root().der(), &certificate, signer)
-            .expect("certificate matches the key"),
         addrs: vec![address(index)],
-        tags: Vec::new(),
         seeds: if index == 0 { Vec::new() } else { vec![address(0).to_string()] },
-        contacts: None,
-        stored: PersistedState::default(),
         seed: RngSeed([index as u8; 32]),
-        limits: Limits::default(),
-        recovery: RecoveryPolicy::default(),
+        ..NodeConfig::new(identity)
     };
     Node::new(config, Instant::now(), now(0)).expect("valid configuration")
 }
@@ -94,7 +89,9 @@ impl Pair {
                 _ => {}
             }
             if let Some(seed) = to_resolve {
-                self.nodes[index].handle(now, Input::Resolved { seed, addrs: &[address(0)] }).ok();
+                self.nodes[index]
+                    .handle(now, Input::Resolved { seed, addrs: vec![address(0)] })
+                    .ok();
             }
         }
     }

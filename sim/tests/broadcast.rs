@@ -60,7 +60,9 @@ impl Net {
         let mut received: BTreeMap<u64, Vec<Vec<u8>>> = BTreeMap::new();
         for event in &self.events[member] {
             match event {
-                NodeEvent::Broadcast(Broadcast::Message { author, run, sequence, body }) => {
+                NodeEvent::Broadcast(Broadcast::Message {
+                    author, run, sequence, body, ..
+                }) => {
                     let expected = next.entry((*author, *run)).or_default();
                     assert_eq!(sequence, expected, "{author} at {member}");
                     *expected += 1;

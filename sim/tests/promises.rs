@@ -195,10 +195,10 @@ fn stream_delivers_in_order_exactly_once_until_lost() {
     let mut stream = StreamPair::open(&mut world, 0, 3, 400_000);
     stream.until(&mut world, SECOND * 120, |stream| stream.received.len() == stream.bytes.len());
     assert_eq!(stream.received, stream.bytes);
-    // A short partition only delays the stream.
+    // A partition within the patience only delays the stream.
     stream.bytes.extend_from_slice(b"and after");
     world.partition(&[vec![0, 1, 2]], false);
-    world.run_for(SECOND * 3);
+    world.run_for(SECOND);
     world.heal();
     stream.until(&mut world, SECOND * 60, |stream| stream.received.ends_with(b"and after"));
     world.partition(&[vec![0, 1, 2]], false);

@@ -93,7 +93,9 @@ impl StateMachine for Toy {
                 self.execute(now, &command);
                 return Ok(());
             }
-            Event::Command(_) | Event::Will { .. } => return Ok(()),
+            Event::Command(_) | Event::Will { .. } | Event::Send { .. } | Event::SetInbox(_) => {
+                return Ok(());
+            }
             Event::Frame { .. } if self.frames_to_reject > 0 => {
                 self.frames_to_reject -= 1;
                 return Err(Refused::Backpressure);

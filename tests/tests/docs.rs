@@ -144,6 +144,7 @@ fn every_wire_tag_has_tested_example() {
                 name.starts_with(prefix) && (!prefix.is_empty() || !name.starts_with("REPLY_"))
             })
             .filter(|(name, _)| *name != "FRAME_LATER" && !name.starts_with("BODY_VERSION"))
+            .filter(|(name, _)| !name.starts_with("FLAG_"))
             .collect();
         assert!(!numbers.is_empty(), "{file}: no tag begins with {prefix}");
         for (name, number) in numbers {
@@ -195,7 +196,7 @@ fn rule_table_references_existing_modules_and_tests() {
         .map(|line| line.split('|').collect())
         .collect();
     let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
-    let all: Vec<String> = (1..=25).map(|rule| format!("R{rule}")).collect();
+    let all: Vec<String> = (1..=26).map(|rule| format!("R{rule}")).collect();
     assert_eq!(rules, all, "one row per rule");
     for row in rows {
         let modules = row[3].split('`').skip(1).step_by(2);

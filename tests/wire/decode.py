@@ -20,12 +20,14 @@ FRAMES = {
     1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-ask", 6: "walk-tell", 7: "redirect", 8: "clock",
     9: "clock-ask", 10: "packed", 11: "holds", 12: "revocations", 13: "no-news", 14: "values-announce",
     15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell", 19: "down-ask", 20: "down",
+    21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
 }
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping"}
-LANES = {0: "urgent", 1: "records", 2: "sync"}
+LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
 STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
+STREAMS |= {128 + number: f"named-{STREAMS[number]}" for number in (1, 2)}
 ANSWERS = {0: "body", 1: "failure", 2: "too-large"}
-RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown"}
+RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered"}
 PRESETS = {1: "lan", 2: "wan", 3: "local"}
 NODES = {0: "same", 1: "members", 2: "children"}
 
@@ -107,6 +109,7 @@ def record(r, key):
         for name in ["run", "sequence", "time"]:
             r.number(8, name)
         r.take(r.number(4, "length"), "content")
+        r.text(end - r.at, "name")
     elif domain == "application":
         r.take(32, "id")
         r.take(r.number(8, "length"), "content")
@@ -131,7 +134,10 @@ def note(r, end):
         r.take({4: 7, 6: 19}[r.data[r.at]], "address", address)
     r.take(r.number(2, "length"), "tags")
     while r.at < end:
-        if r.number(1, "field") == 1:
+        field = r.number(1, "field")
+        if field in (2, 3):
+            r.number(r.number(1, "length"), {2: "run", 3: "values"}[field])
+        elif field == 1:
             r.take(r.number(1, "length"), "cause", lambda raw: f"{CAUSES.get(raw[0], 'other')} {raw[1]}")
         else:
             r.take(r.number(1, "length"), "content")
@@ -230,7 +236,11 @@ def frame(r):
             r.take(8, "member")
             r.varint("number")
             r.take(16, "hash")
-    elif kind == "values":
+    elif kind in ("message", "message-part"):
+        r.take(r.left(), "content")
+    elif kind in ("values", "values-push"):
+        if kind == "values-push":
+            r.varint("base")
         r.bytes("head")
         r.bool("whole")
         r.bytes("pairs")
@@ -275,6 +285,8 @@ def datagram(r):
     r.number(1, "late")
     if r.left():
         r.take(4, "values")
+    if r.left():
+        r.number(1, "flags", {0: "none", 1: "lacks-values"})
 
 
 # ---- links and streams ------------------------------------------------------------------------------------------------
@@ -299,6 +311,8 @@ def packet(r):
 
 def stream(r):
     kind = STREAMS[r.number(1, "stream", STREAMS)]
+    if kind.startswith("named-"):
+        r.text(r.number(1, "length"), "name")
     if kind == "relay":
         relay(r)
     elif kind == "credit":
@@ -331,6 +345,8 @@ def relay(r):
             r.take(8, "tip")
         elif kind == "pull":
             r.number(4, "number")
+        elif kind in ("confirm", "delivered"):
+            r.number(8, "run" if kind == "confirm" else "next")
         elif kind == "body":
             r.take(end - r.at, "broadcast")
         while r.at < end:

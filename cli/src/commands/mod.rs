@@ -15,8 +15,8 @@ mod metrics;
 mod monitor;
 mod ping;
 mod plan;
+mod request;
 mod revocations;
-mod send;
 mod top;
 mod web;
 
@@ -110,8 +110,8 @@ pub(crate) enum Command {
     Metrics(metrics::MetricsArgs),
     /// Measure round-trip times.
     Ping(ping::PingArgs),
-    /// Send a message to a member and print its reply.
-    Send(send::SendArgs),
+    /// Send a request to a member and print its response.
+    Request(request::RequestArgs),
     /// List revoked members, or import the CA's revocation list.
     Revocations(revocations::RevocationsArgs),
     /// Make a running agent leave the network and stop.
@@ -141,7 +141,7 @@ impl Command {
             Self::Members(args) => members::run(&args, out),
             Self::Explain(args) => explain::run(&args, out),
             Self::Monitor(args) => monitor::run(&args, out),
-            Self::Send(args) => send::run(&args, out),
+            Self::Request(args) => request::run(&args, out),
             Self::Revocations(args) => revocations::run(&args, out),
             Self::Leave(args) => leave::run(&args, out),
             Self::Ping(args) => ping::run(&args, out),

@@ -95,10 +95,11 @@ pub(crate) struct AgentSettings {
     /// Log format
     #[arg(long, default_value = "text", help_heading = "Monitoring")]
     pub(crate) log_format: LogFormat,
-    /// Record all input to a new file, for `ifrit-sim replay`
+    /// Record all input to a file, for `ifrit-sim replay`
     ///
-    /// The recording does not contain the private key. If the disk is full or too slow, recording
-    /// stops and the agent keeps running.
+    /// Recordings of earlier runs become FILE.1, FILE.2 and so on, up to 1 GiB in total. They
+    /// contain the payloads of one-way messages, but not the private key. If the disk is full or
+    /// too slow, recording stops and the agent keeps running.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 
@@ -136,7 +137,7 @@ pub(crate) struct AgentSettings {
         default_value_t = Span(RecoveryPolicy::default().longest))]
     pub(crate) degraded_max: Span,
 
-    /// Maximum number of `ifrit send` messages handled concurrently; 0 rejects all
+    /// Maximum number of requests handled concurrently; 0 rejects all
     #[arg(long, value_name = "COUNT", help_heading = "Limits", default_value_t = Limits::default().handlers)]
     pub(crate) handlers: usize,
     /// Number of events buffered for each slow subscriber, such as a tool or the log

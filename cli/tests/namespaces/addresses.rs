@@ -134,7 +134,8 @@ fn firewalled_members_are_reachable_over_outbound_links() {
         .flat_map(|from| firewalled.clone().map(move |to| (from, to)))
         .filter(|(from, to)| from != to)
     {
-        let reply = site.agents[from].query(&site.world, "send", &[&site.agents[to].id, "hello"]);
+        let reply =
+            site.agents[from].query(&site.world, "request", &[&site.agents[to].id, "hello"]);
         assert_eq!(reply[0]["text"], "hello", "{from} to {to}: {reply:#?}");
     }
     assert!(firewalled.clone().all(|host| site.lab.dropped(host) > 0));

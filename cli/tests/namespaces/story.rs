@@ -278,7 +278,7 @@ impl Story {
                 for (from, to) in [(host, other), (other, host)] {
                     let reply = story.site.agents[from].query(
                         &story.site.world,
-                        "send",
+                        "request",
                         &[&story.site.agents[to].id, "hello"],
                     );
                     assert_eq!(reply[0]["text"], "hello", "{reply:#?}");

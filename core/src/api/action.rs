@@ -23,7 +23,8 @@ pub enum Action<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
-    /// Send a frame, reliably and in order within its lane.
+    /// Send a frame, reliably and in order within its lane. Respond with `Written` once it has left
+    /// the send queue.
     Frame {
         /// The destination, whose link is up.
         to: MemberId,
@@ -119,6 +120,8 @@ pub enum WaitReason {
     Contact,
     /// The next announcement, request or sync.
     Gossip,
+    /// The next dial for a queued message, or its timeout.
+    Message,
 }
 
 /// A protocol violation by a peer.
@@ -211,7 +214,7 @@ pub enum Notification {
         /// Time at which trust in the old root expires.
         until: Wall,
     },
-    /// A live member's addresses or tags changed.
+    /// The addresses or tags of a live member, possibly the local one, have changed.
     Updated {
         /// The member.
         member: MemberId,
@@ -287,6 +290,76 @@ pub enum Notification {
         /// The sequence number of both sets.
         number: u64,
     },
+    /// A member's process has restarted, so its sessions and values are gone. Follows
+    /// [`Notification::Up`] if the member was not live in the meantime.
+    Restarted {
+        /// The member.
+        member: MemberId,
+    },
+    /// The event loop fired a timer late. Peers accuse a stalled member, and report it down if the
+    /// stall exceeds the network's patience.
+    Stalled {
+        /// The delay in milliseconds.
+        late_ms: u64,
+    },
+    /// An application message has arrived (R26).
+    Message {
+        /// The authenticated sender.
+        from: MemberId,
+        /// The message.
+        bytes: Arc<[u8]>,
+    },
+    /// The outcome of an [`Event::Send`](crate::Event::Send).
+    Sent {
+        /// The recipient.
+        to: MemberId,
+        /// The token of that event.
+        token: u64,
+        /// `Ok` if the recipient's core has delivered the message to its event loop.
+        result: Result<(), SendError>,
+    },
+    /// The event loop has never reported the outcome of this kind of action, which is a bug in that
+    /// loop. Emitted once per kind, [`REPORT_TIMEOUT`](crate::limits::REPORT_TIMEOUT) after the
+    /// first such action.
+    Unreported(Unreported),
+}
+
+/// The reason that a message was not confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    /// The recipient is unknown, is down or has left, or no link to it came up within
+    /// [`MESSAGE_DIAL_TIMEOUT`](crate::limits::MESSAGE_DIAL_TIMEOUT).
+    #[error("the member is unreachable; the message was not delivered")]
+    Unreachable,
+    /// The recipient's inbox is closed, or the sender is not live in the recipient's view.
+    #[error("the member refused the message: it accepts no messages, or none from this member")]
+    Refused,
+    /// The link was lost, or the recipient went down, before it responded.
+    #[error("the link was lost; the message may have been delivered")]
+    Lost,
+}
+
+/// A kind of [`Action`] whose outcome the event loop has failed to report. Displays as advice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreported {
+    /// [`Action::Dial`].
+    #[error("Action::Dial must be followed by Event::Dialing, or crashes are not detected")]
+    Dial,
+    /// [`Action::DialSeed`].
+    #[error(
+        "Action::DialSeed must be followed by Event::SeedUp or Event::SeedDown, or the member cannot join"
+    )]
+    DialSeed,
+    /// [`Action::Frame`].
+    #[error("Action::Frame must be followed by Event::Written, or the lanes fill up and stall")]
+    Frame,
+    /// [`Action::Persist`].
+    #[error("Action::Persist must be followed by Event::Persisted, or the view is not saved again")]
+    Persist,
+}
+
+impl Unreported {
+    pub(crate) const ALL: [Self; 4] = [Self::Dial, Self::DialSeed, Self::Frame, Self::Persist];
 }
 
 impl Notification {
@@ -316,6 +389,7 @@ impl Notification {
             | Self::Revoked { member }
             | Self::Updated { member, .. }
             | Self::Cleared { member }
+            | Self::Restarted { member }
             | Self::ValuesChanged { member }
             | Self::NoteFlood { member, .. }
             | Self::ValuesEquivocation { member, .. }
@@ -328,6 +402,10 @@ impl Notification {
             | Self::ClockWrong { .. }
             | Self::EpochOverrun { .. }
             | Self::RootRotated { .. }
+            | Self::Stalled { .. }
+            | Self::Message { .. }
+            | Self::Sent { .. }
+            | Self::Unreported(_)
             | Self::SeedsUnreachable => None,
         }
     }

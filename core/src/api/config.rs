@@ -2,7 +2,7 @@
 
 use crate::{
     certificate::{Certificate, CertificateError, Root},
-    crypto::{Signer, Verifier},
+    crypto::{P256Verifier, Signer, Verifier},
     id::MemberId,
     limits::{ADDRS_MAX, TAGS_MAX},
     records::revocation::Revocations,
@@ -49,6 +49,26 @@ impl Seeds {
 }
 
 impl Config {
+    /// Returns the default configuration for the network of `root`: no addresses, tags or seeds,
+    /// and the built-in signature verifier.
+    ///
+    /// ```
+    /// # use ifrit_core::{Config, Seeds, certificate::Root};
+    /// # fn configure(root: Root, addr: std::net::SocketAddr) -> Config {
+    /// Config { addrs: vec![addr], seeds: Seeds::named(1), ..Config::new(root) }
+    /// # }
+    /// ```
+    pub fn new(root: Root) -> Self {
+        Self {
+            root,
+            addrs: Vec::new(),
+            tags: Vec::new(),
+            seeds: Seeds::named(0),
+            recovery: RecoveryPolicy::default(),
+            verifier: Arc::new(P256Verifier),
+        }
+    }
+
     /// Validates the configuration. Returns the member's certificate and, if valid, the revocation
     /// list saved by a previous run. If that list carries a newer root, `root` is updated.
     pub(crate) fn check(

@@ -175,13 +175,15 @@ pub struct Traffic {
     pub revocations: u64,
     /// Values published by members (R18).
     pub values: u64,
+    /// Application messages (R26).
+    pub messages: u64,
     /// Unknown frames from a newer protocol version.
     pub unknown: u64,
 }
 
 impl Traffic {
     /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 11] {
+    pub fn each(&self) -> [(&'static str, u64); 12] {
         [
             ("pings", self.pings),
             ("hello", self.hello),
@@ -193,6 +195,7 @@ impl Traffic {
             ("clock", self.clock),
             ("revocations", self.revocations),
             ("values", self.values),
+            ("messages", self.messages),
             ("unknown", self.unknown),
         ]
     }
@@ -214,8 +217,10 @@ impl Traffic {
             codes::FRAME_VALUES_ANNOUNCE
             | codes::FRAME_VALUES_WANT
             | codes::FRAME_VALUES
+            | codes::FRAME_VALUES_PUSH
             | codes::FRAME_VALUES_ASK
             | codes::FRAME_VALUES_TELL => &mut self.values,
+            codes::FRAME_MESSAGE..=codes::FRAME_MESSAGE_REFUSED => &mut self.messages,
             _ => &mut self.unknown,
         };
         *sum += bytes.len() as u64;
@@ -250,11 +255,13 @@ pub struct NotificationCounts {
     pub values_changed: u64,
     pub values_equivocation: u64,
     pub note_flood: u64,
+    pub restarted: u64,
+    pub stalled: u64,
 }
 
 impl NotificationCounts {
     /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 23] {
+    pub fn each(&self) -> [(&'static str, u64); 25] {
         [
             ("joined", self.joined),
             ("up", self.up),
@@ -279,6 +286,8 @@ impl NotificationCounts {
             ("values_changed", self.values_changed),
             ("values_equivocation", self.values_equivocation),
             ("note_flood", self.note_flood),
+            ("restarted", self.restarted),
+            ("stalled", self.stalled),
         ]
     }
 
@@ -307,6 +316,11 @@ impl NotificationCounts {
             Notification::ValuesChanged { .. } => &mut self.values_changed,
             Notification::ValuesEquivocation { .. } => &mut self.values_equivocation,
             Notification::NoteFlood { .. } => &mut self.note_flood,
+            Notification::Restarted { .. } => &mut self.restarted,
+            Notification::Stalled { .. } => &mut self.stalled,
+            Notification::Message { .. }
+            | Notification::Sent { .. }
+            | Notification::Unreported(_) => return,
         };
         *count += 1;
     }

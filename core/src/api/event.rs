@@ -14,11 +14,13 @@ pub enum Lane {
     Records,
     /// Synchronisation (R13).
     Sync,
+    /// Application messages (R26).
+    App,
 }
 
 impl Lane {
     /// All lanes, in descending order of priority.
-    pub const ALL: [Self; 3] = [Self::Urgent, Self::Records, Self::Sync];
+    pub const ALL: [Self; 4] = [Self::Urgent, Self::Records, Self::Sync, Self::App];
 }
 
 /// An input to a member, and the only way to change its state. Events are serialisable so that a
@@ -113,6 +115,38 @@ pub enum Event<'a> {
         /// The signed note.
         bytes: &'a [u8],
     },
+    /// Sends a one-way message to any member, and dials it if there is no link (R26).
+    ///
+    /// A message is delivered **at most once**, as
+    /// [`Notification::Message`](crate::Notification::Message). Messages to the same member are
+    /// delivered in the order in which they were sent, and nothing is lost while the link stays up.
+    /// Exactly one [`Notification::Sent`](crate::Notification::Sent) reports the outcome.
+    ///
+    /// Rejected with [`Refused::Backpressure`] while
+    /// [`MESSAGE_WINDOW`](crate::limits::MESSAGE_WINDOW) bytes to that member are unanswered. Retry
+    /// after the next `Sent`, or after 100 ms if none arrives.
+    Send {
+        /// The recipient, which may be the local member.
+        to: MemberId,
+        /// Any value. It is returned in `Sent`.
+        token: u64,
+        /// The message; at most [`MESSAGE_MAX`](crate::limits::MESSAGE_MAX) bytes.
+        bytes: &'a [u8],
+    },
+    /// Sets what happens to incoming messages. Never rejected.
+    SetInbox(Inbox),
+}
+
+/// What a member does with incoming application messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Inbox {
+    /// Deliver them immediately.
+    #[default]
+    Open,
+    /// Buffer one window per sender without responding, which applies back-pressure to the senders.
+    Paused,
+    /// Refuse them.
+    Closed,
 }
 
 /// A request from the application.

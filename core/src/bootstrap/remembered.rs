@@ -209,6 +209,7 @@ impl Remembered {
                 Notification::Accused { .. }
                     | Notification::Rebutted { .. }
                     | Notification::Cleared { .. }
+                    | Notification::Restarted { .. }
                     | Notification::Updated { .. }
             );
             if subject.is_none() || is_decided {
@@ -268,6 +269,7 @@ fn is_state_change(notification: &Notification) -> bool {
             | Notification::Degraded { .. }
             | Notification::Left { .. }
             | Notification::Expired { .. }
+            | Notification::Restarted { .. }
             | Notification::Updated { .. }
     )
 }

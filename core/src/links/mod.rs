@@ -45,6 +45,8 @@ struct LinkState {
     last_useful: Mono,
     /// Time at which anything was last received from the peer.
     last_received: Mono,
+    /// Time of the last frame on the application lane, if any.
+    last_message: Option<Mono>,
 }
 
 impl LinkTable {
@@ -66,6 +68,7 @@ impl LinkTable {
             opened,
             last_useful: opened,
             last_received: opened,
+            last_message: None,
         };
         self.links.insert(member, link);
     }
@@ -106,6 +109,14 @@ impl LinkTable {
     pub(crate) fn on_received(&mut self, member: &MemberId, now: Mono) -> bool {
         let link = self.links.get_mut(member);
         link.map(|link| link.last_received = now).is_some()
+    }
+
+    /// Records a frame on the application lane, which keeps the link from being closed as idle.
+    pub(crate) fn on_message(&mut self, member: &MemberId, now: Mono) {
+        if let Some(link) = self.links.get_mut(member) {
+            link.last_message = Some(now);
+            link.last_received = now;
+        }
     }
 
     /// Records that the peer delivered a new record.
@@ -156,7 +167,7 @@ impl LinkTable {
     /// its second argument is `true` if the peer has been silent for `silence`. Without eviction,
     /// members that never close their links would lock newcomers out, and the first members to
     /// start would lock out later ones. The peer that has gone longest without delivering a new
-    /// record is evicted first.
+    /// record or a message is evicted first.
     pub(crate) fn least_needed(
         &self,
         neighbours: &IdSet,
@@ -172,14 +183,22 @@ impl LinkTable {
         self.links
             .iter()
             .filter(is_evictable)
-            .min_by_key(|(_, link)| link.last_useful)
+            .min_by_key(|(_, link)| link.last_message.max(Some(link.last_useful)))
             .map(|(id, _)| *id)
     }
 
     /// Returns the outbound links that are past their minimum lifetime and no longer needed.
-    pub(crate) fn idle(&self, is_needed: impl Fn(&MemberId) -> bool, now: Mono) -> Vec<MemberId> {
+    pub(crate) fn idle(
+        &self,
+        is_needed: impl Fn(&MemberId) -> bool,
+        delta: Duration,
+        now: Mono,
+    ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
-            link.dialed && link.keep_until <= now && !is_needed(id)
+            link.dialed
+                && link.keep_until <= now
+                && link.last_message.is_none_or(|at| at + delta * KEEP_DELTAS <= now)
+                && !is_needed(id)
         };
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }

@@ -3,7 +3,7 @@
 use super::{Purpose, UploadQuota};
 use crate::{
     api::{
-        action::{Action, DisconnectReason, Notification, Persist, WaitReason},
+        action::{Action, DisconnectReason, Notification, Persist, Unreported, WaitReason},
         counters::{DisconnectCounts, NotificationCounts, Traffic},
         event::Lane,
     },
@@ -77,6 +77,12 @@ impl Outbox {
     /// Registers a link so that frames can be sent over it.
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
+        // R26: frames for an earlier link would shift the responses on this one.
+        self.queue.retain(|out| {
+            let is_stale = matches!(out, Out::Frame { to, lane: Lane::App, .. } if *to == peer);
+            self.bytes -= if is_stale { cost(out) } else { 0 };
+            !is_stale
+        });
     }
 
     pub(crate) fn link_down(&mut self, peer: &MemberId) {
@@ -158,6 +164,17 @@ impl Outbox {
         self.tally
     }
 
+    /// Returns the kind of the next action, if the driver must report its outcome.
+    pub(crate) fn next_to_report(&self) -> Option<Unreported> {
+        match self.queue.front()? {
+            Out::Dial { .. } => Some(Unreported::Dial),
+            Out::DialSeed { .. } => Some(Unreported::DialSeed),
+            Out::Frame { .. } => Some(Unreported::Frame),
+            Out::Persist { .. } => Some(Unreported::Persist),
+            Out::Datagram { .. } | Out::Disconnect { .. } | Out::Notify(_) => None,
+        }
+    }
+
     /// Returns the next action, which the driver borrows until the next call, or `Wait` if the
     /// queue is empty.
     pub(crate) fn poll(&mut self, until: Option<Mono>, reason: WaitReason) -> Action<'_> {
@@ -191,6 +208,7 @@ fn cost(out: &Out) -> usize {
     OVERHEAD
         + match out {
             Out::Datagram { bytes, .. } | Out::Frame { bytes, .. } => bytes.len(),
+            Out::Notify(Notification::Message { bytes, .. }) => bytes.len(),
             Out::Dial { .. }
             | Out::DialSeed { .. }
             | Out::Disconnect { .. }

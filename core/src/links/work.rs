@@ -62,6 +62,11 @@ impl WorkBudget {
         self.total += work;
     }
 
+    /// Adds a frame to the total without charging any peer.
+    pub(crate) fn count(&mut self, frame: &[u8]) {
+        self.total += FRAME_WORK + frame.len() as u64;
+    }
+
     pub(crate) fn total(&self) -> u64 {
         self.total
     }

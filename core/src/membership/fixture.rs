@@ -71,6 +71,8 @@ pub(crate) fn note(
         mask,
         addrs: Vec::new(),
         tags: Vec::new(),
+        run: None,
+        values: None,
     };
     Arc::new(fields.sign(network, &mut DummySigner))
 }

@@ -320,6 +320,14 @@ impl Membership {
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
+    /// Returns the closest live predecessor and successor of `of` on each ring, with duplicates.
+    pub(crate) fn ring_neighbours(&self, of: &MemberId) -> Vec<MemberId> {
+        let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
+        let both =
+            (0..self.params.rings).flat_map(|ring| [self.predecessor(ring, of), successor(ring)]);
+        both.flatten().map(|ix| self.id(ix)).collect()
+    }
+
     /// Returns the members from which `of` may fetch the whole view once per hour (R13): its
     /// closest live successors on the first rings, as many as a newcomer has contacts. An attacker
     /// cannot choose them, so at least one is very likely correct (R16).
@@ -492,6 +500,7 @@ impl Membership {
         let peer = &mut self.roster[ix];
         let newer = note.epoch() > peer.note.epoch();
         let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
+        let has_restarted = note.run() != peer.note.run();
         let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
         if certificate.der() != peer.certificate.der() {
             peer.certificate_since = now;
@@ -550,12 +559,17 @@ impl Membership {
             (Adopted::Updated, Status::Live) if is_reported => {
                 Some(Notification::Cleared { member })
             }
-            (Adopted::Updated, Status::Live) if changed => {
-                Some(Notification::Updated { member, epoch })
-            }
             (Adopted::Updated, _) => None,
         };
         self.notifications.extend(notification);
+        // One note can carry several changes, and each gets its own notification.
+        let is_running = |status: Status| status.is_live() || status == Status::Degraded;
+        if is_running(status) && has_restarted {
+            self.notifications.push(Notification::Restarted { member });
+        }
+        if is_running(status) && is_running(was) && changed {
+            self.notifications.push(Notification::Updated { member, epoch });
+        }
         self.judge_pending(now);
         adopted
     }

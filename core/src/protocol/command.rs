@@ -2,7 +2,8 @@
 
 use super::Protocol;
 use crate::{
-    api::event::{Command, Event, Refused},
+    api::action::Notification,
+    api::event::{Command, Event, Lane, Refused},
     certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
     records::revocation::Revocations,
@@ -21,10 +22,16 @@ impl Protocol {
             | Event::SendFailed { .. }
             | Event::PeerAlive { .. }
             | Event::Written { .. }
+            | Event::SetInbox(_)
             | Event::Persisted { .. } => Ok(()),
-            Event::Datagram { .. } | Event::LinkUp { .. } | Event::SeedUp { .. } => {
+            Event::Send { to, bytes, .. } => {
+                self.admit_send(to, bytes.len())?;
                 self.check_capacity()
             }
+            Event::Frame { lane: Lane::App, .. }
+            | Event::Datagram { .. }
+            | Event::LinkUp { .. }
+            | Event::SeedUp { .. } => self.check_capacity(),
             Event::Will { bytes } => {
                 self.check_capacity()?;
                 self.screen_will(bytes, now).map(|_| ()).ok_or(Refused::Backpressure)
@@ -109,14 +116,26 @@ impl Protocol {
         }
     }
 
+    /// Reports a change to the local member's tags or addresses. The view shows it immediately,
+    /// although the note that carries it may be rate-limited (R12).
+    fn report_update(&mut self, has_changed: bool) {
+        if has_changed {
+            self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
+        }
+    }
+
     pub(super) fn on_command(&mut self, command: Command, now: Now) -> Result<(), Refused> {
         match command {
             Command::Leave => {
                 self.own.leave(now.mono);
                 self.dialer.stop();
             }
-            Command::SetTags(tags) => self.own.set_tags(tags, now.mono),
+            Command::SetTags(tags) => {
+                self.report_update(self.own.contents().1 != tags);
+                self.own.set_tags(tags, now.mono);
+            }
             Command::SetAddrs(addrs) => {
+                self.report_update(self.own.contents().0 != addrs);
                 self.detector.set_reachable(!addrs.is_empty());
                 self.own.set_addrs(addrs, now.mono);
             }

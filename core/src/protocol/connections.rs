@@ -25,11 +25,13 @@ impl Protocol {
                 }
                 let reason =
                     reason.map_or(DisconnectReason::Expired, |_| DisconnectReason::Misbehaviour);
+                self.remove_link(&member); // the link that this one has replaced
                 return self.out.push(Out::Disconnect { member, reason });
             }
         };
         let is_crowded = !dialed && self.links.is_crowded_for(&member, self.detector.neighbours());
         if is_crowded && !self.evict_link(now.mono) {
+            self.remove_link(&member);
             return self.out.push(Out::Disconnect { member, reason: DisconnectReason::Crowded });
         }
         // The driver may replace a link without closing the old one first, so drop any state kept
@@ -48,6 +50,7 @@ impl Protocol {
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
         self.greet(member, now.mono);
+        self.outgoing.on_link_up(member, &mut self.out);
         if was_down {
             self.membership.on_reconnected(now.mono);
             self.heal.on_link_up(self.membership.params().heal_period);
@@ -127,6 +130,8 @@ impl Protocol {
             return;
         }
         self.out.link_down(member);
+        self.outgoing.on_link_down(*member, &mut self.out);
+        self.incoming.on_link_down(member);
         self.inboxes.on_link_down(member);
         self.notes.on_link_down(member);
         self.requests.give_up_on(member);

@@ -60,6 +60,9 @@ impl Protocol {
             }
             Ok(Frame::ValuesWant(sets)) => self.on_values_advertised(from, &sets, true, now.mono),
             Ok(Frame::Values(change)) => self.on_values(from, &change, now.mono),
+            Ok(Frame::ValuesPush(base, change)) => {
+                self.on_values_push(from, base, &change, now.mono)
+            }
             Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
             Ok(Frame::ValuesTell(tell)) => self.on_values_tell(from, &tell, bytes.len(), now.mono),
             Ok(Frame::DownAsk) => self.on_down_request(from, now.mono),

@@ -180,8 +180,10 @@ impl Protocol {
             }
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
                 Some(ContactStep::Compare) => self.start_sync(contact, now),
-                Some(ContactStep::Disconnect) => self.disconnect(contact, DisconnectReason::Idle),
-                None => {}
+                Some(ContactStep::Disconnect) if !self.has_messages(&contact) => {
+                    self.disconnect(contact, DisconnectReason::Idle)
+                }
+                Some(ContactStep::Disconnect) | None => {}
             }
         }
     }

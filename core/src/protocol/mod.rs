@@ -10,6 +10,7 @@ mod connections;
 mod frames;
 mod joining;
 mod load;
+mod messages;
 mod records;
 mod values;
 pub mod view;
@@ -19,7 +20,7 @@ use crate::{
         action::{Action, DisconnectReason, Notification, WaitReason},
         config::{Config, ConfigError, LocalIdentity, PersistedState},
         counters::Counters,
-        event::{Event, Refused},
+        event::{Event, Lane, Refused},
     },
     bootstrap::{Bootstrap, DownReports, Heal, Remembered},
     clock_check::ClockCheck,
@@ -31,12 +32,13 @@ use crate::{
     id::MemberId,
     intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
-    limits::{CHECK_WORK, SIGNS_PER_EVENT},
+    limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, Out, Outbox, Tally, WorkBudget},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
     },
+    messages::{IncomingMessages, OutgoingMessages},
     persistence::Persistence,
     rebuttal::{LocalNote, Reservation},
     records::accusation,
@@ -44,6 +46,7 @@ use crate::{
     stalls::Stalls,
     time::{Mono, Now},
     trust::Trust,
+    unreported::Outcomes,
     values::Values,
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
@@ -104,6 +107,8 @@ pub struct Protocol {
     referrals: Referrals,
     lists: ListExchange,
     values: Values,
+    outgoing: OutgoingMessages,
+    incoming: IncomingMessages,
 
     bootstrap: Bootstrap,
     burst: JoinBurst,
@@ -114,6 +119,7 @@ pub struct Protocol {
     clock_check: ClockCheck,
     stalls: Stalls,
     persistence: Persistence,
+    outcomes: Outcomes,
 
     counters: Counters,
     /// Number of new records seen so far.
@@ -235,6 +241,9 @@ impl Protocol {
             referrals: Referrals::default(),
             lists: ListExchange::default(),
             values: Values::default(),
+            outgoing: OutgoingMessages::default(),
+            incoming: IncomingMessages::default(),
+            outcomes: Outcomes::default(),
             bootstrap: Bootstrap::new(id, seeds, contacts, mono),
             burst: JoinBurst::default(),
             heal: Heal::new(mono),
@@ -259,6 +268,7 @@ impl Protocol {
         // The members of a shared view are known to be live.
         if member.membership.len() > 1 {
             member.remembered = Remembered::empty();
+            member.values.set_complete();
         }
         if let Some(until) = rotated {
             member.out.notify(Notification::RootRotated { until });
@@ -285,6 +295,7 @@ impl Protocol {
             return Err(refused);
         }
         self.on_time(now);
+        self.outcomes.on_event(&event);
         // Set for events that cause no work before the next deadline.
         let mut can_skip_turn = matches!(event, Event::Written { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
@@ -295,6 +306,10 @@ impl Protocol {
         }
         match event {
             Event::Datagram { from, bytes } => self.on_datagram(from, bytes, now),
+            Event::Frame { from, lane: Lane::App, bytes } => {
+                self.on_message_frame(from, bytes, now.mono);
+                can_skip_turn = self.links.contains(&from);
+            }
             Event::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
             Event::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
             Event::Dialing { member } => {
@@ -318,6 +333,10 @@ impl Protocol {
                 }
             }
             Event::Will { bytes } => self.on_will(bytes, now),
+            Event::Send { to, token, bytes } => {
+                can_skip_turn = !self.on_send(to, token, bytes, now.mono)
+            }
+            Event::SetInbox(inbox) => self.set_inbox(inbox),
             Event::Wake => {}
             Event::Command(command) => self.on_command(command, now)?,
         }
@@ -332,6 +351,9 @@ impl Protocol {
     /// deadline.
     pub fn poll_action(&mut self) -> Action<'_> {
         if !self.out.is_empty() {
+            if let Some(kind) = self.out.next_to_report() {
+                self.outcomes.on_action(kind, self.now.mono);
+            }
             return self.out.poll(None, WaitReason::Idle);
         }
         if !self.is_waiting {
@@ -393,6 +415,7 @@ impl Protocol {
         self.poll_bootstrap(now.mono);
         self.review_presumed(now.mono);
         self.poll_values(now);
+        self.poll_messages(now.mono);
         self.sweep(now);
         if self.membership.has_changed() {
             // This member has just made an accusation or joined. Update the monitored set now
@@ -414,6 +437,10 @@ impl Protocol {
             self.membership.reduce_ages(self.stalls.count(stall, now.mono), now.mono);
             self.detector.on_stall(stall);
             self.detector.on_lag(stall, self.membership.params(), now.mono);
+        }
+        let late = now.mono.since(expected);
+        if late >= STALL_REPORT_MIN {
+            self.out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
         }
         if ClockCheck::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
             planted!(ClockExpires => self.expire_by_wall_clock(now));
@@ -512,9 +539,10 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         // Links to down members help to heal a partition. Dead links close on their own.
-        let is_needed =
-            |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
-        let idle = self.links.idle(is_needed, now.mono);
+        let is_needed = |id: &MemberId| {
+            self.detector.is_neighbour(id) || self.membership.is_down(id) || self.has_messages(id)
+        };
+        let idle = self.links.idle(is_needed, self.membership.delta(), now.mono);
         if self.bootstrap.has_joined() {
             self.disconnect_all(idle, DisconnectReason::Idle);
         }
@@ -549,6 +577,8 @@ impl Protocol {
             (self.sync.next(params.delta), WaitReason::Gossip),
             (values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
+            (self.next_message_timer(), WaitReason::Message),
+            (self.outcomes.next(), WaitReason::Idle),
             (self.membership.next_expiry(), WaitReason::Lease),
             ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
             (self.persistence.next(self.new_records), WaitReason::Idle),
@@ -610,8 +640,15 @@ impl Protocol {
     fn datagram(&self, to: &MemberId, kind: Kind, token: u64) -> Datagram {
         let late_percent =
             health::report(&self.detector, to, self.membership.params(), self.now.mono);
-        let values = self.values.digest(token);
-        Datagram { kind, token, digest: self.digest.into(), late_percentage: late_percent, values }
+        let (values, lacks_values) = (self.values.digest(token), !self.values.is_complete());
+        Datagram {
+            kind,
+            token,
+            digest: self.digest.into(),
+            late_percentage: late_percent,
+            values,
+            lacks_values,
+        }
     }
 
     fn encode(&self, datagram: &Datagram) -> Vec<u8> {
@@ -668,7 +705,8 @@ impl Protocol {
 
     /// Signs and disseminates a new note if one is due.
     fn sign_note(&mut self, now: Now) {
-        let Some(draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
+        let Some(mut draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
+        draft.fields.values = self.values.promise(self.me, self.own.run(), now.mono);
         if draft.fields.rebuttal {
             mark!(R3Answer);
             self.counters.rebuttals += 1;
@@ -733,12 +771,13 @@ impl Protocol {
     /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
         let mut notifications = self.membership.take_notifications();
-        // Skip notifications for the local member's own tag changes, address changes and departure,
-        // which the application requested.
+        // The application requested these changes to the local member, and `on_command` has already
+        // reported new tags and addresses.
         notifications.retain(|notification| {
-            !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } if *member == self.me)
+            !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } | Notification::Restarted { member } if *member == self.me)
         });
-        self.remove_values(&notifications);
+        self.invalidate_values(&notifications);
+        self.fail_messages(&notifications);
         let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
         let is_alone = self.bootstrap.has_joined().then_some(is_alone);
         self.remembered.report(
@@ -753,6 +792,9 @@ impl Protocol {
             self.down_reports.close();
         }
         self.report_values();
+        while let Some(kind) = self.outcomes.take_overdue(self.now.mono) {
+            self.out.notify(Notification::Unreported(kind));
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use crate::{
         event::SetValue,
     },
     id::MemberId,
+    limits::VALUES_PUSH_MAX,
     merkle::walk::{WalkRequest, WalkResponse},
     records::values::Change,
     time::{Mono, Now},
@@ -50,6 +51,23 @@ impl Protocol {
         }
     }
 
+    pub(super) fn on_values_push(
+        &mut self,
+        from: MemberId,
+        base: u64,
+        change: &Change<'_>,
+        now: Mono,
+    ) {
+        if !self.is_monitoring() {
+            return;
+        }
+        let network = *self.trust.network();
+        let (values, mut context) = self.values(now);
+        if let Err(kind) = values.on_push(from, base, change, &network, &mut context) {
+            self.on_misbehaviour(from, kind, now);
+        }
+    }
+
     pub(super) fn on_values_ask(&mut self, from: MemberId, ask: &WalkRequest, now: Mono) {
         let (values, mut context) = self.values(now);
         values.on_walk_request(from, ask, &mut context);
@@ -70,7 +88,7 @@ impl Protocol {
     pub(super) fn on_values_digest(&mut self, from: MemberId, pong: &Datagram, now: Mono) {
         if self.is_monitoring() {
             let (values, mut context) = self.values(now);
-            values.on_pong(from, pong.token, pong.values, &mut context);
+            values.on_pong(from, pong, &mut context);
         }
     }
 
@@ -90,6 +108,13 @@ impl Protocol {
         self.publish_values(now.mono);
         let (values, mut context) = self.values(now.mono);
         values.poll(&mut context);
+        if !self.values.is_complete() {
+            let monitored = self
+                .detector
+                .monitored(self.membership.params().loss_ppm)
+                .map(|monitored| monitored.id);
+            self.values.poll_complete(monitored, &self.me, &self.membership, now.mono);
+        }
     }
 
     fn on_value_set(&mut self, received: crate::values::Received, now: Mono) {
@@ -104,10 +129,14 @@ impl Protocol {
         }
         let hash = *received.set.head().hash();
         let (values, context) = self.values(now);
-        if values.accept(received.set, &context) {
-            let to = self.push().targets(&hash, Some(from));
-            self.values.announce(&id, to, &mut self.out);
+        let Some(size) = values.accept(received.set, &context) else { return };
+        let mut to = self.push().targets(&hash, Some(from));
+        if size <= VALUES_PUSH_MAX {
+            // R22: the owner has pushed this change to its own ring neighbours.
+            let covered = self.membership.ring_neighbours(&id);
+            to.retain(|peer| *peer != id && !covered.contains(peer));
         }
+        self.values.announce(&id, to, &mut self.out);
     }
 
     fn publish_values(&mut self, now: Mono) {
@@ -115,8 +144,16 @@ impl Protocol {
         let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
         let context =
             ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
-        if let Some(hash) = values.publish(epoch, trust.network(), &mut **signer, &context) {
-            self.counters.signed += 1;
+        let base = values.number(me);
+        let Some((hash, size)) = values.publish(epoch, trust.network(), &mut **signer, &context)
+        else {
+            return;
+        };
+        self.counters.signed += 1;
+        if size <= VALUES_PUSH_MAX {
+            let (values, mut context) = self.values(now);
+            values.push(base, &mut context);
+        } else {
             let to = self.push().targets(&hash, None);
             self.values.announce(&self.me, to, &mut self.out);
         }
@@ -131,13 +168,19 @@ impl Protocol {
         values.next(&context)
     }
 
-    /// Removes the values of members whose notes were removed (R24).
-    pub(super) fn remove_values(&mut self, notifications: &[Notification]) {
+    /// Removes the values of members whose notes were removed, and hides the outdated values of
+    /// members that have returned (R24).
+    pub(super) fn invalidate_values(&mut self, notifications: &[Notification]) {
         for notification in notifications {
             if let Notification::Expired { member } | Notification::Revoked { member } =
                 notification
             {
                 self.values.remove(member);
+            } else if let Notification::Up { member, .. } | Notification::Restarted { member } =
+                notification
+                && let Some(peer) = self.membership.by_id(member).filter(|_| *member != self.me)
+            {
+                self.values.on_returned(&peer.note);
             }
         }
     }

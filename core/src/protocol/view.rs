@@ -12,7 +12,7 @@ use crate::{
     time::{Mono, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};
-use core::{fmt, net::SocketAddr};
+use core::{fmt, net::SocketAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 pub use crate::api::counters::{
@@ -77,6 +77,12 @@ impl State {
         matches!(self, Self::Live | Self::Accused)
     }
 
+    /// Returns `true` if the member is down or no longer a member. Traffic to such a member fails
+    /// immediately.
+    pub fn is_gone(self) -> bool {
+        matches!(self, Self::Down | Self::Left | Self::Expired | Self::Revoked)
+    }
+
     /// Returns `true` if accusations may skip a member in this state (R1): it is down, degraded, or
     /// no longer a member.
     pub fn is_out(self) -> bool {
@@ -103,6 +109,8 @@ pub struct MemberView {
     pub since: Mono,
     /// Epoch of the member's note.
     pub epoch: u64,
+    /// Epoch of the first note of the member's current run. It changes when the member restarts.
+    pub run: u64,
     /// The member's ring mask.
     pub mask: Mask,
     /// The member's advertised addresses.
@@ -237,15 +245,24 @@ impl View<'_> {
     /// these are the values it has set, even if peers have not received them yet. Members that are
     /// not live keep their values until they are removed from the view; use [`View::state_of`] to
     /// check.
+    ///
+    /// A member that has restarted, or is live again, has no values until a set has arrived that is
+    /// at least as new as its note (R24).
     pub fn values(&self, id: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
-        self.0.values.of(id, &self.0.me)
+        let run = self.0.membership.by_id(id).map_or(0, |peer| peer.note.run());
+        self.0.values.of(id, run, &self.0.me)
     }
 
-    /// Returns `true` once the local member has synced values with enough peers since joining
-    /// (R22). It then has all values that the network stored at that time.
+    /// Returns `true` once the local member has synced values with enough peers that have all
+    /// values themselves (R22). It then has all values that the network stored when it joined.
     pub fn has_all_values(&self) -> bool {
-        let monitored = self.monitored().count();
-        self.joined() && self.0.values.agreeing() >= self.params().contacts.min(monitored)
+        self.0.values.is_complete() || self.joined() && self.live() <= 1
+    }
+
+    /// Returns the time until the budget allows the local member to publish its pending value
+    /// changes (R21), or zero if nothing is delayed.
+    pub fn values_delay(&self) -> Duration {
+        self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
     /// Returns the sequence number of a member's latest value set, or 0 if there is none. It
@@ -428,6 +445,12 @@ impl View<'_> {
     fn member_view(&self, ix: Ix) -> MemberView {
         let members = &self.0.membership;
         let peer = members.peer(ix);
+        let (addrs, tags) = if ix == self.0.my_ix {
+            let (addrs, tags) = self.0.own.contents();
+            (addrs.to_vec(), tags)
+        } else {
+            (peer.note.addrs(), peer.note.tags())
+        };
         MemberView {
             id: peer.note.id(),
             state: self.state(ix),
@@ -438,8 +461,9 @@ impl View<'_> {
                 .min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
-            addrs: peer.note.addrs(),
-            tags: peer.note.tags().to_vec(),
+            run: peer.note.run(),
+            addrs,
+            tags: tags.to_vec(),
         }
     }
 
@@ -450,6 +474,7 @@ impl View<'_> {
             cause: None,
             since: self.0.membership.revoked_since(&id).unwrap_or_default(),
             epoch: 0,
+            run: 0,
             mask: Mask::all(self.0.membership.params().rings),
             addrs: Vec::new(),
             tags: Vec::new(),

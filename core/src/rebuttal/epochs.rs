@@ -12,6 +12,8 @@ use core::time::Duration;
 pub(super) struct Epochs {
     current: u64,
     previous: u64,
+    /// First epoch of this run, or 0 before the first note.
+    run: u64,
     /// Highest epoch seen in a validly signed note with this member's id that this process did not
     /// sign.
     foreign: u64,
@@ -43,6 +45,7 @@ impl Epochs {
         Self {
             current,
             previous: 0,
+            run: 0,
             foreign: 0,
             has_twin: false,
             jump_next: now,
@@ -54,6 +57,10 @@ impl Epochs {
 
     pub(super) fn current(&self) -> u64 {
         self.current
+    }
+
+    pub(super) fn run(&self) -> u64 {
+        self.run
     }
 
     pub(super) fn previous(&self) -> u64 {
@@ -109,6 +116,8 @@ impl Epochs {
 
     /// Advances to the epoch of the next note.
     pub(super) fn advance(&mut self, now: Now, delta: Duration) -> Reservation {
+        // After a jump, the run starts anew: it must be above the run of the other process.
+        let is_new_run = self.run == 0 || self.must_jump();
         if self.must_jump() {
             mark!(R15Jump);
             self.jump_backoff =
@@ -117,6 +126,9 @@ impl Epochs {
         }
         self.previous = self.current;
         self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
+        if is_new_run {
+            self.run = self.current;
+        }
         self.has_twin = false;
         self.reserve()
     }

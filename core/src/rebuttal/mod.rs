@@ -147,6 +147,16 @@ impl LocalNote {
         self.epochs.current()
     }
 
+    /// Returns the epoch of the first note of this run.
+    pub(crate) fn run(&self) -> u64 {
+        self.epochs.run()
+    }
+
+    /// Returns the addresses and tags that were set last, which may not be signed yet.
+    pub(crate) fn contents(&self) -> (&[SocketAddr], &[u8]) {
+        (&self.addrs, &self.tags)
+    }
+
     pub(crate) fn is_leaving(&self) -> bool {
         self.is_leaving
     }
@@ -421,6 +431,8 @@ impl LocalNote {
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),
             tags: self.tags.clone(),
+            run: Some(self.run()).filter(|run| *run != self.epoch()),
+            values: None,
         }
     }
 }

@@ -109,6 +109,14 @@ impl RunningDigest {
                 let digest = self.put(&[24, accusers.is_some().into()]).put(&member.0);
                 accusers.iter().flatten().fold(digest, |digest, accuser| digest.put(&accuser.0))
             }
+            Notification::Restarted { member } => self.put(&[25]).put(&member.0),
+            Notification::Stalled { late_ms } => self.put(&[26]).number(*late_ms),
+            Notification::Message { from, bytes } => self.put(&[27]).put(&from.0).bytes(bytes),
+            Notification::Sent { to, token, result } => {
+                let result = result.map_or_else(|error| 1 + error as u8, |()| 0);
+                self.put(&[28, result]).put(&to.0).number(*token)
+            }
+            Notification::Unreported(kind) => self.put(&[29, *kind as u8]),
             Notification::Died { member, cause } => {
                 self.put(&[23]).put(&member.0).put(&cause.encode())
             }
@@ -162,6 +170,7 @@ fn wait_reason(reason: WaitReason) -> u8 {
         WaitReason::OwnNote => 6,
         WaitReason::Contact => 7,
         WaitReason::Gossip => 8,
+        WaitReason::Message => 9,
     }
 }
 

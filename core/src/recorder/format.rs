@@ -16,10 +16,11 @@ use alloc::{borrow::Cow, vec::Vec};
 use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
-const MAGIC: [u8; 8] = *b"ifrit tr";
+/// The first bytes of every trace.
+pub const MAGIC: [u8; 8] = *b"ifrit tr";
 /// Trace format version, which also covers the encoding of events and digests. Readers reject all
 /// other versions.
-pub(super) const VERSION: u8 = 4;
+pub(super) const VERSION: u8 = 5;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;

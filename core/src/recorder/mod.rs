@@ -9,7 +9,8 @@
 //!
 //! A trace never contains the private key. It stores the signatures instead, which the replay
 //! verifies against the certificate's key and passes to the member. All other content comes from
-//! the member's peers and disk. The seed is not secret.
+//! the member's peers and disk. The seed is not secret. **A trace contains the payload of
+//! every application message sent or received, and all values**, so protect it like that data.
 //!
 //! # Format
 //!
@@ -39,6 +40,7 @@ mod format;
 mod replay;
 mod words;
 
+pub use format::MAGIC;
 pub use replay::{
     Difference, Ended, Mismatch, ReplayError, ReplayObserver, Replayed, replay, replay_observed,
 };

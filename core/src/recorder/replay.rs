@@ -6,6 +6,7 @@ use super::{
     words,
 };
 use crate::{
+    Notification,
     api::{
         action::Action,
         config::{Config, ConfigError, LocalIdentity, PersistedState},
@@ -206,6 +207,9 @@ pub trait ReplayObserver {
 
     /// Called for each action that the member emits.
     fn action(&mut self, _now: Now, _action: &Action<'_>) {}
+
+    /// Called after [`ReplayObserver::action`] for each notification, with the current view.
+    fn notification(&mut self, _now: Now, _notification: &Notification, _view: View<'_>) {}
 }
 
 struct Run<'a, 'w> {
@@ -350,15 +354,19 @@ impl<'a, 'w> Run<'a, 'w> {
         for drained in 0..wanted {
             let action = self.member.poll_action();
             self.digest.action(&action);
+            let now = self.last.as_ref().map_or(self.header.now, |(_, now, _)| *now);
             if let Some(observer) = &mut self.observer {
-                let now = self.last.as_ref().map_or(self.header.now, |(_, now, _)| *now);
                 observer.action(now, &action);
             }
             if self.describes_actions && descriptions.len() < LISTED_ACTIONS_MAX {
                 descriptions.push(words::action(&action));
             }
-            if matches!(action, Action::Wait { .. }) {
-                return (drained + 1, descriptions);
+            match (action, &mut self.observer) {
+                (Action::Wait { .. }, _) => return (drained + 1, descriptions),
+                (Action::Notify(notification), Some(observer)) => {
+                    observer.notification(now, &notification, self.member.view());
+                }
+                _ => {}
             }
         }
         (wanted, descriptions)

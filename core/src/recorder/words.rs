@@ -2,7 +2,7 @@
 
 use crate::{
     api::{
-        action::{Action, Persist},
+        action::{Action, Notification, Persist},
         event::{Command, Event},
     },
     codes,
@@ -31,6 +31,10 @@ pub(super) fn event(event: &Event<'_>) -> String {
         }
         Event::Persisted { seq } => format!("write {seq} persisted"),
         Event::Will { bytes } => with_bytes("a will", bytes),
+        Event::Send { to, token, bytes } => {
+            format!("send {} with token {token} to {}", with_bytes("a message", bytes), to.short())
+        }
+        Event::SetInbox(inbox) => format!("set the inbox to {inbox:?}"),
         Event::Wake => String::from("timer expired"),
         Event::Command(command) => format!("command: {}", self::command(command)),
     }
@@ -69,6 +73,9 @@ pub(super) fn action(action: &Action<'_>) -> String {
             format!("write {seq}: epoch ceiling {ceiling}")
         }
         Action::Persist { seq, what: Persist::Records } => format!("write {seq}: view snapshot"),
+        Action::Notify(Notification::Message { from, bytes }) => {
+            format!("deliver {} from {}", with_bytes("a message", bytes), from.short())
+        }
         Action::Notify(notification) => format!("notify {notification:?}"),
         Action::Wait { until: Some(until), reason } => {
             format!("wait until {} ns for {reason:?}", until.0)
@@ -104,8 +111,11 @@ fn frame(bytes: &[u8]) -> String {
         Some(&codes::FRAME_NO_NEWS) => "a no-updates response",
         Some(&codes::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&codes::FRAME_VALUES_WANT) => "a request for values",
-        Some(&codes::FRAME_VALUES) => "values",
+        Some(&(codes::FRAME_VALUES | codes::FRAME_VALUES_PUSH)) => "values",
         Some(&codes::FRAME_VALUES_ASK | &codes::FRAME_VALUES_TELL) => "a value sync message",
+        Some(&(codes::FRAME_MESSAGE | codes::FRAME_MESSAGE_PART)) => "message data",
+        Some(&codes::FRAME_MESSAGE_ACCEPTED) => "a message acknowledgement",
+        Some(&codes::FRAME_MESSAGE_REFUSED) => "a message refusal",
         _ => "an unknown frame",
     };
     with_bytes(name, bytes)

@@ -4,7 +4,7 @@ use crate::{
     codes::{BODY_BROADCAST, BODY_VERSION},
     crypto::{Signature, Signed},
     id::MemberId,
-    limits::BROADCAST_MAX,
+    limits::{BROADCAST_MAX, NAME_MAX},
     params::NetworkParams,
     read::Reader,
     time::Wall,
@@ -23,7 +23,8 @@ pub struct RunId {
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
 ///
 /// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time
-/// `u64`, length `u32`, bytes. Integers are big-endian.
+/// `u64`, length `u32`, bytes, and the name (UTF-8, possibly empty) up to the end. Integers are
+/// big-endian.
 ///
 /// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not
 /// expire, so without a timestamp an attacker could replay a broadcast years later to members that
@@ -33,6 +34,8 @@ pub struct BroadcastMessage {
     run_id: RunId,
     sequence: u64,
     at: Wall,
+    /// Length of the payload.
+    len: usize,
     signed: Signed,
 }
 
@@ -55,16 +58,16 @@ const BYTES_AT: usize = 2 + 8 + 32 + 8 + 8 + 8 + 4;
 
 impl BroadcastMessage {
     /// Maximum encoded size in bytes.
-    pub const MAX: usize = BYTES_AT + BROADCAST_MAX + Signed::SIGNATURE;
+    pub const MAX: usize = BYTES_AT + BROADCAST_MAX + NAME_MAX + Signed::SIGNATURE;
 
-    /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`. `sign` is called
-    /// with the body.
+    /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`, addressed to a
+    /// name of at most [`NAME_MAX`] bytes. `sign` is called with the body.
     pub fn new(
         network: &NetworkParams,
         run_id: RunId,
         sequence: u64,
         at: Wall,
-        bytes: &[u8],
+        (name, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
     ) -> Self {
         let mut out = Vec::with_capacity(BYTES_AT + bytes.len() + Signed::SIGNATURE);
@@ -76,10 +79,11 @@ impl BroadcastMessage {
         out.extend(at.0.to_be_bytes());
         out.extend((bytes.len() as u32).to_be_bytes());
         out.extend_from_slice(bytes);
+        out.extend_from_slice(name.as_bytes());
         let signature = sign(&out);
         out.extend(signature.0);
         let signed = Signed::from_bytes(&out).expect("buffer includes a signature");
-        Self { run_id, sequence, at, signed }
+        Self { run_id, sequence, at, len: bytes.len(), signed }
     }
 
     /// Parses `body ‖ signature`. Does not check the signature.
@@ -100,9 +104,9 @@ impl BroadcastMessage {
             [BODY_VERSION, BODY_BROADCAST, ..] => {}
             _ => return Err(BroadcastMessageError::Malformed),
         }
-        let (run_id, sequence, at) =
+        let (run_id, sequence, at, len) =
             parse_fields(&signed.body()[10..]).ok_or(BroadcastMessageError::Malformed)?;
-        Ok(Self { run_id, sequence, at, signed })
+        Ok(Self { run_id, sequence, at, len, signed })
     }
 
     /// Returns the author and its run.
@@ -122,7 +126,13 @@ impl BroadcastMessage {
 
     /// Returns the application payload.
     pub fn bytes(&self) -> &[u8] {
-        &self.signed.body()[BYTES_AT..]
+        &self.signed.body()[BYTES_AT..][..self.len]
+    }
+
+    /// Returns the name to which the broadcast is addressed, which is empty by default.
+    pub fn name(&self) -> &str {
+        // Both constructors guarantee valid UTF-8.
+        core::str::from_utf8(&self.signed.body()[BYTES_AT + self.len..]).unwrap_or_default()
     }
 
     /// Returns the body and signature in wire format.
@@ -132,15 +142,15 @@ impl BroadcastMessage {
 }
 
 /// Parses the fields. Rejects the sequence number `u64::MAX`, which has no successor.
-fn parse_fields(rest: &[u8]) -> Option<(RunId, u64, Wall)> {
+fn parse_fields(rest: &[u8]) -> Option<(RunId, u64, Wall, usize)> {
     let mut reader = Reader::new(rest);
     let run_id = RunId { author: MemberId(reader.array()?), run: reader.u64()? };
     let sequence = reader.u64().filter(|sequence| *sequence < u64::MAX)?;
     let at = Wall(reader.u64()?);
     let len = u32::from_be_bytes(reader.array()?) as usize;
     reader.take(len)?;
-    reader.end()?;
-    Some((run_id, sequence, at))
+    let name = core::str::from_utf8(reader.rest()).ok()?;
+    (len <= BROADCAST_MAX && name.len() <= NAME_MAX).then_some((run_id, sequence, at, len))
 }
 
 #[cfg(test)]
@@ -164,9 +174,10 @@ mod tests {
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
         let run_id = RunId { author: MemberId([1; 32]), run: 9 };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
-            let message = BroadcastMessage::new(&network(1), run_id, 3, Wall(5), &bytes, |body| {
-                signer.sign(body)
-            });
+            let message =
+                BroadcastMessage::new(&network(1), run_id, 3, Wall(5), ("chat", &bytes), |body| {
+                    signer.sign(body)
+                });
             assert!(message.signed().verify(&P256Verifier, &signer.public_key()));
             assert_eq!((message.at(), message.bytes()), (Wall(5), &bytes[..]));
             let encoded = message.signed().bytes();
@@ -191,9 +202,10 @@ mod tests {
                 Err(BroadcastMessageError::NewerVersion)
             );
         }
-        let last = BroadcastMessage::new(&network(1), run_id, u64::MAX, Wall(5), b"", |body| {
-            signer.sign(body)
-        });
+        let last =
+            BroadcastMessage::new(&network(1), run_id, u64::MAX, Wall(5), ("", b""), |body| {
+                signer.sign(body)
+            });
         assert_eq!(
             BroadcastMessage::parse(last.signed().bytes(), &network(1)),
             Err(BroadcastMessageError::Malformed)

@@ -21,6 +21,10 @@ const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DEGRADED | FLAG_REBUTTAL | FLAG_WILL
 
 /// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
+/// Field number of the run. Omitted from the first note of a run.
+const FIELD_RUN: u8 = 2;
+/// Field number of the current value set's sequence number. Omitted if there is no set.
+const FIELD_VALUES: u8 = 3;
 
 /// The fields of a note.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +48,11 @@ pub struct NoteFields {
     pub addrs: Vec<SocketAddr>,
     /// Application data, at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
+    /// Epoch of the first note of the owner's current run, or `None` if this is that note.
+    pub run: Option<u64>,
+    /// Sequence number of the set that holds the owner's current values, which may not be signed
+    /// yet (R24). `None` if the owner has no set.
+    pub values: Option<u64>,
 }
 
 impl NoteFields {
@@ -62,6 +71,11 @@ impl NoteFields {
         }
         out.extend((self.tags.len() as u16).to_be_bytes());
         out.extend_from_slice(&self.tags);
+        for (field, value) in [(FIELD_RUN, self.run), (FIELD_VALUES, self.values)] {
+            if let Some(value) = value {
+                write_number(field, value, &mut out);
+            }
+        }
         out
     }
 
@@ -91,6 +105,23 @@ impl NoteFields {
         flag(self.leaving, FLAG_LEAVING)
             | flag(self.degraded, FLAG_DEGRADED)
             | flag(self.rebuttal, FLAG_REBUTTAL)
+    }
+}
+
+fn write_number(field: u8, value: u64, out: &mut Vec<u8>) {
+    out.extend([field, 8]);
+    out.extend(value.to_be_bytes());
+}
+
+/// Returns the value of the first 8-byte extension field with the given number.
+fn read_number(field: u8, fields: &[u8]) -> Option<u64> {
+    let mut reader = Reader::new(fields);
+    loop {
+        let (number, len) = (reader.u8()?, usize::from(reader.u8()?));
+        if (number, len) == (field, 8) {
+            return reader.u64();
+        }
+        reader.take(len)?;
     }
 }
 
@@ -246,6 +277,9 @@ impl Note {
             body[EPOCH_AT..FLAGS_AT]
                 .copy_from_slice(&self.epoch().saturating_add(number).to_be_bytes());
             body[FLAGS_AT] = FLAG_LEAVING | FLAG_WILL;
+            if self.number(FIELD_RUN).is_none() {
+                write_number(FIELD_RUN, self.epoch(), &mut body);
+            }
             body.extend([FIELD_CAUSE, Cause::LEN as u8]);
             body.extend(cause.encode());
             (cause, Signed::sign(&body, &mut *signer))
@@ -265,6 +299,22 @@ impl Note {
     /// Returns the application data.
     pub fn tags(&self) -> &[u8] {
         self.tail().map_or(&[], |(_, tags)| tags)
+    }
+
+    /// Returns the epoch of the first note of the owner's run. It changes when the owner restarts.
+    pub fn run(&self) -> u64 {
+        self.number(FIELD_RUN).unwrap_or_else(|| self.epoch())
+    }
+
+    /// Returns the lowest sequence number of a value set that is at least as new as this note.
+    pub(crate) fn values(&self) -> u64 {
+        self.number(FIELD_VALUES).unwrap_or(0)
+    }
+
+    fn number(&self, field: u8) -> Option<u64> {
+        let mut reader = Reader::new(&self.signed.body()[MASK_AT + usize::from(self.mask_len)..]);
+        read_tail(&mut reader)?;
+        read_number(field, reader.rest())
     }
 
     /// Decodes the addresses and tags. Always returns `Some`, because the body has already been
@@ -292,6 +342,7 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     let flags = reader.u8()?;
     let mask = Mask::read(reader.take(usize::from(network.rings).div_ceil(8))?);
     let (addrs, tags) = read_tail(&mut reader)?;
+    let fields = reader.rest();
     let last = read_last_field(reader)?;
     let is_will =
         flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
@@ -308,6 +359,8 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
         mask,
         addrs,
         tags: tags.to_vec(),
+        run: read_number(FIELD_RUN, fields),
+        values: read_number(FIELD_VALUES, fields),
     })
 }
 
@@ -362,6 +415,8 @@ mod tests {
             mask: Mask::all(RINGS),
             addrs: Vec::new(),
             tags: tags.to_vec(),
+            run: None,
+            values: None,
         };
         let later = fields(b"web").sign_as(true, &network, &mut signer);
         let note = Note::parse(later.signed().bytes(), &network).expect("valid note");

@@ -207,9 +207,8 @@ pub(crate) struct ValueSet {
 }
 
 impl ValueSet {
-    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing
-    /// has changed. If `previous` is `None`, peers receive the full set, because their state is
-    /// unknown.
+    /// Signs a set with the given pairs as the successor of `previous`. If `previous` is `None`,
+    /// peers receive the full set, because their state is unknown.
     pub(crate) fn sign<'a>(
         network: &NetworkParams,
         owner: &MemberId,
@@ -217,7 +216,7 @@ impl ValueSet {
         previous: Option<&Self>,
         pairs: impl Iterator<Item = (&'a str, &'a [u8])>,
         signer: &mut dyn Signer,
-    ) -> Option<Self> {
+    ) -> Self {
         let stored = previous.and_then(|previous| read(&previous.pairs)).unwrap_or_default();
         // Keys that are no longer present become tombstones.
         let tombstones = stored.iter().map(|pair| match pair.value {
@@ -230,9 +229,6 @@ impl ValueSet {
             let same = same.ok().filter(|pair| pair.value == Some(value));
             all.insert(key, same.unwrap_or(Pair { key, number, value: Some(value) }));
         }
-        if previous.is_some() && all.values().all(|pair| pair.number < number) {
-            return None;
-        }
         let is_removed = |pair: &&Pair<'_>| pair.value.is_none();
         let removed: usize =
             all.values().filter(is_removed).map(|pair| pair.key.len() + PAIR_OVERHEAD).sum();
@@ -242,7 +238,7 @@ impl ValueSet {
             floor = number;
         }
         let pairs = write(all.values());
-        Some(Self { head: Head::sign(network, owner, (number, floor), &pairs, signer), pairs })
+        Self { head: Head::sign(network, owner, (number, floor), &pairs, signer), pairs }
     }
 
     /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match
@@ -338,7 +334,7 @@ mod tests {
 
     type Pairs = BTreeMap<String, Vec<u8>>;
 
-    fn sign(number: u64, previous: Option<&ValueSet>, pairs: &Pairs) -> Option<ValueSet> {
+    fn sign(number: u64, previous: Option<&ValueSet>, pairs: &Pairs) -> ValueSet {
         let pairs = pairs.iter().map(|(key, value)| (key.as_str(), &value[..]));
         ValueSet::sign(&network(), &OWNER, number, previous, pairs, &mut signer())
     }
@@ -368,7 +364,7 @@ mod tests {
                     Some(value) => drop(pairs.insert(key, vec![value; 3])),
                     None => drop(pairs.remove(&key)),
                 }
-                own = sign(number, own.as_ref(), &pairs).or(own);
+                own = Some(sign(number, own.as_ref(), &pairs));
                 if is_read && let Some(own) = &own {
                     stored = if stored.as_ref() == Some(own) { stored } else { receive(own, stored.as_ref()).1 };
                     prop_assert_eq!(stored.as_ref(), Some(own));
@@ -388,11 +384,10 @@ mod tests {
     #[test]
     fn r18_signature_covers_entire_set() {
         let pairs = Pairs::from([("a".into(), vec![1]), ("b".into(), vec![])]);
-        let set = sign(5, None, &pairs).expect("first set is always signed");
+        let set = sign(5, None, &pairs);
         let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
         assert!(head.signed().verify(&P256Verifier, &signer().public_key()));
         assert_eq!((head.owner(), head.version()), (OWNER, set.head.version()));
-        assert_eq!(sign(6, Some(&set), &pairs), None, "unchanged set should not be signed");
         let with = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut pairs = set.pairs.clone();
             change(&mut pairs);
@@ -419,12 +414,12 @@ mod tests {
     #[test]
     fn r20_deltas_are_small_and_tombstones_are_bounded() {
         let mut pairs: Pairs = (0..100).map(|n| (format!("{n:03}"), vec![0; 100])).collect();
-        let mut own = sign(5, None, &pairs).expect("first set is always signed");
+        let mut own = sign(5, None, &pairs);
         for number in 6..2_000 {
             let stored = own.clone();
             pairs.insert(format!("job/{number}"), vec![0; 20]);
             pairs.remove(&format!("job/{}", number - 1));
-            own = sign(number, Some(&own), &pairs).expect("pairs have changed");
+            own = sign(number, Some(&own), &pairs);
             let (bytes, received) = receive(&own, Some(&stored));
             assert_eq!(received.as_ref(), Some(&own));
             assert_eq!(own.update_size(Some(&stored)), bytes);

@@ -138,7 +138,7 @@ mod tests {
         );
         let (mut store, limit) =
             (SetStore::default(), RateLimit::every(10, Duration::from_secs(1)));
-        store.put(id(1), set.expect("first set is always signed"), 10, limit, Mono(0));
+        store.put(id(1), set, 10, limit, Mono(0));
         assert!(store.remove(&id(1)));
         store.sweep(Mono(0));
         assert!(store.is_rate_limited(&id(1), limit, Mono(0)));

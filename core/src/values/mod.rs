@@ -2,7 +2,9 @@
 //!
 //! **Dissemination.** The owner signs a new version of its entire set and announces it to a few
 //! neighbours. Each neighbour requests a delta against its own version from the first announcer,
-//! merges it into its copy, verifies the signed hash, and announces the new version in turn. As
+//! merges it into its copy, verifies the signed hash, and announces the new version in turn.
+//! Most of that work is per packet, so a small change is pushed to all the owner's ring neighbours
+//! instead, and announced only to members beyond them. As
 //! with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of
 //! all sets, and members whose digests differ compare their sets. A new member starts without any
 //! sets, so its first comparison finds all of them.
@@ -12,6 +14,7 @@
 //! only their own. Received sets are processed only when no records are queued, so values never
 //! delay accusations or rebuttals.
 
+mod completeness;
 mod held;
 mod own;
 mod requests;
@@ -37,15 +40,17 @@ use crate::{
     },
     params::NetworkParams,
     rate_limit::{RateLimit, TokenBucket},
+    records::note::Note,
     records::values::{Change, Head, HeadError, SetVersion, ValueSet},
     seed::Rng,
     time::Mono,
-    wire::{AdvertisedSet, Frame, ValuesDigest},
+    wire::{AdvertisedSet, Datagram, Frame, ValuesDigest},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use completeness::Completeness;
 use core::time::Duration;
 use held::SetStore;
 use own::LocalValues;
@@ -61,15 +66,16 @@ pub(crate) struct Values {
     /// Deadline of the current comparison. No new comparison starts before then, unless this one
     /// and its requests have completed.
     walk_deadline: Mono,
-    /// Peer of the last completed comparison, while the resulting requests are in progress.
-    compared: Option<MemberId>,
+    /// Peer of the last completed comparison, and whether it had all values, while the resulting
+    /// requests are in progress.
+    compared: Option<(MemberId, bool)>,
     /// Bytes spent on comparisons.
     walked: TokenBucket,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
-    /// Peers from which this member needs no further sets. Capped at the number of contacts
-    /// required to join (R16).
-    agreeing: BTreeSet<MemberId>,
+    completeness: Completeness,
+    /// For members that have returned with newer values, the lowest set that may be shown (R24).
+    required: BTreeMap<MemberId, u64>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
     /// Members that signed two sets with the same sequence number since the last
@@ -81,6 +87,8 @@ pub(crate) struct Values {
 #[derive(Debug)]
 struct Walk {
     peer: MemberId,
+    /// Whether the peer had all values when the comparison began, and none of them was skipped.
+    is_peer_complete: bool,
     /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
     /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting
@@ -99,22 +107,19 @@ pub(crate) struct ValuesContext<'a> {
     pub(crate) now: Mono,
 }
 
+/// Returns the rate limit that peers apply to each owner (R21).
+fn owner_limit(members: &Membership) -> RateLimit {
+    let period = Duration::from_secs(members.byzantine_max());
+    RateLimit { burst: VALUES_BURST, tokens: VALUES_RATE, period }
+}
+
+/// Returns the rate limit for publishing local changes (R21).
+fn publish_limit(members: &Membership) -> RateLimit {
+    let owner = owner_limit(members);
+    RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
+}
+
 impl ValuesContext<'_> {
-    /// Returns the rate limit that peers apply to each owner (R21).
-    fn owner_limit(&self) -> RateLimit {
-        RateLimit {
-            burst: VALUES_BURST,
-            tokens: VALUES_RATE,
-            period: Duration::from_secs(self.members.byzantine_max()),
-        }
-    }
-
-    /// Returns the rate limit for publishing local changes (R21).
-    fn publish_limit(&self) -> RateLimit {
-        let owner = self.owner_limit();
-        RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
-    }
-
     /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four
     /// times the peer's share of the changes that correct members may make.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
@@ -143,6 +148,28 @@ pub(crate) struct Received {
     others: Vec<MemberId>,
 }
 
+/// Parses a received set or delta. Returns `Ok(None)` if it is from a later version or another
+/// network.
+fn parse(
+    from: MemberId,
+    change: &Change<'_>,
+    network: &NetworkParams,
+) -> Result<Option<SetResponse>, Misbehaviour> {
+    if change.pairs.len() > VALUES_MAX + VALUES_REMOVED_MAX {
+        return Err(Misbehaviour::TooLarge);
+    }
+    match Head::parse(change.head, network) {
+        Ok(head) => Ok(Some(SetResponse {
+            from,
+            head,
+            is_whole: change.is_whole,
+            pairs: change.pairs.to_vec(),
+        })),
+        Err(HeadError::Foreign) => Ok(None),
+        Err(HeadError::Malformed) => Err(Misbehaviour::Malformed),
+    }
+}
+
 impl Values {
     // ---- local values ----
 
@@ -157,17 +184,36 @@ impl Values {
         }
     }
 
+    /// Returns the number of the set that holds the current values, for the next note (R24). If
+    /// that set is not signed yet, it will be, even if the pending changes cancel out.
+    pub(crate) fn promise(&mut self, me: MemberId, run: u64, now: Mono) -> Option<u64> {
+        if self.local.expire(now) {
+            self.changed.insert(me);
+        }
+        let last = self.store.get(&me)?.head().version().number;
+        if !self.local.is_stale() && last >= run {
+            return Some(last);
+        }
+        self.local.promise();
+        Some(last.saturating_add(1))
+    }
+
+    /// Returns the time until the rate limit allows the pending changes to be signed (R21).
+    pub(crate) fn delay(&self, members: &Membership, now: Mono) -> Duration {
+        self.local.next_signature(publish_limit(members)).map_or(Duration::ZERO, |at| at.since(now))
+    }
+
     /// Signs a new set if the values have changed and the rate limit allows it (R23). Its sequence
     /// number is at least `epoch`, which no earlier run has reached, and exceeds that of any set
-    /// stored by peers. Returns the hash of the set if it must be announced.
+    /// stored by peers. Returns the hash of the set and the size of the change.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
         network: &NetworkParams,
         signer: &mut dyn Signer,
         ctx: &ValuesContext<'_>,
-    ) -> Option<Hash> {
-        let (me, limit, now) = (ctx.me, ctx.publish_limit(), ctx.now);
+    ) -> Option<(Hash, usize)> {
+        let (me, limit, now) = (ctx.me, publish_limit(ctx.members), ctx.now);
         if self.local.expire(now) {
             self.changed.insert(me);
         }
@@ -180,19 +226,33 @@ impl Values {
         // This can only overflow if another process with this member's key has used the maximum
         // sequence number.
         let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
+        let has_changed = previous.is_none_or(|previous| !previous.iter().eq(self.local.iter()));
+        let number = number.filter(|_| has_changed || self.local.is_promised());
         let sign =
             |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
-        let Some(set) = number.and_then(sign) else {
+        let Some(set) = number.map(sign) else {
             self.local.on_unchanged();
             return None;
         };
-        let (hash, cost) = (*set.head().hash(), VALUES_CHANGE + set.update_size(previous));
+        let (hash, size) = (*set.head().hash(), set.update_size(previous));
+        let cost = VALUES_CHANGE + size;
         self.local.on_signed(cost, limit, now);
         self.store.put(me, set, cost, limit, now);
-        Some(hash)
+        Some((hash, size))
     }
 
     // ---- announcements and requests ----
+
+    /// Pushes the change since this member's set number `base` to all ring neighbours (R22).
+    pub(crate) fn push(&self, base: u64, ctx: &mut ValuesContext<'_>) {
+        let Some(set) = self.store.get(&ctx.me) else { return };
+        let frame = Frame::ValuesPush(base, set.change_since(base)).encode();
+        for peer in ctx.neighbours.iter() {
+            if ctx.out.queued(peer, Lane::Sync) < VALUES_LANE_MAX {
+                ctx.out.send(*peer, Lane::Sync, frame.clone());
+            }
+        }
+    }
 
     /// Announces the current version of a set to the given peers.
     pub(crate) fn announce(&self, id: &MemberId, to: Vec<MemberId>, out: &mut Outbox) {
@@ -244,13 +304,10 @@ impl Values {
         is_announced: bool,
         ctx: &mut ValuesContext<'_>,
     ) {
-        let (is_known, limit, now) = (ctx.members.ix(&id).is_some(), ctx.owner_limit(), ctx.now);
-        if !is_known
-            || self.store.is_rate_limited(&id, limit, now)
-            || self.requests.is_penalised(&from, now)
-        {
+        if !self.may_fetch(&id, &from, ctx) {
             return;
         }
+        let (limit, now) = (owner_limit(ctx.members), ctx.now);
         if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
             let others = ctx.neighbours.iter().filter(|peer| **peer != from);
             let at = ctx.rng.below(ctx.neighbours.len() as u64);
@@ -259,6 +316,13 @@ impl Values {
             }
         }
         self.requests.add(id, from, is_announced);
+    }
+
+    /// Returns `true` if a new set of `id` may be taken from the peer `from` (R21, R22).
+    fn may_fetch(&self, id: &MemberId, from: &MemberId, ctx: &ValuesContext<'_>) -> bool {
+        ctx.members.ix(id).is_some()
+            && !self.store.is_rate_limited(id, owner_limit(ctx.members), ctx.now)
+            && !self.requests.is_penalised(from, ctx.now)
     }
 
     /// Sends a peer the changes it is missing, or reports that there are none, subject to its rate
@@ -305,10 +369,10 @@ impl Values {
     /// Requests announced sets that are missing locally.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
         if self.requests.is_idle() {
-            if let Some(peer) = self.compared.take()
+            if let Some((peer, is_peer_complete)) = self.compared.take()
                 && !self.requests.is_penalised(&peer, ctx.now)
             {
-                self.agree(peer, ctx);
+                self.completeness.on_agreement(&peer, is_peer_complete);
             }
             return;
         }
@@ -331,18 +395,35 @@ impl Values {
         change: &Change<'_>,
         network: &NetworkParams,
     ) -> Result<(), Misbehaviour> {
-        if change.pairs.len() > VALUES_MAX + VALUES_REMOVED_MAX {
-            return Err(Misbehaviour::TooLarge);
+        if let Some(response) = parse(from, change, network)? {
+            self.requests.on_response(response);
         }
-        match Head::parse(change.head, network) {
-            Ok(head) => {
-                let (is_whole, pairs) = (change.is_whole, change.pairs.to_vec());
-                self.requests.on_response(SetResponse { from, head, is_whole, pairs });
-                Ok(())
-            }
-            Err(HeadError::Foreign) => Ok(()),
-            Err(HeadError::Malformed) => Err(Misbehaviour::Malformed),
+        Ok(())
+    }
+
+    /// Buffers a change that its owner has pushed. A change that does not apply to the stored set,
+    /// or exceeds a limit, counts as an announcement.
+    pub(crate) fn on_push(
+        &mut self,
+        from: MemberId,
+        base: u64,
+        change: &Change<'_>,
+        network: &NetworkParams,
+        ctx: &mut ValuesContext<'_>,
+    ) -> Result<(), Misbehaviour> {
+        let Some(push) = parse(from, change, network)? else { return Ok(()) };
+        if push.head.owner() != from {
+            return Err(Misbehaviour::Malformed);
         }
+        let stored = self.store.version(&from);
+        if push.head.version() <= stored || !self.may_fetch(&from, &from, ctx) {
+            return Ok(());
+        }
+        let applies = push.is_whole || stored.number == base;
+        if !self.requests.on_push(push, applies, ctx.now) {
+            self.add_request(from, from, true, ctx);
+        }
+        Ok(())
     }
 
     /// Returns the next set whose signature must be verified, or an error identifying a peer whose
@@ -402,25 +483,28 @@ impl Values {
         self.request_from_others(received.set.head().owner(), received.others, ctx);
     }
 
-    /// Stores a set with a valid signature. Returns `true` if it should be announced. Sets are not
-    /// announced while many are still missing, because this member is then catching up and its
-    /// peers already have them.
-    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> bool {
+    /// Stores a set with a valid signature. Returns the size of the change if it should be
+    /// announced. Sets are not announced while many are still missing, because this member is then
+    /// catching up and its peers already have them.
+    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> Option<usize> {
         let id = set.head().owner();
         if id == ctx.me {
-            planted!(OldRunKept => return false);
+            planted!(OldRunKept => return None);
             // R23: signed by an earlier run, or by another process with this member's key.
             self.local.on_foreign(set.head().version().number);
-            return false;
+            return None;
         }
         let number = set.head().version().number;
         if self.store.version(&id).number == number {
             self.equivocations.insert(id, number);
         }
-        let cost = VALUES_CHANGE + set.update_size(self.store.get(&id));
-        self.store.put(id, set, cost, ctx.owner_limit(), ctx.now);
+        let size = set.update_size(self.store.get(&id));
+        self.store.put(id, set, VALUES_CHANGE + size, owner_limit(ctx.members), ctx.now);
+        if self.required.get(&id).is_some_and(|required| number >= *required) {
+            self.required.remove(&id);
+        }
         self.changed.insert(id);
-        self.requests.queued() < BULK
+        (self.requests.queued() < BULK).then_some(size)
     }
 
     // ---- comparisons ----
@@ -438,23 +522,19 @@ impl Values {
 
     /// Handles the values digest in a pong. If it differs, starts a comparison, with at most one
     /// peer at a time (R22).
-    pub(crate) fn on_pong(
-        &mut self,
-        from: MemberId,
-        token: u64,
-        advertised: ValuesDigest,
-        ctx: &mut ValuesContext<'_>,
-    ) {
+    pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &mut ValuesContext<'_>) {
+        let (token, advertised, is_peer_complete) = (pong.token, pong.values, !pong.lacks_values);
+        self.completeness.on_pong(from, is_peer_complete);
         // Once the deadline passes, another peer gets a turn, even if the current peer keeps
         // announcing sets.
         let has_time = self.walk_deadline > ctx.now;
-        if !has_time {
-            self.requests.end_comparison();
+        if !has_time && self.requests.end_comparison() {
+            self.compared = None;
         }
         let is_busy = has_time && (self.walk.is_some() || !self.requests.is_idle());
         let local = self.digest(token);
         if advertised == local {
-            self.agree(from, ctx);
+            self.completeness.on_agreement(&from, is_peer_complete);
         }
         let is_equal = advertised == ValuesDigest::default() || advertised == local;
         let may_walk = self.walked.has(1, ctx.walk_limit(), ctx.now)
@@ -464,17 +544,31 @@ impl Values {
             self.compared = None;
             let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
             self.request_nodes(
-                Walk { peer: from, frontier, budget: WALK_MAX + ctx.members.len() },
+                Walk {
+                    peer: from,
+                    is_peer_complete,
+                    frontier,
+                    budget: WALK_MAX + ctx.members.len(),
+                },
                 ctx,
             );
         }
     }
 
-    /// Records that a peer has the same sets.
-    fn agree(&mut self, peer: MemberId, ctx: &ValuesContext<'_>) {
-        if self.agreeing.len() < ctx.members.params().contacts {
-            self.agreeing.insert(peer);
-        }
+    /// Checks whether this member has synced all values (R22).
+    pub(crate) fn poll_complete(
+        &mut self,
+        monitored: impl Iterator<Item = MemberId>,
+        me: &MemberId,
+        members: &Membership,
+        now: Mono,
+    ) {
+        let is_oldest = || {
+            let age = |ix| (members.peer(ix).note.run(), members.id(ix));
+            let mine = members.ix(me).map(age);
+            members.iter().all(|(_, ix)| !members.is_live(ix) || Some(age(ix)) >= mine)
+        };
+        self.completeness.poll(monitored, is_oldest, members.params(), now);
     }
 
     /// Requests nodes from the end of the frontier. A depth-first walk keeps the frontier short.
@@ -512,11 +606,12 @@ impl Values {
         self.walked.take(bytes as u64, ctx.walk_limit(), ctx.now);
         let differences = self.store.compare(response);
         for id in &differences.members {
+            walk.is_peer_complete &= self.may_fetch(id, &from, ctx);
             self.add_request(*id, from, false, ctx);
         }
         walk.frontier.extend(differences.deeper);
         if walk.frontier.is_empty() {
-            self.compared = Some(from);
+            self.compared = Some((from, walk.is_peer_complete));
         } else if walk.budget > 0 && self.walk_deadline > ctx.now {
             self.request_nodes(walk, ctx);
         }
@@ -526,8 +621,21 @@ impl Values {
 
     /// Drops the values of a removed member (R24).
     pub(crate) fn remove(&mut self, id: &MemberId) {
+        self.required.remove(id);
         if self.store.remove(id) {
             self.changed.insert(*id);
+        }
+    }
+
+    /// Hides the stored set of a member that has restarted or is live again, if its `note` shows
+    /// that the set is out of date (R24).
+    pub(crate) fn on_returned(&mut self, note: &Note) {
+        let (id, required) = (note.id(), note.values().max(note.run()));
+        let stored = self.store.get(&id).map(|set| set.head().version().number);
+        // Without a stored set, a peer may still supply an outdated one.
+        if stored.map_or_else(|| note.values() > 0, |number| number < required) {
+            self.required.insert(id, required);
+            self.changed.extend(stored.map(|_| id));
         }
     }
 
@@ -547,17 +655,29 @@ impl Values {
         core::mem::take(&mut self.equivocations)
     }
 
-    /// Iterates over a member's keys and values, sorted by key.
-    pub(crate) fn of(&self, id: &MemberId, me: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
+    /// Iterates over a member's keys and values, sorted by key. A set from before the member's
+    /// current `run`, or from before its return, counts as empty (R24).
+    pub(crate) fn of(
+        &self,
+        id: &MemberId,
+        run: u64,
+        me: &MemberId,
+    ) -> impl Iterator<Item = (&str, &[u8])> {
         let own = (id == me).then(|| self.local.iter());
-        let others = if id == me { None } else { self.store.get(id).map(ValueSet::iter) };
+        let is_current =
+            |set: &&ValueSet| set.head().version().number >= run && !self.required.contains_key(id);
+        let others =
+            self.store.get(id).filter(|set| id != me && is_current(set)).map(ValueSet::iter);
         own.into_iter().flatten().chain(others.into_iter().flatten())
     }
 
-    /// Returns the number of peers with the same sets as this member, capped at the number of
-    /// contacts required to join.
-    pub(crate) fn agreeing(&self) -> usize {
-        self.agreeing.len()
+    pub(crate) fn is_complete(&self) -> bool {
+        self.completeness.is_complete()
+    }
+
+    /// Declares that there is nothing to sync, for a member that starts from a shared view.
+    pub(crate) fn set_complete(&mut self) {
+        self.completeness.set_complete();
     }
 
     /// Returns the sequence number of a member's set, or 0 if it has none.
@@ -573,6 +693,6 @@ impl Values {
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let requests = self.requests.next(ctx.members.delta(), ctx.now);
-        self.local.next(ctx.publish_limit()).into_iter().chain(requests).min()
+        self.local.next(publish_limit(ctx.members)).into_iter().chain(requests).min()
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct LocalValues {
     /// Whether a new set must be signed, because the pairs changed or peers have a set that this
     /// run did not sign.
     is_stale: bool,
+    /// Whether a note has announced the next set, which must then be signed (R24).
+    is_promised: bool,
     /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
@@ -89,6 +91,24 @@ impl LocalValues {
         (self.foreign > 0 && self.foreign >= last).then_some(self.foreign)
     }
 
+    pub(super) fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
+    pub(super) fn promise(&mut self) {
+        self.is_stale = true;
+        self.is_promised = true;
+    }
+
+    pub(super) fn is_promised(&self) -> bool {
+        self.is_promised
+    }
+
+    /// Returns the earliest time at which the pending changes can be signed, if there are any.
+    pub(super) fn next_signature(&self, limit: RateLimit) -> Option<Mono> {
+        self.is_stale.then(|| self.spent.ready_at(1, limit))
+    }
+
     pub(super) fn is_due(&self, limit: RateLimit, now: Mono) -> bool {
         self.is_stale && self.spent.has(1, limit, now)
     }
@@ -96,6 +116,7 @@ impl LocalValues {
     /// Records that the current pairs were signed, at a cost of `cost` bytes.
     pub(super) fn on_signed(&mut self, cost: usize, limit: RateLimit, now: Mono) {
         self.is_stale = false;
+        self.is_promised = false;
         self.spent.take(cost as u64, limit, now);
     }
 
@@ -106,8 +127,7 @@ impl LocalValues {
 
     /// Returns the time at which the next pair expires or the next set can be signed.
     pub(super) fn next(&self, limit: RateLimit) -> Option<Mono> {
-        let signs = self.is_stale.then(|| self.spent.ready_at(1, limit));
-        self.expires.into_iter().chain(signs).min()
+        self.expires.into_iter().chain(self.next_signature(limit)).min()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {

@@ -37,6 +37,8 @@ struct Request {
     has_none: bool,
     response: Option<SetResponse>,
     failed_delta: Option<FailedDelta>,
+    /// Whether the owner has since pushed a change, which the response may not include.
+    is_outdated: bool,
 }
 
 /// A received full set or delta.
@@ -68,7 +70,15 @@ impl Offer {
 
 impl Request {
     fn new(offer: Offer, now: Mono) -> Self {
-        Self { offer, tried: 0, since: now, has_none: false, response: None, failed_delta: None }
+        Self {
+            offer,
+            tried: 0,
+            since: now,
+            has_none: false,
+            response: None,
+            failed_delta: None,
+            is_outdated: false,
+        }
     }
 
     /// Returns the most recently queried peer.
@@ -114,8 +124,11 @@ impl Requests {
 
     /// Drops the queued requests from an expired comparison. The next comparison finds any
     /// remaining differences.
-    pub(super) fn end_comparison(&mut self) {
+    /// Returns `true` if any request was dropped.
+    pub(super) fn end_comparison(&mut self) -> bool {
+        let before = self.queued.len();
         self.queued.retain(|_, offer| offer.retain(|(_, is_announced)| *is_announced));
+        self.queued.len() < before
     }
 
     pub(super) fn is_penalised(&self, peer: &MemberId, now: Mono) -> bool {
@@ -206,6 +219,7 @@ impl Requests {
         for peer in core::iter::once(failed_delta.0).chain(others) {
             offer.add(peer, true);
         }
+        self.queued.remove(&id); // the response will be the peer's latest set
         let request =
             Request { tried: 1, failed_delta: Some(failed_delta), ..Request::new(offer, now) };
         self.in_flight.insert(id, request);
@@ -233,13 +247,33 @@ impl Requests {
         }
     }
 
+    /// Stores a pushed change as if it had been requested. Returns `false` if there is no capacity,
+    /// or if a request for the same set is in flight.
+    pub(super) fn on_push(&mut self, push: SetResponse, applies: bool, now: Mono) -> bool {
+        if let Some(request) = self.in_flight.get_mut(&push.from) {
+            request.is_outdated = true;
+            return false;
+        }
+        if !applies || self.in_flight.len() >= VALUES_ASKED_MAX {
+            return false;
+        }
+        let (owner, offer) = (push.from, Offer(alloc::vec![(push.from, true)]));
+        let request = Request { tried: 1, response: Some(push), ..Request::new(offer, now) };
+        self.in_flight.insert(owner, request);
+        true
+    }
+
     /// Returns the next response to process, the failed delta that preceded it, if any, and the
     /// other peers that have the set.
     pub(super) fn take_response(
         &mut self,
     ) -> Option<(SetResponse, Option<FailedDelta>, Vec<MemberId>)> {
         let id = *self.in_flight.iter().find(|(_, request)| request.response.is_some())?.0;
-        let Request { offer, tried, response, failed_delta, .. } = self.in_flight.remove(&id)?;
+        let Request { offer, tried, response, failed_delta, is_outdated, .. } =
+            self.in_flight.remove(&id)?;
+        if is_outdated {
+            self.add(id, id, false);
+        }
         self.may_request = true;
         Some((response?, failed_delta, offer.0[tried..].iter().map(|(peer, _)| *peer).collect()))
     }
@@ -256,6 +290,7 @@ impl Requests {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{crypto::P256Signer, membership::fixture, values::ValueSet};
     use alloc::vec;
 
     const DELTA: Duration = Duration::from_millis(800);
@@ -266,6 +301,21 @@ mod tests {
 
     fn at(ms: u64) -> Mono {
         Mono(ms * 1_000_000)
+    }
+
+    #[test]
+    fn r22_push_during_a_request_is_fetched_afterwards() {
+        let push = || {
+            let mut signer = P256Signer::from_scalar(&[5; 32]).expect("valid scalar");
+            let network = fixture::network(3);
+            let set = ValueSet::sign(&network, &peer(1), 5, None, [].into_iter(), &mut signer);
+            SetResponse { from: peer(1), head: set.head().clone(), is_whole: true, pairs: vec![] }
+        };
+        let (mut requests, mut out) = (Requests::default(), Outbox::default());
+        out.link_up(peer(1));
+        assert!(requests.on_push(push(), true, at(0)) && !requests.on_push(push(), false, at(0)));
+        assert!(requests.take_response().is_some());
+        assert_eq!(requests.due(DELTA, &out, at(0)), [(peer(1), peer(1))]);
     }
 
     #[test]

@@ -167,6 +167,8 @@ pub(crate) enum Frame<'a> {
     /// Advertises the versions of the sender's value sets and requests newer ones.
     ValuesWant(Vec<AdvertisedSet>),
     Values(Change<'a>),
+    /// A change to the sender's own values, and the number of the set to which it applies (R22).
+    ValuesPush(u64, Change<'a>),
     ValuesAsk(WalkRequest),
     ValuesTell(WalkResponse),
     /// A joining member's request for the list of down members (R16).
@@ -234,6 +236,9 @@ impl<'a> Frame<'a> {
             codes::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
             codes::FRAME_VALUES_WANT => Ok(Self::ValuesWant(decode_advertised_sets(body)?)),
             codes::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
+            codes::FRAME_VALUES_PUSH => {
+                strict(body).map(|(base, change)| Self::ValuesPush(base, change))
+            }
             codes::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
             codes::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
             codes::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
@@ -282,6 +287,7 @@ impl<'a> Frame<'a> {
             Self::ValuesAnnounce(sets) => framed(codes::FRAME_VALUES_ANNOUNCE, sets),
             Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
             Self::Values(change) => framed(codes::FRAME_VALUES, change),
+            Self::ValuesPush(base, change) => framed(codes::FRAME_VALUES_PUSH, &(base, change)),
             Self::ValuesAsk(ask) => framed(codes::FRAME_VALUES_ASK, ask),
             Self::ValuesTell(tell) => framed(codes::FRAME_VALUES_TELL, tell),
             Self::DownAsk => framed(codes::FRAME_DOWN_ASK, &()),
@@ -366,14 +372,17 @@ pub(crate) struct Datagram {
     pub(crate) late_percentage: u8,
     /// Digest of all values. Omitted from the end of the datagram while no member publishes values.
     pub(crate) values: ValuesDigest,
+    /// Whether the sender has not yet synced all values (R22). Omitted if `false`.
+    pub(crate) lacks_values: bool,
 }
 
 /// A short digest of all values, salted with a token. Zero if there are no values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ValuesDigest(pub(crate) [u8; 4]);
 
-/// Maximum encoded size of a datagram: tag, token, digest, late percentage and values digest.
-pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 1 + 4;
+/// Maximum encoded size of a datagram: tag, token, digest, late percentage, values digest, flags.
+pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 1 + 4 + 1;
+const FLAG_LACKS_VALUES: u8 = 1;
 
 impl Datagram {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
@@ -392,7 +401,9 @@ impl Datagram {
         let read = (|| Some((reader.u64()?, reader.array()?, reader.u8()?)))();
         let (token, digest, late_percentage) = read.ok_or(FrameError::Malformed)?;
         let values = ValuesDigest(reader.array().unwrap_or_default());
-        Ok(Self { kind, token, digest: ShortHash(digest), late_percentage, values })
+        let lacks_values =
+            bytes.get(DATAGRAM_LEN - 1).is_some_and(|flags| flags & FLAG_LACKS_VALUES != 0);
+        Ok(Self { kind, token, digest: ShortHash(digest), late_percentage, values, lacks_values })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -405,8 +416,11 @@ impl Datagram {
         out.extend(self.token.to_be_bytes());
         out.extend(self.digest.0);
         out.push(self.late_percentage);
-        if self.values != ValuesDigest::default() {
+        if self.values != ValuesDigest::default() || self.lacks_values {
             out.extend(self.values.0);
+        }
+        if self.lacks_values {
+            out.push(FLAG_LACKS_VALUES);
         }
         out
     }
@@ -435,7 +449,7 @@ mod tests {
         fn frames_round_trip(token in any::<u64>(), digest in any::<[u8; 16]>(), id in any::<[u8; 32]>(), kind in 0..3usize) {
             let kind = [Kind::Ping, Kind::QuietPing, Kind::Pong][kind];
             for values in [0, 1].map(|byte| ValuesDigest([byte; 4])) {
-                let datagram = Datagram { kind, token, digest: ShortHash(digest), late_percentage: 7, values };
+                let datagram = Datagram { kind, token, digest: ShortHash(digest), late_percentage: 7, values, lacks_values: token % 2 == 0 };
                 prop_assert_eq!(Datagram::decode(&datagram.encode()), Ok(datagram));
             }
             let bundle = Bundle { id: MemberId(id), certificate: None, note: Some(&digest), accusations: alloc::vec![&id] };

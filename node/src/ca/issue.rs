@@ -9,7 +9,7 @@ use super::{
     rows::{CertificateRecord, Row},
 };
 use crate::{
-    enrol::protocol::FIRST_CHECK_IN_DELAY_MAX,
+    limits::FIRST_CHECK_IN_DELAY_MAX,
     pki::{
         authority::{backdated, requested_key},
         identity::fill_random,

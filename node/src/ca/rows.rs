@@ -2,7 +2,7 @@
 //! older ones.
 
 use super::error::CaError;
-use crate::enrol::protocol::FIRST_CHECK_IN_DELAY_MAX;
+use crate::limits::FIRST_CHECK_IN_DELAY_MAX;
 use data_encoding::BASE64;
 use ifrit_core::{MemberId, Wall};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -99,6 +99,9 @@ pub struct Builder {
 ///
 /// # Errors
 /// Returns a [`ServeError`] if the server fails to start.
+///
+/// # Cancel safety
+/// If cancelled, the CA's files may have been created, but no server keeps running.
 pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Server, ServeError> {
     builder(dir).network(NetworkSpec::default()).listen(listen).start().await
 }
@@ -153,6 +156,9 @@ impl Builder {
     /// # Errors
     /// Returns a [`ServeError`] if the server fails to start. Unless [`Builder::network`] was
     /// called, the directory must already contain a CA.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the CA's files may have been created, but no server keeps running.
     pub async fn start(self) -> Result<Server, ServeError> {
         unblock(move || self.start_blocking()).await
     }
@@ -245,6 +251,9 @@ impl Server {
     ///
     /// # Errors
     /// Returns a [`CaError`] if the invite cannot be created.
+    ///
+    /// # Cancel safety
+    /// If cancelled, an invite may be created whose secret nobody knows.
     pub async fn invite(&self) -> Result<String, CaError> {
         self.invite_many(1, INVITE_LIFETIME).await
     }
@@ -253,6 +262,9 @@ impl Server {
     ///
     /// # Errors
     /// Returns a [`CaError`] if the invite cannot be created.
+    ///
+    /// # Cancel safety
+    /// If cancelled, an invite may be created whose secret nobody knows.
     pub async fn invite_many(&self, uses: u32, lifetime: Duration) -> Result<String, CaError> {
         let shared = self.shared.clone();
         let invite =
@@ -267,6 +279,9 @@ impl Server {
     /// # Errors
     /// Returns [`CaError::NoMember`] if the member is unknown, or another [`CaError`] if the
     /// revocation fails.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the member may still be revoked. It is safe to repeat.
     pub async fn revoke(&self, member: MemberId) -> Result<Vec<u8>, CaError> {
         let ca = self.ca().clone();
         let list = unblock(move || ca.revoke(&member, "", wall())).await?;
@@ -275,6 +290,9 @@ impl Server {
 
     /// Stops the server. Waits for open connections to finish, then releases the address and the
     /// directory.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the server stops in the background.
     pub async fn stop(mut self) {
         unblock(move || {
             let Some(thread) = self.thread.take() else { return };

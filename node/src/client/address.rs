@@ -2,10 +2,11 @@
 //!
 //! If no address is configured, a member advertises the local address that routes to the CA, a seed
 //! or an arbitrary remote host. Detection is repeated while the member runs, because the host may
-//! change networks.
+//! change networks. A configured host name is likewise resolved again periodically.
 
 use super::{Client, WeakClient};
-use crate::driver::Runtime;
+use crate::driver::{Runtime, tasks::in_span};
+use ifrit_core::limits::ADDRS_MAX;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -22,6 +23,8 @@ const REMOTE_ADDRS: [SocketAddr; 2] = [
 /// externally reachable address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between lookups of the advertised host name, a common TTL for records that change.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Shared address detection state: whether detection is enabled, and the targets used for route
 /// lookups.
@@ -31,6 +34,11 @@ pub(super) struct AutoAddress(Arc<Mutex<Targets>>);
 #[derive(Clone, Debug)]
 struct Targets {
     is_automatic: bool,
+    /// Whether the socket listens on all interfaces.
+    is_unspecified: bool,
+    configured: Vec<SocketAddr>,
+    /// The host name to advertise, until the application sets the addresses itself.
+    host: Option<String>,
     /// Whether the socket is an IPv6 socket, which can reach both address families.
     is_ipv6: bool,
     ca: Option<String>,
@@ -40,10 +48,18 @@ struct Targets {
 }
 
 impl AutoAddress {
-    pub(super) fn new(is_automatic: bool, listen: SocketAddr, seeds: Vec<String>) -> Self {
-        let is_ipv6 = listen.is_ipv6();
+    pub(super) fn new(
+        listen: SocketAddr,
+        configured: Vec<SocketAddr>,
+        host: Option<String>,
+        seeds: Vec<String>,
+    ) -> Self {
+        let (is_ipv6, is_unspecified) = (listen.is_ipv6(), listen.ip().is_unspecified());
         Self(Arc::new(Mutex::new(Targets {
-            is_automatic,
+            is_automatic: is_unspecified && configured.is_empty() && host.is_none(),
+            is_unspecified,
+            configured,
+            host,
             is_ipv6,
             ca: None,
             seeds,
@@ -51,13 +67,32 @@ impl AutoAddress {
         })))
     }
 
+    /// Returns `true` if the addresses need to be monitored.
+    pub(super) fn can_change(&self) -> bool {
+        let targets = self.targets();
+        targets.is_unspecified || targets.host.is_some()
+    }
+
+    /// Returns the addresses to advertise at startup, or none if that is the socket's address. See
+    /// [`AutoAddress::detect`] for `skip_dns`.
+    pub(super) fn initial(&self, skip_dns: bool) -> Vec<SocketAddr> {
+        let targets = self.targets().clone();
+        let addrs = targets.resolve_host().unwrap_or(targets.configured);
+        if addrs.is_empty() && targets.is_unspecified { vec![self.detect(skip_dns)] } else { addrs }
+    }
+
+    /// Stops advertising the host name.
+    pub(super) fn clear_host(&self) {
+        self.targets().host = None;
+    }
+
     fn targets(&self) -> MutexGuard<'_, Targets> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Enables or disables detection and returns the previous setting.
-    pub(super) fn set_automatic(&self, is_automatic: bool) -> bool {
-        std::mem::replace(&mut self.targets().is_automatic, is_automatic)
+    /// Enables or disables detection.
+    pub(super) fn set_automatic(&self, is_automatic: bool) {
+        self.targets().is_automatic = is_automatic;
     }
 
     pub(super) fn set_ca(&self, ca: Option<String>) {
@@ -88,6 +123,27 @@ impl AutoAddress {
 }
 
 impl Targets {
+    /// Returns the configured addresses followed by those of the host name, or `None` if there is
+    /// no name or it does not resolve. Blocks on DNS.
+    fn resolve_host(&self) -> Option<Vec<SocketAddr>> {
+        let host = self.host.as_deref()?;
+        let found = host.to_socket_addrs().or_else(|_| (host, 0).to_socket_addrs());
+        let mut addrs: Vec<_> =
+            found.into_iter().flatten().filter(|addr| addr.is_ipv4() || self.is_ipv6).collect();
+        if addrs.is_empty() {
+            tracing::warn!(
+                host,
+                "the advertised host name does not resolve to a usable address; retrying"
+            );
+            return None;
+        }
+        // Name servers rotate their records, which must not count as a change.
+        addrs.sort_unstable();
+        addrs.dedup();
+        addrs.truncate(ADDRS_MAX.saturating_sub(self.configured.len()));
+        Some([self.configured.clone(), addrs].concat())
+    }
+
     /// Resolves the targets to socket addresses. Blocks on DNS lookups.
     fn resolve(&self, skip_dns: bool) -> Vec<SocketAddr> {
         let mut resolved = Vec::new();
@@ -120,6 +176,9 @@ async fn check<R: Runtime>(
     runtime: &R,
     resolved: &mut Option<Vec<SocketAddr>>,
 ) -> Result<Duration, super::Stopped> {
+    if address.targets().host.is_some() {
+        return check_host(client, address, runtime).await.map(|()| LOOKUP_INTERVAL);
+    }
     let advertised = |client: Client| async move {
         let own = client.member(client.id()).await?.map(|own| own.addrs).unwrap_or_default();
         let port = client.local_addr().port();
@@ -160,6 +219,29 @@ async fn check<R: Runtime>(
     Ok(if should_retry { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
+/// Resolves the host name, and advertises its addresses if they have changed.
+async fn check_host<R: Runtime>(
+    client: &WeakClient,
+    address: &AutoAddress,
+    runtime: &R,
+) -> Result<(), super::Stopped> {
+    let targets = address.targets().clone();
+    let found = runtime.spawn_lookup(in_span(move || targets.resolve_host())).await.flatten();
+    let client = client.upgrade()?;
+    let current = client.member(client.id()).await?.map(|own| own.addrs);
+    let found = found.map(|addrs| client.with_port(addrs));
+    // The application may have set the addresses during the lookup.
+    if let Some(addrs) =
+        found.filter(|addrs| Some(addrs) != current.as_ref() && address.targets().host.is_some())
+    {
+        tracing::info!("the host name resolves to new addresses; now advertising {addrs:?}");
+        if let Err(error) = client.publish_addrs(addrs).await {
+            tracing::warn!(%error, "failed to advertise the new addresses");
+        }
+    }
+    Ok(())
+}
+
 /// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses
 /// come last, since other hosts cannot reach them.
 fn local_ips(targets: &[SocketAddr]) -> Vec<IpAddr> {
@@ -191,14 +273,15 @@ mod tests {
         let loopback = "127.0.0.1:1";
         assert_eq!(local_ips(&[addr(loopback)]), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
         let external = REMOTE_ADDRS.iter().find_map(|far| local_ip_towards(*far));
-        let address = AutoAddress::new(true, addr("[::]:8301"), vec![loopback.to_owned()]);
+        let address =
+            AutoAddress::new(addr("[::]:8301"), Vec::new(), None, vec![loopback.to_owned()]);
         let expected = external.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         assert_eq!(address.detect(false), SocketAddr::new(expected, 0));
     }
 
     #[test]
     fn ipv4_member_does_not_advertise_ipv6_address() {
-        let address = AutoAddress::new(true, addr("0.0.0.0:8301"), Vec::new());
+        let address = AutoAddress::new(addr("0.0.0.0:8301"), Vec::new(), None, Vec::new());
         assert!(address.targets().resolve(false).iter().all(SocketAddr::is_ipv4));
     }
 }

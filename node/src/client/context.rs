@@ -1,8 +1,9 @@
 //! The context passed to handlers: the sender of a message and a handle to the local member.
 
 use super::{Client, Shared, Stopped};
-use crate::driver::inbox::Call;
+use crate::{driver::inbox::Call, proto::Node};
 use async_channel::WeakSender;
+use futures_channel::oneshot;
 use ifrit_core::MemberId;
 use std::{
     fmt,
@@ -25,6 +26,21 @@ impl WeakClient {
         let (shared, calls) =
             (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
         Ok(Client { shared, calls })
+    }
+
+    /// Like [`Client::query`], but does not keep the member running while it waits for the result.
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let (reply, result) = oneshot::channel();
+        let mut once = Some((f, reply));
+        let query = move |node: &mut Node, _| {
+            _ = once.take().map(|(f, reply)| reply.send(f(node)));
+            true
+        };
+        self.upgrade()?.call(Call::Apply(Box::new(query))).await?;
+        result.await.map_err(|_| Stopped)
     }
 }
 

@@ -1,13 +1,14 @@
 //! Client and startup errors.
 
 use crate::{
+    driver::inbox::HandlerError,
     enrol::{EnrolError, OpenError},
     pki::identity::IdentityError,
-    proto::NodeError,
+    proto::{NodeError, Unfinished},
     store::StoreError,
     types::tags::TagError,
 };
-use ifrit_core::Refused;
+use ifrit_core::{Refused, SendError};
 use std::{io, net::SocketAddr, path::PathBuf};
 
 /// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
@@ -45,6 +46,40 @@ pub enum ClientError {
     Refused(#[from] Refused),
 }
 
+/// Error returned by [`Client::send`](super::Client::send).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MessageError {
+    /// The recipient did not confirm the message.
+    #[error(transparent)]
+    Send(#[from] SendError),
+    /// The message exceeds the size limit.
+    #[error("message exceeds {limit} bytes; it was not sent")]
+    TooLarge {
+        /// The size limit in bytes.
+        limit: usize,
+    },
+    /// This member has stopped. The message may have been delivered.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
+/// Error returned by [`Client::leave`](super::Client::leave) and
+/// [`Client::stop`](super::Client::stop). In either case, the member is no longer running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShutdownError {
+    /// This work was still unfinished at the deadline.
+    #[error("the member has stopped, but some work was cut off at the deadline ({0})")]
+    Unfinished(Unfinished),
+    /// The member was stopped or aborted before it had left.
+    #[error("the member was stopped before it had left the network: peers may report it down")]
+    NotLeft,
+    /// The member had already stopped.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
 /// Error returned when a member fails to start. Nothing is left running, and the socket and the
 /// data directory are released.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +96,7 @@ pub enum StartError {
     Identity(#[from] IdentityError),
     /// The port is in use by another process.
     #[error(
-        "{0} is already in use: stop the other process, or bind to another port (0 picks a free port)"
+        "{0} is already in use: stop the process or member that uses it, or bind to another port (0 picks a free port)"
     )]
     PortInUse(SocketAddr),
     /// The socket could not be created.
@@ -92,8 +127,14 @@ pub enum StartError {
     /// clock or the limits.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The trace file already exists and is not empty.
-    #[error("{} already exists: remove it, or record to a different file", .0.display())]
+    /// Two handlers have the same kind and name, or a name is invalid.
+    #[error(transparent)]
+    Handlers(#[from] HandlerError),
+    /// The event loop's thread could not be started.
+    #[error("failed to start the member's thread: {0}")]
+    Thread(#[source] io::Error),
+    /// The trace file's path is taken by a file that is not a trace.
+    #[error("{} exists and is not a recording: record to a different file", .0.display())]
     RecordExists(PathBuf),
     /// The trace file could not be created.
     #[error("failed to create trace file {}: {source}", path.display())]

@@ -27,7 +27,10 @@ pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 
 impl Events {
     /// Waits for the next event. Returns `None` once the member has stopped and all events have
-    /// been read. Cancel-safe.
+    /// been read.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<Event> {
         self.0.next().await
     }
@@ -40,7 +43,10 @@ impl Events {
 
 impl Broadcasts {
     /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts
-    /// have been read. Cancel-safe.
+    /// have been read.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<Broadcast> {
         self.0.next().await
     }

@@ -9,10 +9,14 @@ mod builder;
 mod context;
 mod error;
 mod events;
+mod handlers;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod named;
+mod note;
 mod owners;
 mod service;
+mod shutdown;
 mod stream;
 mod values;
 mod watch;
@@ -20,53 +24,61 @@ mod watch;
 pub use self::{
     builder::Builder,
     context::{Context, WeakClient},
-    error::{ClientError, JoinError, StartError, Stopped},
+    error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
     events::{Broadcasts, Events},
+    handlers::Handlers,
+    named::Named,
+    owners::Among,
     service::Service,
     stream::{MessageStream, STREAM_OPEN_TIMEOUT, StreamReceiver, StreamSender},
-    values::{Value, ValueChange, ValueUpdate, ValueWatch, Values},
+    values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Live, Watch},
 };
 // Re-export everything else that applications need, so that a driver crate can expose the whole API
 // in one line.
 pub use crate::{
-    driver::{LEAVE_MARGIN, STOP_TIMEOUT, inbox::CALLS_MAX},
+    driver::{
+        DRAIN_TIMEOUT, LEAVE_MARGIN, STOP_TIMEOUT,
+        inbox::{CALLS_MAX, HandlerError},
+    },
     limits::Limits,
     pki::identity::Identity,
     proto::{
         Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
-        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, StreamError, Verdict,
+        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, StreamError, Unfinished,
+        Verdict,
     },
     types::{
         event::{DownReason, Event, Evidence},
         member::Member,
+        name::{Name, NameTooLong},
         tags::{TagError, Tags},
     },
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
-    MemberId, RecoveryPolicy,
+    MemberId, RecoveryPolicy, SendError,
     crypto::Signature,
     records::Cause,
     view::{Explanation, State, View},
 };
 
 use crate::{
+    clock::Clock,
     driver::{
-        clock::Clock,
         events::Publisher,
-        inbox::{Call, CommandReply, Shutdown, Ticket},
+        inbox::{Call, Ticket},
     },
-    proto::{AppSigner, Node, Target},
+    proto::{AppSigner, Input, Node, Target},
     store::Warning,
     types::addr::dialable,
 };
 use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
-use futures_util::stream::{BoxStream, StreamExt};
+use futures_util::stream::BoxStream;
 use ifrit_core::{
-    Command as CoreCommand, Mono, Now, Wall, crypto::Hash, limits::BROADCAST_MAX,
+    Command as CoreCommand, Mono, Now, Refused, Wall, crypto::Hash, limits::MESSAGE_MAX,
     params::NetworkParams,
 };
 use std::{
@@ -97,10 +109,10 @@ pub type Responses = BoxStream<'static, (MemberId, Result<Bytes, RequestError>)>
 /// A handle to a running member. It is cheap to clone and can be used from any thread and any
 /// runtime.
 ///
-/// All methods are cancel-safe. Dropping a request's future cancels the request, but a command that
-/// has already reached the event loop is still executed. When the last clone is dropped, the member
-/// stops as if [`Client::stop`] had been called: its peers detect that it is unresponsive and
-/// accuse it. To leave gracefully, call [`Client::leave`].
+/// A read sees all writes that this member has completed. Each async method documents its cancel
+/// safety. When the last clone is dropped, the member stops in the background as if
+/// [`Client::stop`] had been called: its peers detect that it is unresponsive and accuse it. To
+/// leave gracefully, call [`Client::leave`].
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -152,9 +164,9 @@ pub struct PastEvent {
 /// Returns the event history, oldest first, optionally restricted to events concerning one member.
 fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
     let all = node.history().iter().filter(|seen| of.is_none() || seen.notice.subject() == of);
-    all.map(|seen| {
-        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch);
-        PastEvent { at: seen.at, wall: seen.wall, event }
+    all.filter_map(|seen| {
+        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
+        Some(PastEvent { at: seen.at, wall: seen.wall, event })
     })
     .collect()
 }
@@ -208,6 +220,9 @@ impl Client {
     /// # Errors
     /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
     /// keeps trying to join, so the call can be retried.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn joined(&self) -> Result<(), JoinError> {
         let mut until = None; // on the event loop's clock, which may be virtual
         self.wait(move |now, node| {
@@ -226,6 +241,9 @@ impl Client {
     /// The condition is evaluated immediately, after every
     /// [`Notification`](ifrit_core::Notification), and every 100 ms. It runs on the event loop, so
     /// it must be fast. To limit the wait, use your runtime's timeout.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn wait_for(
         &self,
         mut condition: impl FnMut(View<'_>) -> bool + Send + 'static,
@@ -243,23 +261,35 @@ impl Client {
     }
 
     /// Returns all other live members, sorted by id. To track changes, use [`Client::watch`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn peers(&self) -> Result<Vec<Member>, Stopped> {
         self.query(watch::live_members).await
     }
 
     /// Returns all known members in any [`State`], including this member, sorted by id. Runs in
     /// O(N).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
         self.query(|node| node.view().members().map(Member::from).collect()).await
     }
 
     /// Returns the member with the given id, or `None` if it is unknown or has expired.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
         self.query(move |node| node.view().member(&id).map(Member::from)).await
     }
 
     /// Explains a member's state, including the signed evidence. Returns `None` if the member has
     /// never been seen.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
         let inspect = move |node: &Node| MemberReport {
             now: node.view().explain(&id),
@@ -271,11 +301,17 @@ impl Client {
 
     /// Returns up to [`HISTORY_MAX`](crate::limits::HISTORY_MAX) of the most recent events across
     /// all members, oldest first.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn history(&self) -> Result<Vec<PastEvent>, Stopped> {
         self.query(|node| past_events(node, None)).await
     }
 
     /// Returns the digest of the view. Members with equal views have equal digests.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn digest(&self) -> Result<Hash, Stopped> {
         self.query(|node| node.view().digest()).await
     }
@@ -286,6 +322,9 @@ impl Client {
     /// Views differ briefly while an event propagates. To wait for agreement, use
     /// [`Client::wait_for`] with [`View::agrees_with`], or exchange [`Client::digest`] in your own
     /// requests.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn agrees_with(&self, id: MemberId) -> Result<Option<bool>, Stopped> {
         self.query(move |node| node.view().agrees_with(&id)).await
     }
@@ -294,25 +333,27 @@ impl Client {
     /// one.
     ///
     /// `f` blocks the event loop, so it must be fast. If it panics, the member stops.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, but `f` may still run.
     pub async fn query<T: Send + 'static>(
         &self,
         f: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Result<T, Stopped> {
-        let (reply, result) = oneshot::channel();
-        let query = Box::new(move |node: &Node| drop(reply.send(f(node))));
-        self.call(Call::Query(query)).await?;
-        result.await.map_err(|_| Stopped)
+        self.apply(|node, _| f(node)).await
     }
 
     /// Sends `frame` unmodified on the Urgent lane of the link to a member. Returns `true` if such
     /// a link exists.
     ///
     /// Intended for demos and tests of Byzantine behaviour; see [`Node::send_raw`].
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the data may still be sent, but never in
+    /// part.
     #[cfg(feature = "fault-injection")]
     pub async fn send_raw(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
-        let (done, sent) = oneshot::channel();
-        self.call(Call::SendRaw(to, frame, done)).await?;
-        sent.await.map_err(|_| Stopped)
+        self.apply(move |node, now| node.send_raw(now, to, ifrit_core::Lane::Urgent, &frame)).await
     }
 
     /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
@@ -321,15 +362,15 @@ impl Client {
     /// [`STARTUP_EVENTS_RETENTION`](crate::limits::STARTUP_EVENTS_RETENTION). Any other
     /// subscription receives only subsequent events.
     pub fn events(&self) -> Events {
-        Events(self.shared.member.events.subscribe_first())
+        Events(self.shared.member.events.subscribe_with_backlog(Name::default()))
     }
 
     /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the response.
     ///
-    /// Both sides are authenticated by their certificates. The request is delivered at most once;
-    /// the peer may have processed it even if an error is returned. If this member stops in the
-    /// meantime, the request fails with [`RequestError::Cancelled`]. A request addressed to this
-    /// member is passed to the local handler.
+    /// Both sides are authenticated by their certificates. The request is delivered at most once.
+    /// After an error, [`RequestError::may_have_run`] says whether the peer may have processed it.
+    /// The request fails as soon as the peer is down, and with [`RequestError::Cancelled`] if this
+    /// member stops. A request addressed to this member is passed to the local handler.
     ///
     /// ```no_run
     /// # async fn example(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -339,6 +380,10 @@ impl Client {
     /// }
     /// # Ok(()) }
     /// ```
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
     pub async fn request(
         &self,
         to: MemberId,
@@ -348,13 +393,17 @@ impl Client {
     }
 
     /// Like [`Client::request`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
     pub async fn request_with(
         &self,
         to: MemberId,
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        Ok(self.send_request(Target::Member(to), body.into(), timeout).await?.1)
+        self.default_name().request_with(to, body, timeout).await
     }
 
     /// Sends the same request to several members, up to [`REQUEST_EACH_CONCURRENCY`] at a time, and
@@ -378,16 +427,7 @@ impl Client {
         members: impl IntoIterator<Item = MemberId>,
         body: impl Into<Bytes>,
     ) -> Responses {
-        let (client, body, members) =
-            (self.clone(), body.into(), members.into_iter().collect::<Vec<_>>());
-        let send = move |member| {
-            let (client, body) = (client.clone(), body.clone());
-            async move { (member, client.request(member, body).await) }
-        };
-        futures_util::stream::iter(members)
-            .map(send)
-            .buffer_unordered(REQUEST_EACH_CONCURRENCY)
-            .boxed()
+        self.default_name().request_each(members, body)
     }
 
     /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from
@@ -398,13 +438,20 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::request`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
-        self.send_request(Target::Echo(to), Bytes::new(), timeout).await.map(drop)
+        self.send_request(Target::Echo(to), Name::default(), Bytes::new(), timeout).await.map(drop)
     }
 
     /// Sends a request to whichever member is listening on `addr` and waits up to
     /// [`REQUEST_TIMEOUT`]. Returns the member's id, authenticated by its certificate, and its
     /// response. Otherwise behaves like [`Client::request`].
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
     pub async fn request_addr(
         &self,
         addr: SocketAddr,
@@ -414,24 +461,29 @@ impl Client {
     }
 
     /// Like [`Client::request_addr`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
     pub async fn request_addr_with(
         &self,
         addr: SocketAddr,
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
-        self.send_request(Target::Addr(dialable(addr)), body.into(), timeout).await
+        self.send_request(Target::Addr(dialable(addr)), Name::default(), body.into(), timeout).await
     }
 
     async fn send_request(
         &self,
         to: Target,
+        name: Name,
         body: Bytes,
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
         let (reply, response) = oneshot::channel();
-        self.call(Call::Request { ticket, to, body, timeout, reply })
+        self.call(Call::Request { ticket, to, name, body, timeout, reply })
             .await
             .map_err(|_| RequestError::Cancelled)?;
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
@@ -441,34 +493,73 @@ impl Client {
         result
     }
 
+    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to any member, including this one,
+    /// and dials it if necessary. The recipient handles it in [`Handlers::on_message`].
+    ///
+    /// Returns `Ok` once the recipient has queued the message for its handler. A message is
+    /// delivered at most once, and messages to one member arrive in the order in which they were
+    /// sent. To avoid a round trip per message, await several calls concurrently. If the
+    /// recipient's handler is slow, the call waits, without a timeout.
+    ///
+    /// ```no_run
+    /// # async fn example(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for peer in me.peers().await? {
+    ///     me.send(peer.id, "invalidate user/17").await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The message may still have been delivered after [`SendError::Lost`] and
+    /// [`MessageError::Stopped`], but not after any other error.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the message may still be sent, but never
+    /// in part.
+    pub async fn send(&self, to: MemberId, message: impl Into<Bytes>) -> Result<(), MessageError> {
+        let message = message.into();
+        if message.len() > MESSAGE_MAX {
+            return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
+        }
+        let (reply, sent) = oneshot::channel();
+        self.call(Call::Send(to, message, reply)).await?;
+        Ok(sent.await.map_err(|_| Stopped)??)
+    }
+
     /// Broadcasts `body` to all other members and returns its sequence number within the current
     /// run. Each member receives the broadcast once, in send order; the sender does not receive it.
-    /// `body` is limited to [`BROADCAST_MAX`] bytes.
+    /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes.
+    ///
+    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
+    /// broadcasts, and save how far it has received those of others. **After a crash**, the
+    /// sender's last broadcasts may be lost. A receiver that has crashed, or that has no data
+    /// directory, receives the broadcasts of the last ten minutes again, back to its last clean
+    /// stop; it can recognise them by author, run and sequence number.
     ///
     /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own
     /// clock, is older than the retention time plus the network's max clock skew.
     ///
     /// Waits if this member would exceed the rate that peers accept
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)). If the future is dropped, the broadcast
-    /// is either sent completely or not at all.
+    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the broadcast may still be sent, but
+    /// never in part.
     pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
-        let (done, sent) = oneshot::channel();
-        let body = body.into();
-        if body.len() > BROADCAST_MAX {
-            return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
-        }
-        let call = Call::Broadcast(body, done);
-        self.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
-        sent.await.unwrap_or(Err(BroadcastError::Stopped))
+        self.default_name().broadcast(body).await
     }
 
-    /// Subscribes to subsequent broadcasts from all members, with a bounded buffer; see
-    /// [`Broadcasts`].
+    /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
+    ///
+    /// The first subscription or handler for a name receives all broadcasts since startup if it is
+    /// created within [`STARTUP_EVENTS_RETENTION`](crate::limits::STARTUP_EVENTS_RETENTION); if
+    /// they did not all fit, its `Lagged` count covers all names. Any other subscription receives
+    /// only subsequent broadcasts.
     pub fn broadcasts(&self) -> Broadcasts {
-        Broadcasts(self.shared.member.broadcasts.subscribe())
+        self.default_name().broadcasts()
     }
 
     /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1
@@ -484,6 +575,9 @@ impl Client {
     /// Verifies that the application on member `id` signed `bytes`. `id` may be this member's own
     /// id. If the signer's certificate is unknown, returns [`Verdict::Unknown`] rather than
     /// [`Verdict::Invalid`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn verify(
         &self,
         id: MemberId,
@@ -495,6 +589,9 @@ impl Client {
     }
 
     /// Like [`Client::verify`], but waits up to `timeout` for the signer to become known.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn verify_within(
         &self,
         id: MemberId,
@@ -508,79 +605,33 @@ impl Client {
         self.verify(id, bytes, signature).await
     }
 
-    /// Opens a message stream to a member, waiting up to [`STREAM_OPEN_TIMEOUT`] for a link. If the
-    /// member does not accept streams, the first send or receive fails.
+    /// Opens a message stream to a member, possibly this one, waiting up to [`STREAM_OPEN_TIMEOUT`]
+    /// for a link. If the member does not accept streams, the first send or receive fails.
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
     pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
         self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
     }
 
     /// Like [`Client::open_stream`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
     pub async fn open_stream_with(
         &self,
         to: MemberId,
         timeout: Duration,
     ) -> Result<MessageStream, StreamError> {
-        let (reply, opened) = oneshot::channel();
-        let call = Call::OpenStream { to, timeout, reply };
-        self.call(call).await.map_err(|_| StreamError::Stopped)?;
-        opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
-    }
-
-    /// Replaces this member's name and tags, and publishes them.
-    ///
-    /// ```no_run
-    /// # use ifrit_node::client::{Client, ClientError, Tags};
-    /// # async fn ready(me: &Client) -> Result<(), ClientError> {
-    /// me.set_tags([("role", "db"), ("ready", "yes")]).await?;
-    /// me.set_tags(Tags::new().name("db-1").tag("role", "db")).await
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Fails without making any change if the name or a tag is invalid, or if their combined size
-    /// is too large; see [`Tags`].
-    pub async fn set_tags(&self, tags: impl Into<Tags>) -> Result<(), ClientError> {
-        self.command(CoreCommand::SetTags(tags.into().encode()?)).await
-    }
-
-    /// Replaces and publishes this member's advertised addresses, of which there can be at most
-    /// [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX). Port 0 is replaced with the listening port. An
-    /// empty list restores automatic address detection.
-    pub async fn set_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
-        let is_automatic = addrs.is_empty() && self.local_addr().ip().is_unspecified();
-        let address = &self.shared.member.address;
-        let addrs = match addrs.is_empty() {
-            true if is_automatic => vec![address.cached_or_detect()],
-            true => vec![self.local_addr()],
-            false => addrs,
-        };
-        // Update the flag first so that a detected address cannot overwrite these addresses. Roll
-        // back if the command is rejected.
-        let was_automatic = address.set_automatic(is_automatic);
-        let result = self.publish_addrs(addrs).await;
-        if result.is_err() {
-            address.set_automatic(was_automatic);
-        }
-        result
-    }
-
-    async fn publish_addrs(&self, mut addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
-        for addr in addrs.iter_mut().filter(|addr| addr.port() == 0) {
-            addr.set_port(self.local_addr().port());
-        }
-        self.command(CoreCommand::SetAddrs(addrs)).await
-    }
-
-    /// Handles a change of the host's addresses: migrates or re-establishes links and publishes the
-    /// new addresses.
-    async fn on_address_changed(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
-        self.call(Call::Moved).await?;
-        self.publish_addrs(addrs).await
+        self.default_name().open_stream_with(to, timeout).await
     }
 
     /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links
     /// and in other members' records. The certificate is stored in the data directory, if any. Not
     /// needed with automatic renewal; see [`Builder::ca`](self::Builder::ca).
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_certificate(
         &self,
         certificate: impl Into<Vec<u8>>,
@@ -594,6 +645,9 @@ impl Client {
     /// This member immediately removes the revoked members and forwards the list. A list that is
     /// not newer than the current list is ignored. Not needed if the member polls the CA; see
     /// [`Builder::ca`](self::Builder::ca).
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_revocations(&self, list: impl Into<Vec<u8>>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetRevocations(list.into())).await
     }
@@ -601,60 +655,63 @@ impl Client {
     /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](crate::limits::GOSSIP_MAX)
     /// bytes. `None` stops gossiping.
     ///
-    /// Once per Δ, the content is sent to the nearest live member in each direction on one ring,
-    /// cycling through the rings. Recipients do not forward it. They reply from
-    /// [`Builder::on_gossip`](self::Builder::on_gossip), and this member receives the replies in
-    /// [`Builder::on_gossip_reply`](self::Builder::on_gossip_reply). An unresponsive neighbour does
-    /// not delay gossip to other members.
+    /// Once per [interval](Builder::gossip_interval), the content is sent to the nearest live
+    /// member in each direction on one ring, cycling through the rings. Recipients do not forward
+    /// it. They reply from [`Handlers::on_gossip`], and this member receives the replies in
+    /// [`Handlers::on_gossip_reply`]. An unresponsive neighbour does not delay gossip to other
+    /// members.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
-        self.call_and_wait(|done| Call::SetGossip(content, done)).await
+        Ok(self.apply(|node, now| node.set_gossip(now, content)).await??)
     }
 
     /// Replaces the seeds (`host:port`). Seeds in excess of
     /// [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) are ignored.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_seeds(&self, seeds: Vec<String>) -> Result<(), Stopped> {
-        self.shared.member.address.set_seeds(seeds.clone());
-        self.call(Call::SetSeeds(seeds)).await
-    }
-
-    /// Leaves the network gracefully: notifies all members, so that no accusation is needed, and
-    /// then stops. Returns once the member has stopped, which takes at most the network's Δ plus
-    /// [`LEAVE_MARGIN`] plus [`STOP_TIMEOUT`].
-    pub async fn leave(&self) -> Result<(), Stopped> {
-        self.shutdown(Shutdown::Leave).await
-    }
-
-    /// Stops the member without leaving the network, for example before a restart. Closes all
-    /// links, completes pending saves, and releases the socket and the data directory. Returns
-    /// within [`STOP_TIMEOUT`].
-    pub async fn stop(&self) -> Result<(), Stopped> {
-        self.shutdown(Shutdown::Stop).await
-    }
-
-    /// Stops the member immediately, as if the process had been killed: nothing more is sent and
-    /// links are not closed. The socket and the data directory are released before this returns.
-    /// Intended for tests and demos.
-    pub async fn abort(&self) -> Result<(), Stopped> {
-        self.shutdown(Shutdown::Abort).await
-    }
-
-    async fn shutdown(&self, how: Shutdown) -> Result<(), Stopped> {
-        let (done, ended) = oneshot::channel();
-        self.call(Call::Shutdown { mode: how, done }).await?;
-        ended.await.map_err(|_| Stopped)
+        let address = self.shared.member.address.clone();
+        self.apply(move |node, now| {
+            address.set_seeds(seeds.clone());
+            node.set_seeds(now, seeds);
+        })
+        .await
     }
 
     async fn command(&self, command: CoreCommand) -> Result<(), ClientError> {
-        self.call_and_wait(|done| Call::Command(command, done)).await
+        self.retry(move |node, now| Ok(node.handle(now, Input::Command(command.clone()))?)).await
     }
 
-    async fn call_and_wait(
+    /// Runs `operation` on the event loop, and repeats it while the node applies back-pressure.
+    async fn retry<T: Send + 'static>(
         &self,
-        call: impl FnOnce(CommandReply) -> Call,
-    ) -> Result<(), ClientError> {
-        let (done, outcome) = oneshot::channel();
-        self.call(call(done)).await?;
-        Ok(outcome.await.map_err(|_| Stopped)??)
+        mut operation: impl FnMut(&mut Node, Now) -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let (reply, result) = oneshot::channel();
+        let mut reply = Some(reply);
+        self.call(Call::Apply(Box::new(move |node, now| match operation(node, now) {
+            Err(ClientError::Refused(Refused::Backpressure)) => false,
+            result => {
+                _ = reply.take().map(|reply| reply.send(result));
+                true
+            }
+        })))
+        .await?;
+        result.await.map_err(|_| Stopped)?
+    }
+
+    /// Runs `operation` once on the event loop.
+    async fn apply<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce(&mut Node, Now) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let mut operation = Some(operation);
+        let once =
+            move |node: &mut Node, now| Ok(operation.take().map(|operation| operation(node, now)));
+        self.retry(once).await.ok().flatten().ok_or(Stopped)
     }
 
     async fn call(&self, call: Call) -> Result<(), Stopped> {

@@ -6,10 +6,11 @@
 //! 8 bytes of SHA-256(key) XOR first 8 bytes of the id)`, big-endian, where `mix` is the SplitMix64
 //! finaliser.
 
-use super::{Client, Stopped};
+use super::{Client, Live, Stopped};
 use crate::{proto::Node, types::member::Member};
 use ifrit_core::MemberId;
 use sha2::{Digest, Sha256};
+use std::{collections::BinaryHeap, fmt, sync::Arc};
 
 impl Client {
     /// Returns the live member that owns `key`, which may be this member. Returns `None` if this
@@ -17,7 +18,8 @@ impl Client {
     ///
     /// Views may differ briefly while a member joins or leaves. The recipient of a request for a
     /// key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each
-    /// side has its own owner.
+    /// side has its own owner. Every item of [`Client::watch`] may change the owners, and nothing
+    /// else does. If not all members serve the keys, use [`Client::among`].
     ///
     /// ```
     /// # use ifrit_node::{RequestError, client::{Client, Context}};
@@ -31,36 +33,124 @@ impl Client {
     /// /// Serves a request on the key's owner.
     /// async fn handle(ctx: Context, key: Bytes) -> Result<Bytes, Failure> {
     ///     if !ctx.client()?.owns(&key).await? {
-    ///         return Err(Failure::new(409, "another member owns this key: retry"));
+    ///         return Err(Failure::new(421, "another member owns this key: retry"));
     ///     }
     ///     Ok(key) // a real cache would return the value
     /// }
     /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn owner(&self, key: impl AsRef<[u8]>) -> Result<Option<Member>, Stopped> {
-        Ok(self.owners(key, 1).await?.pop())
+        self.among(|_| true).owner(key).await
     }
 
     /// Returns the top `count` live members for `key`, starting with the owner. Useful for placing
     /// replicas.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn owners(
         &self,
         key: impl AsRef<[u8]>,
         count: usize,
     ) -> Result<Vec<Member>, Stopped> {
-        let key = hash(key.as_ref());
-        self.query(move |node| {
-            let view = node.view();
-            let row = |id| view.member(&id).map(Member::from);
-            rank(node, key, count).into_iter().filter_map(row).collect()
-        })
-        .await
+        self.among(|_| true).owners(key, count).await
     }
 
     /// Returns `true` if this member is the [owner](Client::owner) of `key` according to its local
     /// view. A member owns no keys until it has joined.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn owns(&self, key: impl AsRef<[u8]>) -> Result<bool, Stopped> {
+        self.among(|_| true).owns(key).await
+    }
+
+    /// Restricts key ownership to the members that match `filter`, such as those that run a
+    /// service. All members must use the same filter. It runs on the event loop, so it must be
+    /// fast.
+    ///
+    /// ```
+    /// # use ifrit_node::client::{Client, Stopped};
+    /// # async fn example(me: Client) -> Result<(), Stopped> {
+    /// let shards = me.among(|member| member.tag("role") == Some("stock"));
+    /// let owner = shards.owner("apples").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn among(&self, filter: impl Fn(&Member) -> bool + Send + Sync + 'static) -> Among {
+        Among { client: self.clone(), filter: Arc::new(filter) }
+    }
+}
+
+/// Key ownership among a subset of the live members. Created by [`Client::among`]. It keeps the
+/// member running.
+#[derive(Clone)]
+pub struct Among {
+    client: Client,
+    filter: Arc<dyn Fn(&Member) -> bool + Send + Sync>,
+}
+
+impl Among {
+    /// See [`Client::owner`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn owner(&self, key: impl AsRef<[u8]>) -> Result<Option<Member>, Stopped> {
+        Ok(self.owners(key, 1).await?.pop())
+    }
+
+    /// See [`Client::owners`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn owners(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+    ) -> Result<Vec<Member>, Stopped> {
+        let (key, filter) = (hash(key.as_ref()), self.filter.clone());
+        let owners = move |node: &Node| {
+            // Until it has joined, a member sees only itself and would therefore own every key.
+            let view = node.view();
+            let ranked = rank(key, view.live_members().filter(|_| view.joined()));
+            let members = ranked.filter_map(|id| view.member(&id)).map(Member::from);
+            members.filter(|member| filter(member)).take(count).collect()
+        };
+        self.client.query(owners).await
+    }
+
+    /// See [`Client::owns`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn owns(&self, key: impl AsRef<[u8]>) -> Result<bool, Stopped> {
+        Ok(self.owner(key).await?.is_some_and(|owner| owner.id == self.client.id()))
+    }
+}
+
+impl fmt::Debug for Among {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Among").field("client", &self.client).finish_non_exhaustive()
+    }
+}
+
+impl Live {
+    /// Returns the [owner](Client::owner) of `key` in this snapshot, which may be [`Live::me`].
+    pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
+        self.owner_among(key, |_| true)
+    }
+
+    /// Like [`Live::owner`], but [among](Client::among) the members that match `filter`.
+    pub fn owner_among(
+        &self,
+        key: impl AsRef<[u8]>,
+        filter: impl Fn(&Member) -> bool,
+    ) -> Option<&Member> {
         let key = hash(key.as_ref());
-        self.query(move |node| rank(node, key, 1).first() == Some(&node.view().me())).await
+        let live = self.members.values().chain(Some(&self.me).filter(|me| me.state.is_live()));
+        live.filter(|member| self.joined && filter(member))
+            .max_by_key(|member| (weight(key, &member.id), member.id))
     }
 }
 
@@ -79,23 +169,10 @@ fn weight(key: u64, id: &MemberId) -> u64 {
     mixed ^ mixed >> 31
 }
 
-/// Returns the `count` live members with the highest weights, highest first. Runs in O(N · count),
-/// at a few nanoseconds per step.
-fn rank(node: &Node, key: u64, count: usize) -> Vec<MemberId> {
-    // Until it has joined, a member sees only itself and would therefore own every key.
-    if !node.view().joined() {
-        return Vec::new();
-    }
-    let mut best: Vec<(u64, MemberId)> = Vec::new();
-    for id in node.view().live_members() {
-        let entry = (weight(key, &id), id);
-        let at = best.partition_point(|better| *better > entry);
-        if at < count {
-            best.insert(at, entry);
-            best.truncate(count);
-        }
-    }
-    best.into_iter().map(|(_, id)| id).collect()
+/// Orders members by descending weight. Takes O(N) time, plus O(log N) per member taken.
+fn rank(key: u64, members: impl Iterator<Item = MemberId>) -> impl Iterator<Item = MemberId> {
+    let mut heap: BinaryHeap<_> = members.map(|id| (weight(key, &id), id)).collect();
+    std::iter::from_fn(move || heap.pop().map(|(_, id)| id))
 }
 
 #[cfg(test)]

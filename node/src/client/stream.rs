@@ -28,8 +28,9 @@ pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and
 /// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
-/// does not keep the member running. If a stream is dropped before it has finished, the peer
-/// receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED).
+/// does not keep the member running. If the opener drops the stream before it has finished, the
+/// peer receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED). A stream that a
+/// handler drops is finished instead. A stream fails as soon as its peer is down.
 ///
 /// ```
 /// # use ifrit_node::client::{Client, MemberId, StreamError};
@@ -100,16 +101,26 @@ impl MessageStream {
     }
 
     /// See [`StreamSender::send`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, the message has not been sent.
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), StreamError> {
         self.sender.send(message).await
     }
 
     /// See [`StreamSender::finish`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: another call returns the outcome, and dropping the stream
+    /// finishes it.
     pub async fn finish(&mut self) -> Result<(), StreamError> {
         self.sender.finish().await
     }
 
     /// See [`StreamReceiver::recv`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         self.receiver.recv().await
     }
@@ -128,25 +139,29 @@ impl StreamSender {
         self.half.peer()
     }
 
-    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Completes once the transport has
-    /// accepted the whole message, so a slow reader applies backpressure. Only
-    /// [`StreamSender::finish`] confirms that the peer has received it.
-    ///
-    /// If the future is dropped, the message is sent completely or not at all, and the stream
-    /// remains usable.
+    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Waits until the transport has
+    /// accepted the previous message, so a slow reader applies back-pressure. As with TCP, `Ok`
+    /// means that the message is queued: only [`StreamSender::finish`] confirms that the peer has
+    /// received it.
     ///
     /// # Errors
     /// After [`StreamError::TooLarge`], nothing was sent and the stream remains usable. Any other
-    /// error closes the stream.
+    /// error closes the stream, and may concern an earlier message.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, the message has not been sent.
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), StreamError> {
         let message = message.into();
         poll_fn(|cx| self.poll_pending(cx)).await?;
-        self.start_message(message)?;
-        poll_fn(|cx| self.poll_pending(cx)).await
+        self.start_message(message)
     }
 
     /// Sends raw bytes without a length prefix, for testing how the peer handles malformed
     /// messages.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the data may still be sent, but never in
+    /// part.
     #[cfg(feature = "fault-injection")]
     pub async fn send_raw(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_pending(cx)).await?;
@@ -155,11 +170,14 @@ impl StreamSender {
     }
 
     /// Finishes the sending direction. Completes once the peer's transport has received all
-    /// messages, although its application may not have read them yet. If the future is dropped
-    /// after the operation has started, the stream still finishes. May be called more than once.
+    /// messages, although its application may not have read them yet. May be called more than once.
     ///
     /// # Errors
     /// Fails if the peer reset the stream or the link was lost before all data was delivered.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: the stream may still finish, and another call returns the
+    /// outcome.
     pub async fn finish(&mut self) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_finish(cx)).await
     }
@@ -186,9 +204,9 @@ impl StreamSender {
             return Err(StreamError::Closed);
         }
         let (done, pending) = oneshot::channel();
-        self.half.call(call(done));
+        let is_running = self.half.call(call(done));
         self.pending = Some(pending);
-        Ok(())
+        if is_running { Ok(()) } else { Err(StreamError::Stopped) }
     }
 
     /// Polls for the result of the last call to the event loop.
@@ -204,6 +222,8 @@ impl StreamSender {
     }
 
     fn poll_finish(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        // The last message may still be pending when the caller gives up.
+        self.half.finish_on_drop();
         ready!(self.poll_pending(cx))?;
         if let Some(error) = self.failed {
             return Poll::Ready(Err(error));
@@ -223,12 +243,15 @@ impl StreamReceiver {
     }
 
     /// Waits for the next message. Returns `None` once the peer has finished the stream and all
-    /// messages have been read. Cancel-safe.
+    /// messages have been read.
     ///
     /// # Errors
     /// Fails if the peer reset the stream, possibly in the middle of a message
     /// ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost.
     /// Complete messages received earlier are returned first, unless the reset discarded them.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }

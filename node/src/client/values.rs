@@ -1,19 +1,20 @@
 //! Key-value pairs that each member publishes to the whole network.
 
-use super::{Client, ClientError, Stopped, WeakClient};
-use crate::{driver::events::Subscription, proto::Node, types::event::Event};
-use bytes::Bytes;
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, poll_fn},
-    stream::Stream,
+use super::{Client, ClientError, Stopped};
+use crate::{
+    driver::inbox::Call,
+    proto::{Input, Node},
+    types::event::Event,
 };
+use bytes::Bytes;
+use futures_util::{future::poll_fn, stream::Stream};
 use ifrit_core::{Command, MemberId, SetValue, view::State};
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fmt,
     pin::Pin,
-    task::{Context, Poll, ready},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -41,14 +42,21 @@ impl Client {
 /// ```
 ///
 /// Keys are scoped to a member: if two members both set `leader`, both values are visible. A
-/// Byzantine member can falsify only its own values. All members converge on the same values,
-/// within a second unless the network is busy. Each member's values are seen as a consistent
+/// Byzantine member can falsify only its own values. Each member's values are seen as a consistent
 /// snapshot, never as a mix of old and new.
 ///
 /// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger
-/// data, publish a version and serve the data through requests. Changes are cheap locally but
-/// create work for every member, so frequent updates are coalesced and propagated less often (R21).
-/// Values do not survive a restart.
+/// data, publish a version and serve the data through requests. Values do not survive a restart.
+/// When a member restarts or comes back after being down, its old values stay hidden until they are
+/// known to be current.
+///
+/// # Update rate
+/// A change normally reaches all members within a second. It creates work for all of them, however,
+/// so each member has a budget (R21): a burst of 16 KiB, refilled at 1 kB/s in a network of up to
+/// 19 members and at 10 B/s among 1,000. A change costs its size plus 768 bytes. **That is a burst
+/// of about 19 small changes, and then one per second among 10 members, or one per 90 s among
+/// 1,000.** Further changes, to any key, are coalesced and delayed; [`Scheduled::delay`] says by
+/// how much.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
@@ -61,6 +69,15 @@ pub struct Value {
     pub key: String,
     /// The value.
     pub value: Bytes,
+}
+
+/// The result of a change to this member's values. Local reads see the change immediately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Scheduled {
+    /// Time until the [budget](Values#update-rate) allows the change to be published. Normally
+    /// zero.
+    pub delay: Duration,
 }
 
 /// A batch of changes that other members observe atomically. See [`Values::update`].
@@ -101,11 +118,14 @@ impl Values<'_> {
     /// Fails without making any change if the key is longer than
     /// [`VALUE_KEY_MAX`](ifrit_core::limits::VALUE_KEY_MAX), or if this member's values would
     /// exceed [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes in total.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set(
         self,
         key: impl Into<String>,
         value: impl Into<Vec<u8>>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Scheduled, ClientError> {
         self.update(|own| own.set(key, value)).await
     }
 
@@ -115,12 +135,15 @@ impl Values<'_> {
     ///
     /// # Errors
     /// Same as [`Values::set`].
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_with_ttl(
         self,
         key: impl Into<String>,
         value: impl Into<Vec<u8>>,
         lifetime: Duration,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Scheduled, ClientError> {
         self.update(|own| own.set_with_ttl(key, value, lifetime)).await
     }
 
@@ -128,7 +151,10 @@ impl Values<'_> {
     ///
     /// # Errors
     /// Fails if the member has stopped.
-    pub async fn remove(self, key: impl Into<String>) -> Result<(), ClientError> {
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn remove(self, key: impl Into<String>) -> Result<Scheduled, ClientError> {
         self.update(|own| own.remove(key)).await
     }
 
@@ -137,20 +163,33 @@ impl Values<'_> {
     /// ```
     /// # use ifrit_node::client::{Client, ClientError};
     /// # async fn moved(me: Client) -> Result<(), ClientError> {
-    /// me.values().update(|own| { own.set("web/port", "8081"); own.remove("web/old-port"); }).await
-    /// # }
+    /// me.values().update(|own| { own.set("web/port", "8081"); own.remove("web/old-port"); }).await?;
+    /// # Ok(()) }
     /// ```
     ///
     /// # Errors
     /// Same as [`Values::set`].
-    pub async fn update(self, change: impl FnOnce(&mut ValueUpdate)) -> Result<(), ClientError> {
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn update(
+        self,
+        change: impl FnOnce(&mut ValueUpdate),
+    ) -> Result<Scheduled, ClientError> {
         let mut update = ValueUpdate::default();
         change(&mut update);
-        self.0.command(Command::SetValues(update.0)).await
+        let publish = move |node: &mut Node, now| {
+            node.handle(now, Input::Command(Command::SetValues(update.0.clone())))?;
+            Ok(Scheduled { delay: node.view().values_delay() })
+        };
+        self.0.retry(publish).await
     }
 
     /// Returns the values of all live members, including this member, whose keys start with
     /// `prefix`, sorted by member and key.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn find(self, prefix: impl Into<String>) -> Result<Vec<Value>, Stopped> {
         let prefix = prefix.into();
         let found = self
@@ -165,12 +204,20 @@ impl Values<'_> {
     }
 
     /// Returns the last known values of `member`, whether or not it is live.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn of(self, member: MemberId) -> Result<BTreeMap<String, Bytes>, Stopped> {
         self.0.query(move |node| pairs(node, &member, "")).await
     }
 
     /// Waits until this member has synced with enough peers to have all values that were published
-    /// before it joined.
+    /// before it joined. Only peers that are complete themselves count. If there are none, as after
+    /// a restart of the whole network, the oldest member is complete first; failing that, any peers
+    /// count after the network's detection bound (18 s on a LAN).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn complete(self) -> Result<(), Stopped> {
         self.0.wait_for(|view| view.has_all_values()).await
     }
@@ -193,25 +240,22 @@ impl Values<'_> {
     ///     Ok(())
     /// }
     /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn watch(self, prefix: impl Into<String>) -> Result<ValueWatch, Stopped> {
-        let events = self.0.shared.member.events.clone();
-        // Subscribe on the event loop so that no event is missed between the subscription and the
-        // first query.
-        let events = self.0.query(move |_| events.subscribe()).await?;
-        Ok(ValueWatch {
-            client: self.0.downgrade(),
-            events,
-            prefix: prefix.into(),
-            known: BTreeMap::new(),
-            changes: VecDeque::new(),
-            stale: Stale::All,
-            pending_query: None,
-        })
+        let (prefix, state) = (prefix.into(), Arc::<Mutex<Watched>>::default());
+        let feed = Feed { state: Arc::downgrade(&state), prefix };
+        self.0.call(Call::Observe(Box::new(move |node, event| feed.update(node, event)))).await?;
+        // Calls are handled in order, so the existing values are queued once this one returns.
+        self.0.query(|_| ()).await?;
+        Ok(ValueWatch { state, changes: VecDeque::new() })
     }
 }
 
 /// Key-value pairs, grouped by member.
-type MemberValues = Vec<(MemberId, BTreeMap<String, Bytes>)>;
+type MemberValues = Vec<(MemberId, Pairs)>;
+type Pairs = BTreeMap<String, Bytes>;
 
 fn pairs(node: &Node, member: &MemberId, prefix: &str) -> BTreeMap<String, Bytes> {
     let view = node.view();
@@ -252,96 +296,104 @@ pub enum ValueChange {
 /// state. The stream ends when the member stops, and does not keep the member running.
 #[must_use = "a watch does nothing unless polled"]
 pub struct ValueWatch {
-    client: WeakClient,
-    events: Subscription<Event>,
-    prefix: String,
-    /// Values that have been reported to the reader.
-    known: BTreeMap<MemberId, BTreeMap<String, Bytes>>,
+    state: Arc<Mutex<Watched>>,
     changes: VecDeque<ValueChange>,
-    stale: Stale,
-    pending_query: Option<BoxFuture<'static, Result<MemberValues, Stopped>>>,
 }
 
-/// The members whose values must be queried again.
-#[derive(Debug)]
-enum Stale {
-    All,
-    Members(BTreeSet<MemberId>),
+/// State shared between a watch and the event loop.
+#[derive(Default)]
+struct Watched {
+    /// Values that have been reported to the reader.
+    known: BTreeMap<MemberId, Pairs>,
+    /// The current values of the members for which they differ from `known`.
+    changed: BTreeMap<MemberId, Pairs>,
+    reader: Option<Waker>,
+    has_ended: bool,
+}
+
+/// Locks the state, ignoring poisoning: no update can panic halfway.
+fn lock(state: &Mutex<Watched>) -> MutexGuard<'_, Watched> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The event loop's end of a watch.
+struct Feed {
+    state: Weak<Mutex<Watched>>,
+    prefix: String,
+}
+
+impl Feed {
+    /// Records the values that `event` may have changed, or all values if there is no event.
+    /// Returns `false` once the watch has been dropped.
+    fn update(&self, node: &Node, event: Option<&Event>) -> bool {
+        let Some(state) = self.state.upgrade() else { return false };
+        let current = match event {
+            Some(event) => {
+                collect_values(node, event.member().map(|member| member.id), &self.prefix)
+            }
+            None => collect_values(node, node.view().live_members(), &self.prefix),
+        };
+        let mut state = lock(&state);
+        for (member, pairs) in current {
+            if state.known.get(&member).map_or(pairs.is_empty(), |known| *known == pairs) {
+                state.changed.remove(&member);
+            } else {
+                state.changed.insert(member, pairs);
+            }
+        }
+        let reader = if state.changed.is_empty() { None } else { state.reader.take() };
+        drop(state);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+        true
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let reader = self.state.upgrade().and_then(|state| {
+            let mut state = lock(&state);
+            state.has_ended = true;
+            state.reader.take()
+        });
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+    }
 }
 
 impl ValueWatch {
-    /// Waits for the next change. Returns `None` once the member has stopped. Cancel-safe.
+    /// Waits for the next change. Returns `None` once the member has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<ValueChange> {
         poll_fn(|cx| self.poll(cx)).await
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<ValueChange>> {
-        loop {
-            if let Some(change) = self.changes.pop_front() {
-                return Poll::Ready(Some(change));
-            }
-            if let Some(query) = &mut self.pending_query {
-                let found = ready!(query.poll_unpin(cx));
-                self.pending_query = None;
-                match found {
-                    Ok(found) => {
-                        for (member, pairs) in found {
-                            self.queue_changes(member, pairs);
-                        }
-                    }
-                    Err(Stopped) => return Poll::Ready(None),
-                }
-                continue;
-            }
-            match self.events.poll(cx) {
-                Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => {
-                    self.stale = Stale::All
-                }
-                Poll::Ready(Some(event)) => {
-                    if let (Stale::Members(members), Some(member)) =
-                        (&mut self.stale, event.member())
-                    {
-                        members.insert(member.id);
-                    }
-                }
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => {
-                    match std::mem::replace(&mut self.stale, Stale::Members(BTreeSet::new())) {
-                        Stale::Members(members) if members.is_empty() => return Poll::Pending,
-                        stale => self.start_query(stale),
-                    }
-                }
+    fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<ValueChange>> {
+        if self.changes.is_empty() {
+            let mut state = lock(&self.state);
+            let Some((member, pairs)) = state.changed.pop_first() else {
+                state.reader = Some(cx.waker().clone());
+                return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
+            };
+            let known = state.known.remove(&member).unwrap_or_default();
+            let gone = known.keys().filter(|key| !pairs.contains_key(*key)).cloned();
+            self.changes.extend(gone.map(|key| ValueChange::Removed { member, key }));
+            let new = pairs.iter().filter(|(key, value)| known.get(*key) != Some(*value));
+            let set = |(key, value): (&String, &Bytes)| Value {
+                member,
+                key: key.clone(),
+                value: value.clone(),
+            };
+            self.changes.extend(new.map(set).map(ValueChange::Set));
+            if !pairs.is_empty() {
+                state.known.insert(member, pairs);
             }
         }
-    }
-
-    fn start_query(&mut self, stale: Stale) {
-        let (client, prefix) = (self.client.clone(), self.prefix.clone());
-        let known: Vec<MemberId> = self.known.keys().copied().collect();
-        let find = move |node: &Node| match stale {
-            Stale::Members(members) => collect_values(node, members, &prefix),
-            Stale::All => {
-                let members: BTreeSet<_> = node.view().live_members().chain(known).collect();
-                collect_values(node, members, &prefix)
-            }
-        };
-        self.pending_query = Some(async move { client.upgrade()?.query(find).await }.boxed());
-    }
-
-    fn queue_changes(&mut self, member: MemberId, pairs: BTreeMap<String, Bytes>) {
-        let known = self.known.remove(&member).unwrap_or_default();
-        let gone = known.keys().filter(|key| !pairs.contains_key(*key)).cloned();
-        self.changes.extend(gone.map(|key| ValueChange::Removed { member, key }));
-        let new = pairs.iter().filter(|(key, value)| known.get(*key) != Some(*value));
-        let set = |(key, value): (&String, &Bytes)| Value {
-            member,
-            key: key.clone(),
-            value: value.clone(),
-        };
-        self.changes.extend(new.map(set).map(ValueChange::Set));
-        if !pairs.is_empty() {
-            self.known.insert(member, pairs);
-        }
+        Poll::Ready(self.changes.pop_front())
     }
 }
 
@@ -355,6 +407,6 @@ impl Stream for ValueWatch {
 
 impl fmt::Debug for ValueWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ValueWatch").field("prefix", &self.prefix).finish_non_exhaustive()
+        f.debug_struct("ValueWatch").finish_non_exhaustive()
     }
 }

@@ -10,7 +10,7 @@ use futures_util::{
     future::{BoxFuture, poll_fn},
     stream::Stream,
 };
-use ifrit_core::MemberId;
+use ifrit_core::{MemberId, view::State};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -26,8 +26,12 @@ pub struct Live {
     /// All other live members. The map is shared with the [`Watch`], which clones it only if a
     /// snapshot is still in use when the next change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
-    /// Changes since the previous snapshot, in order. The first snapshot reports every member as
-    /// added.
+    /// The local member. It owns no keys while its state is not live.
+    pub me: Member,
+    /// Whether the local member has [joined](Client::joined).
+    pub joined: bool,
+    /// Changes to `members` since the previous snapshot, in order. Empty if only `me` or `joined`
+    /// has changed. The first snapshot reports every member as added.
     pub changes: Vec<Change>,
 }
 
@@ -38,6 +42,9 @@ pub enum Change {
     Added(Member),
     /// The state, addresses or tags of a live member changed.
     Updated(Member),
+    /// A live member has restarted, so its sessions are gone. Its addresses and tags may have
+    /// changed.
+    Restarted(Member),
     /// A member is no longer live. Its state gives the reason.
     Removed(Member),
 }
@@ -49,18 +56,21 @@ pub enum Change {
 /// member stops, and does not keep the member running.
 #[must_use = "a watch does nothing unless polled"]
 pub struct Watch {
-    me: MemberId,
+    me: Member,
+    joined: bool,
     client: WeakClient,
     events: Subscription<Event>,
     members: Arc<BTreeMap<MemberId, Member>>,
     changes: Vec<Change>,
-    /// Pending query that reloads all members after events were missed.
-    refresh: Option<BoxFuture<'static, Result<Vec<Member>, Stopped>>>,
-    is_first: bool,
+    /// Pending query that reloads all members after the join, or after events were missed.
+    refresh: Option<BoxFuture<'static, Result<Reloaded, Stopped>>>,
+    /// Whether a snapshot is due even if `changes` is empty.
+    is_due: bool,
 }
 
 impl Client {
-    /// Watches the set of live members, excluding the local member.
+    /// Watches the live members and the state of the local member. A snapshot follows every change
+    /// to either, and therefore every change of a key's [owner](Live::owner).
     ///
     /// ```
     /// # use ifrit_node::client::{Change, Client, Stopped};
@@ -77,17 +87,24 @@ impl Client {
     ///     Ok(())
     /// }
     /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
     pub async fn watch(&self) -> Result<Watch, Stopped> {
         let events = self.shared.member.events.clone();
         // Subscribe inside the event loop, so that no event is lost between subscribing and taking
         // the snapshot.
-        let snapshot = move |node: &crate::proto::Node| (events.subscribe(), live_members(node));
-        let (events, members) = self.query(snapshot).await?;
+        let snapshot = move |node: &crate::proto::Node| {
+            let view = node.view();
+            let me = Member::in_view(view.me(), &view, State::Expired);
+            (events.subscribe(), live_members(node), me, view.joined())
+        };
+        let (events, members, me, joined) = self.query(snapshot).await?;
         let members: BTreeMap<_, _> =
             members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
-        let (me, client, members) = (self.id(), self.downgrade(), Arc::new(members));
-        Ok(Watch { me, client, events, members, changes, refresh: None, is_first: true })
+        let (client, members) = (self.downgrade(), Arc::new(members));
+        Ok(Watch { me, joined, client, events, members, changes, refresh: None, is_due: true })
     }
 }
 
@@ -98,14 +115,19 @@ pub(super) fn live_members(node: &crate::proto::Node) -> Vec<Member> {
     others.filter_map(|id| view.member(&id)).map(Member::from).collect()
 }
 
-/// Returns all members, regardless of state, sorted by id.
-fn all_members(node: &crate::proto::Node) -> Vec<Member> {
-    node.view().members().map(Member::from).collect()
+/// All known members, and whether the local member has joined.
+type Reloaded = (Vec<Member>, bool);
+
+/// Returns all members, regardless of state, sorted by id, and whether the local member has joined.
+fn all_members(node: &crate::proto::Node) -> Reloaded {
+    (node.view().members().map(Member::from).collect(), node.view().joined())
 }
 
 impl Watch {
     /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped.
-    /// This method is cancel-safe.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
     pub async fn next(&mut self) -> Option<Live> {
         poll_fn(|cx| self.poll(cx)).await
     }
@@ -116,15 +138,22 @@ impl Watch {
                 let members = ready!(refresh.poll_unpin(cx));
                 self.refresh = None;
                 match members {
-                    Ok(members) => self.replace(members),
+                    Ok((members, joined)) => {
+                        self.replace(members);
+                        self.is_due |= joined != std::mem::replace(&mut self.joined, joined);
+                    }
                     Err(Stopped) => return Poll::Ready(None),
                 }
             }
             match self.events.poll(cx) {
-                Poll::Ready(Some(Event::Lagged { .. })) => {
-                    let client = self.client.clone();
-                    self.refresh =
-                        Some(async move { client.upgrade()?.query(all_members).await }.boxed());
+                Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => {
+                    // The queued events are older than the reload, and must not undo it.
+                    let (client, events) = (self.client.clone(), self.events.clone());
+                    let reload = move |node: &crate::proto::Node| {
+                        while events.try_next().is_some() {}
+                        all_members(node)
+                    };
+                    self.refresh = Some(async move { client.query(reload).await }.boxed());
                 }
                 Poll::Ready(Some(event)) => {
                     if let Some(member) = event.member() {
@@ -132,11 +161,16 @@ impl Watch {
                     }
                 }
                 Poll::Ready(None) if self.changes.is_empty() => return Poll::Ready(None),
-                Poll::Pending if self.changes.is_empty() && !self.is_first => return Poll::Pending,
+                Poll::Pending if self.changes.is_empty() && !self.is_due => return Poll::Pending,
                 Poll::Ready(None) | Poll::Pending => {
-                    self.is_first = false;
+                    self.is_due = false;
                     let changes = std::mem::take(&mut self.changes);
-                    return Poll::Ready(Some(Live { members: self.members.clone(), changes }));
+                    return Poll::Ready(Some(Live {
+                        members: self.members.clone(),
+                        me: self.me.clone(),
+                        joined: self.joined,
+                        changes,
+                    }));
                 }
             }
         }
@@ -145,8 +179,8 @@ impl Watch {
     /// Applies the member state carried by an event. Every event carries the full state, so the
     /// latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
-        // Events are also emitted for the local member when its connectivity degrades or recovers.
-        if member.id == self.me {
+        if member.id == self.me.id {
+            self.is_due |= *member != std::mem::replace(&mut self.me, member.clone());
             return;
         }
         let known = self.members.get(&member.id);
@@ -154,12 +188,13 @@ impl Watch {
             (None, false) => return,
             (Some(known), true) if known == member => return,
             (None, true) => Change::Added(member.clone()),
+            (Some(known), true) if known.run != member.run => Change::Restarted(member.clone()),
             (Some(_), true) => Change::Updated(member.clone()),
             (Some(_), false) => Change::Removed(member.clone()),
         };
         let members = Arc::make_mut(&mut self.members);
         match &change {
-            Change::Added(member) | Change::Updated(member) => {
+            Change::Added(member) | Change::Updated(member) | Change::Restarted(member) => {
                 members.insert(member.id, member.clone());
             }
             Change::Removed(member) => {
@@ -174,7 +209,7 @@ impl Watch {
             |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
         let gone: Vec<Member> = self.members.values().filter(is_gone).cloned().collect();
         for mut member in gone {
-            member.state = ifrit_core::view::State::Expired; // removed from the view
+            member.state = State::Expired; // removed from the view
             self.apply(&member);
         }
         for member in &members {

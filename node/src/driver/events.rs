@@ -1,9 +1,13 @@
 //! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
 //! notified of how many events it missed.
 
-use crate::{limits::Limits, proto::Broadcast, types::event::Event};
+use crate::{
+    limits::Limits,
+    proto::Broadcast,
+    types::{event::Event, name::Name},
+};
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll, Waker},
@@ -13,6 +17,11 @@ use std::{
 pub(crate) trait Publish: Clone {
     /// Returns the number of bytes that count towards [`Limits::event_bytes`].
     fn bytes(&self) -> usize;
+
+    /// Returns `true` if the subscribers to `name` receive this item.
+    fn is_for(&self, _name: &Name) -> bool {
+        true
+    }
 
     /// Creates the item that reports `missed` dropped items.
     fn lagged(missed: u64) -> Self;
@@ -31,6 +40,11 @@ impl Publish for Event {
 }
 
 impl Publish for Broadcast {
+    /// Gaps and equivocations may concern any name.
+    fn is_for(&self, wanted: &Name) -> bool {
+        !matches!(self, Self::Message { name, .. } if name != wanted)
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Self::Message { body, .. } => body.len(),
@@ -46,6 +60,7 @@ impl Publish for Broadcast {
 
 #[derive(Debug)]
 struct EventQueue<T> {
+    name: Name,
     items: VecDeque<T>,
     bytes: usize,
     missed: u64,
@@ -55,8 +70,8 @@ struct EventQueue<T> {
 }
 
 impl<T: Publish> EventQueue<T> {
-    fn new(ended: bool, limits: Limits) -> Self {
-        Self { items: VecDeque::new(), bytes: 0, missed: 0, ended, reader: None, limits }
+    fn new(name: Name, ended: bool, limits: Limits) -> Self {
+        Self { name, items: VecDeque::new(), bytes: 0, missed: 0, ended, reader: None, limits }
     }
 
     fn next(&mut self) -> Option<T> {
@@ -83,7 +98,7 @@ impl<T: Publish> EventQueue<T> {
 }
 
 /// The receiving end of a subscriber's queue.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Subscription<T>(Arc<Mutex<EventQueue<T>>>);
 
 impl<T: Publish> Subscription<T> {
@@ -94,6 +109,11 @@ impl<T: Publish> Subscription<T> {
 
     pub(crate) fn try_next(&self) -> Option<T> {
         lock(&self.0).next()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        let queue = lock(&self.0);
+        queue.items.len() + usize::from(queue.missed > 0)
     }
 
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Option<T>> {
@@ -118,54 +138,88 @@ pub(crate) struct Publisher<T> {
 #[derive(Debug)]
 struct Subscribers<T> {
     queues: Vec<Weak<Mutex<EventQueue<T>>>>,
-    /// Subscription reserved for the first caller of [`Publisher::subscribe_first`].
-    first: Option<Subscription<T>>,
+    backlog: Option<Backlog<T>>,
     ended: bool,
     limits: Limits,
 }
 
+/// The items published since startup. The event loop starts before the application can subscribe.
+#[derive(Debug)]
+struct Backlog<T> {
+    /// The items for all names.
+    queue: EventQueue<T>,
+    /// The names whose first subscriber has received the backlog.
+    claimed: BTreeSet<Name>,
+}
+
 impl<T: Publish> Publisher<T> {
     pub(crate) fn new(limits: Limits) -> Self {
-        let subscribers = Subscribers { queues: Vec::new(), first: None, ended: false, limits };
+        let subscribers = Subscribers { queues: Vec::new(), backlog: None, ended: false, limits };
         Self { subscribers: Arc::new(Mutex::new(subscribers)) }
     }
 
-    /// Starts buffering items for the first caller of [`Publisher::subscribe_first`].
-    pub(crate) fn reserve_first(&self) {
-        let first = self.subscribe();
-        lock(&self.subscribers).first = Some(first);
-    }
-
-    /// Drops the reserved subscription if it is still unclaimed.
-    pub(super) fn release_first(&self) {
-        lock(&self.subscribers).first = None;
-    }
-
-    pub(crate) fn subscribe_first(&self) -> Subscription<T> {
-        let first = lock(&self.subscribers).first.take();
-        first.unwrap_or_else(|| self.subscribe())
-    }
-
-    pub(crate) fn subscribe(&self) -> Subscription<T> {
+    /// Starts retaining items for [`Publisher::subscribe_with_backlog`].
+    pub(crate) fn start_backlog(&self) {
         let mut subscribers = lock(&self.subscribers);
-        let queue = Arc::new(Mutex::new(EventQueue::new(subscribers.ended, subscribers.limits)));
-        subscribers.queues.retain(|queue| queue.strong_count() > 0);
-        subscribers.queues.push(Arc::downgrade(&queue));
-        Subscription(queue)
+        let queue = EventQueue::new(Name::default(), false, subscribers.limits);
+        subscribers.backlog = Some(Backlog { queue, claimed: BTreeSet::new() });
+    }
+
+    pub(super) fn drop_backlog(&self) {
+        lock(&self.subscribers).backlog = None;
+    }
+
+    /// Subscribes to the subsequent items for the default name.
+    pub(crate) fn subscribe(&self) -> Subscription<T> {
+        lock(&self.subscribers).add(Name::default())
+    }
+
+    /// Subscribes to the items for `name`. The first such subscription also receives the backlog.
+    pub(crate) fn subscribe_with_backlog(&self, name: Name) -> Subscription<T> {
+        let mut subscribers = lock(&self.subscribers);
+        let subscription = subscribers.add(name.clone());
+        if let Some(Backlog { queue: backlog, claimed }) = &mut subscribers.backlog
+            && claimed.insert(name.clone())
+        {
+            let mut queue = lock(&subscription.0);
+            queue.missed = backlog.missed;
+            for item in backlog.items.iter().filter(|item| item.is_for(&name)) {
+                queue.push(item.clone());
+            }
+        }
+        subscription
     }
 
     pub(super) fn publish(&self, event: &T) {
-        self.for_each_queue(|queue| queue.push(event.clone()));
+        let mut subscribers = lock(&self.subscribers);
+        if let Some(backlog) = &mut subscribers.backlog {
+            backlog.queue.push(event.clone());
+        }
+        subscribers.for_each_queue(|queue| {
+            if event.is_for(&queue.name) {
+                queue.push(event.clone());
+            }
+        });
     }
 
     /// Signals to all subscribers that no more events will follow.
     pub(super) fn end(&self) {
-        lock(&self.subscribers).ended = true;
-        self.for_each_queue(|queue| queue.ended = true);
+        let mut subscribers = lock(&self.subscribers);
+        subscribers.ended = true;
+        subscribers.for_each_queue(|queue| queue.ended = true);
+    }
+}
+
+impl<T: Publish> Subscribers<T> {
+    fn add(&mut self, name: Name) -> Subscription<T> {
+        let queue = Arc::new(Mutex::new(EventQueue::new(name, self.ended, self.limits)));
+        self.queues.retain(|queue| queue.strong_count() > 0);
+        self.queues.push(Arc::downgrade(&queue));
+        Subscription(queue)
     }
 
-    fn for_each_queue(&self, mut change: impl FnMut(&mut EventQueue<T>)) {
-        lock(&self.subscribers).queues.retain(|queue| {
+    fn for_each_queue(&mut self, mut change: impl FnMut(&mut EventQueue<T>)) {
+        self.queues.retain(|queue| {
             let Some(queue) = queue.upgrade() else { return false };
             let waker = {
                 let mut queue = lock(&queue);
@@ -220,7 +274,13 @@ mod tests {
         let body = Bytes::from(vec![7; 64 * 1024]);
         let capacity = (limits.event_bytes / body.len()) as u64;
         for sequence in 0..capacity + 3 {
-            publisher.publish(&Broadcast::Message { author, run: 1, sequence, body: body.clone() });
+            publisher.publish(&Broadcast::Message {
+                author,
+                run: 1,
+                sequence,
+                name: Name::default(),
+                body: body.clone(),
+            });
         }
         assert_eq!(broadcasts.try_next(), Some(Broadcast::Lagged { missed: 3 }));
         for expected in 3..capacity + 3 {
@@ -248,15 +308,18 @@ mod tests {
     fn first_subscriber_receives_backlog_unless_released() {
         for is_late in [false, true] {
             let publisher = Publisher::new(Limits::default());
-            publisher.reserve_first();
+            publisher.start_backlog();
             publisher.publish(&NOTICE);
             if is_late {
-                publisher.release_first();
+                publisher.drop_backlog();
                 publisher.publish(&NOTICE);
                 assert!(lock(&publisher.subscribers).queues.is_empty());
             }
-            assert_eq!(publisher.subscribe_first().try_next(), (!is_late).then_some(NOTICE));
-            assert_eq!(publisher.subscribe_first().try_next(), None);
+            assert_eq!(
+                publisher.subscribe_with_backlog(Name::default()).try_next(),
+                (!is_late).then_some(NOTICE)
+            );
+            assert_eq!(publisher.subscribe_with_backlog(Name::default()).try_next(), None);
         }
     }
 

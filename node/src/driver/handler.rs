@@ -1,280 +1,219 @@
-//! Application handlers and their concurrency limits.
+//! Runs the handlers for requests and gossip concurrently, subject to global and per-member limits.
 
 use super::{
-    inbox::{HandlerResult, RespondTo, StreamHalves, TaskResult},
+    inbox::{AsyncFn, HandlerResult, JobId, Message, TaskResult},
     runtime::Runtime,
-    tasks::Tasks,
+    tasks::{Report, Tasks},
+    workers::call_caught,
 };
 use crate::{
     limits::{Limits, fair_share},
-    proto::{CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, Failure},
+    proto::{CODE_BUSY, CODE_PANIC, CODE_TIMEOUT, Failure},
 };
-use async_channel::Sender;
-use bytes::Bytes;
-use futures_util::{FutureExt, future::BoxFuture, pin_mut, select_biased};
+use futures_channel::oneshot;
+use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    panic::AssertUnwindSafe,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, future::pending};
 
-/// Fallback timeout for durations that overflow the clock, as when the application sets no limit.
-const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-
-/// An async function that maps a sender and a message body to a response.
-#[derive(Clone)]
-pub(crate) struct Handler(
-    Arc<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, HandlerResult> + Send + Sync>,
-);
-
-impl Handler {
-    pub(crate) fn new<F, Fut>(handler: F) -> Self
-    where
-        F: Fn(MemberId, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = HandlerResult> + Send + 'static,
-    {
-        Self(Arc::new(move |from, body| handler(from, body).boxed()))
-    }
-
-    /// Calls the handler. A panic is converted into an error; the panic message is not sent,
-    /// because the caller is remote.
-    pub(crate) async fn call(self, from: MemberId, body: Bytes) -> HandlerResult {
-        let future = async move { (self.0)(from, body).await };
-        AssertUnwindSafe(future)
-            .catch_unwind()
-            .await
-            .unwrap_or_else(|_| Err(Failure::new(CODE_PANIC, "the handler panicked")))
-    }
+/// A call to a handler.
+pub(super) struct Job {
+    pub(super) id: JobId,
+    pub(super) handler: AsyncFn<Message, HandlerResult>,
+    pub(super) message: Message,
 }
 
-/// The kind of message that a [`Handler`] handles.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HandlerKind {
-    Request,
-    Gossip,
-    GossipReply,
-}
-
-/// The application's handlers, except for the stream handler.
-#[derive(Clone, Default)]
-pub(crate) struct HandlerSet {
-    pub(crate) request: Option<Handler>,
-    pub(crate) gossip: Option<Handler>,
-    pub(crate) gossip_reply: Option<Handler>,
-}
-
-impl HandlerSet {
-    pub(crate) fn get(&self, kind: HandlerKind) -> Option<&Handler> {
-        match kind {
-            HandlerKind::Request => self.request.as_ref(),
-            HandlerKind::Gossip => self.gossip.as_ref(),
-            HandlerKind::GossipReply => self.gossip_reply.as_ref(),
-        }
-    }
-}
-
-/// An async function that handles a stream opened by another member.
-#[derive(Clone)]
-pub(crate) struct StreamHandler(Arc<dyn Fn(StreamHalves) -> BoxFuture<'static, ()> + Send + Sync>);
-
-impl StreamHandler {
-    pub(crate) fn new<F, Fut>(handler: F) -> Self
-    where
-        F: Fn(StreamHalves) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
-    {
-        Self(Arc::new(move |stream| handler(stream).boxed()))
-    }
-
-    /// Runs the handler in the background until it returns or the event loop exits.
-    pub(super) fn spawn<R: Runtime>(self, tasks: &Tasks<R>, stream: StreamHalves) {
-        let (results, from) = (tasks.results.clone(), stream.0.peer());
-        tasks.spawn(async move {
-            let handling = self.handle(stream).fuse();
-            let ended = results.closed().fuse();
-            pin_mut!(handling, ended);
-            select_biased! {
-                () = handling => drop(results.send(TaskResult::StreamHandled { from }).await),
-                () = ended => {}
-            }
-        });
-    }
-
-    /// Runs the handler. A panic drops the stream, which notifies the peer.
-    async fn handle(self, stream: StreamHalves) {
-        let handling = async move { (self.0)(stream).await };
-        let _ = AssertUnwindSafe(handling).catch_unwind().await;
-    }
-}
-
-/// Runs handlers, subject to global and per-member concurrency limits.
-pub(crate) struct HandlerPool {
-    handlers: HandlerSet,
+pub(super) struct HandlerPool {
     limits: Limits,
-    running: BTreeMap<MemberId, usize>,
-    total: usize,
+    /// The sender of each job, and a handle whose drop cancels it if it is running.
+    jobs: BTreeMap<JobId, (MemberId, Option<oneshot::Sender<()>>)>,
+    members: BTreeMap<MemberId, Usage>,
+    running: usize,
+}
+
+/// One member's jobs. A cancelled job keeps its slot until its task has ended; otherwise a peer
+/// could pile up tasks on a busy runtime by cancelling each request. The next job waits for that
+/// slot instead of being rejected.
+#[derive(Default)]
+struct Usage {
+    running: usize,
+    cancelled: usize,
+    waiting: BTreeMap<JobId, Job>,
 }
 
 impl HandlerPool {
-    pub(crate) fn new(handlers: HandlerSet, limits: Limits) -> Self {
-        Self { handlers, limits, running: BTreeMap::new(), total: 0 }
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { limits, jobs: BTreeMap::new(), members: BTreeMap::new(), running: 0 }
     }
 
-    /// Starts a handler that may run for at most `timeout`. Returns a failure immediately if no
-    /// handler is registered or a concurrency limit is reached.
-    pub(crate) fn start<R: Runtime>(
-        &mut self,
-        tasks: &Tasks<R>,
-        kind: HandlerKind,
-        to: RespondTo,
-        from: MemberId,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Option<(RespondTo, Failure)> {
-        let Some(handler) = self.handlers.get(kind).cloned() else {
-            return Some((
-                to,
-                Failure::new(CODE_NO_HANDLER, "no handler is registered for this kind of message"),
-            ));
-        };
-        let member_running = self.running.get(&from).copied().unwrap_or(0);
-        let available = self.limits.handlers.saturating_sub(self.total);
-        if member_running >= fair_share(self.limits.handlers_per_member, available, 2) {
-            return Some((
-                to,
-                Failure::new(CODE_BUSY, "too many concurrent requests: try again later"),
-            ));
+    /// Returns the number of jobs that are running or waiting.
+    pub(super) fn len(&self) -> usize {
+        self.jobs.len()
+    }
+
+    /// Starts a job, or fails if a concurrency limit is reached.
+    pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) -> Result<(), Failure> {
+        let from = job.message.0;
+        let available = self.limits.handlers.saturating_sub(self.running);
+        let running = self.members.get(&from).map_or(0, |usage| usage.running);
+        if running < fair_share(self.limits.handlers_per_member, available, 2) {
+            self.spawn(tasks, job);
+            return Ok(());
         }
-        self.running.insert(from, member_running + 1);
-        self.total += 1;
-        let (now, timeout) = (tasks.runtime.now(), self.limits.handler_timeout.min(timeout));
-        let deadline = now.checked_add(timeout).unwrap_or(now + UNLIMITED);
-        let results = tasks.results.clone();
-        tasks.spawn(run_handler(tasks.runtime.clone(), results, handler, deadline, to, from, body));
-        None
+        let usage =
+            self.members.get_mut(&from).filter(|usage| usage.waiting.len() < usage.cancelled);
+        let busy = || Failure::new(CODE_BUSY, "too many concurrent requests: try again later");
+        let waiting = &mut usage.ok_or_else(busy)?.waiting;
+        self.jobs.insert(job.id, (from, None));
+        waiting.insert(job.id, job);
+        Ok(())
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.total
+    fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, Job { id, handler, message }: Job) {
+        let (cancel, mut cancelled) = oneshot::channel();
+        self.jobs.insert(id, (message.0, Some(cancel)));
+        self.members.entry(message.0).or_default().running += 1;
+        self.running += 1;
+        let (runtime, limit) = (tasks.runtime.clone(), self.limits.handler_timeout);
+        // The panic message is not sent, because the caller is remote.
+        let panicked = || Err(Failure::new(CODE_PANIC, "the handler panicked"));
+        // The handler's future may also panic when it is dropped.
+        let report = Report::new(tasks, TaskResult::Responded { id, response: Some(panicked()) });
+        tasks.spawn_handler(async move {
+            let response = {
+                let deadline = runtime.now().checked_add(limit);
+                let timeout = async {
+                    match deadline {
+                        Some(deadline) => runtime.sleep_until(deadline).await,
+                        None => pending().await,
+                    }
+                };
+                let (handling, timeout) = (call_caught(&handler, message).fuse(), timeout.fuse());
+                pin_mut!(handling, timeout);
+                select_biased! {
+                    _ = cancelled => None,
+                    response = handling => Some(response.unwrap_or_else(panicked)),
+                    () = timeout => Some(Err(Failure::new(CODE_TIMEOUT, "the handler timed out"))),
+                }
+            };
+            report.replace(Some(TaskResult::Responded { id, response }));
+        });
     }
 
-    /// Records that a handler for a message from `from` has finished.
-    pub(crate) fn on_finished(&mut self, from: &MemberId) {
-        self.total -= 1;
-        if let Some(member_running) = self.running.get_mut(from) {
-            *member_running -= 1;
-            if *member_running == 0 {
-                self.running.remove(from);
-            }
+    /// Drops a handler's future at its next await point, or keeps it from starting.
+    pub(super) fn cancel(&mut self, id: JobId) {
+        let Some((from, cancel)) = self.jobs.get_mut(&id) else { return };
+        let Some(usage) = self.members.get_mut(from) else { return };
+        if let Some(cancel) = cancel.take() {
+            _ = cancel.send(());
+            usage.cancelled += 1;
+        } else if usage.waiting.remove(&id).is_some() {
+            self.jobs.remove(&id);
         }
     }
-}
 
-/// Runs a handler until it returns, its deadline passes or the event loop exits.
-async fn run_handler<R: Runtime>(
-    runtime: R,
-    results: Sender<TaskResult>,
-    handler: Handler,
-    deadline: Instant,
-    to: RespondTo,
-    from: MemberId,
-    body: Bytes,
-) {
-    let handling = handler.call(from, body).fuse();
-    let timeout = runtime.sleep_until(deadline).fuse();
-    let ended = results.closed().fuse();
-    pin_mut!(handling, timeout, ended);
-    let response = select_biased! {
-        answer = handling => answer,
-        () = timeout => Err(Failure::new(CODE_TIMEOUT, "the handler timed out")),
-        () = ended => return,
-    };
-    drop(results.send(TaskResult::Responded { to, from, response }).await);
+    /// Records that a job's task has ended, and gives its slot to a waiting job.
+    pub(super) fn on_finished<R: Runtime>(&mut self, tasks: &Tasks<R>, id: JobId) {
+        let Some((from, cancel)) = self.jobs.remove(&id) else { return };
+        let Some(usage) = self.members.get_mut(&from) else { return };
+        self.running -= 1;
+        usage.running -= 1;
+        usage.cancelled -= usize::from(cancel.is_none());
+        match usage.waiting.pop_first() {
+            Some((_, job)) => self.spawn(tasks, job),
+            None if usage.running == 0 => _ = self.members.remove(&from),
+            None => {}
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::driver::testing::ImmediateRuntime;
-    use std::future::pending;
+    use bytes::Bytes;
+    use std::sync::Arc;
 
-    fn call_now(handler: &Handler) -> HandlerResult {
-        futures_util::future::FutureExt::now_or_never(
-            handler.clone().call(MemberId([1; 32]), Bytes::from_static(b"hi")),
-        )
-        .expect("handler completes immediately")
+    const PEER: MemberId = MemberId([1; 32]);
+
+    fn stuck(id: u64, from: u8) -> Job {
+        let handler = Arc::new(|_| pending().boxed());
+        Job { id: JobId::Reply(id), handler, message: (MemberId([from; 32]), Bytes::new()) }
+    }
+
+    fn call_now(handler: AsyncFn<Message, HandlerResult>) -> HandlerResult {
+        let (tasks, results) = Tasks::new(ImmediateRuntime, None);
+        let job = Job { id: JobId::Reply(0), handler, message: (PEER, "hi".into()) };
+        let mut pool = HandlerPool::new(Limits::default());
+        pool.start(&tasks, job).unwrap();
+        let Ok(TaskResult::Responded { response, .. }) = results.try_recv() else {
+            panic!("no response")
+        };
+        response.unwrap()
     }
 
     #[test]
     fn handler_panic_is_converted_to_failure() {
-        let inside = Handler::new(|_, _| async { panic!("panic inside the future") });
-        let before = Handler::new(|_, _| -> std::future::Ready<HandlerResult> {
-            panic!("panic before returning the future")
-        });
-        for handler in [inside, before] {
-            assert_eq!(call_now(&handler).expect_err("handler panics").code, CODE_PANIC);
+        let inside = call_now(Arc::new(|_| async { panic!("inside the future") }.boxed()));
+        let before = call_now(Arc::new(|_| panic!("before returning the future")));
+        for response in [inside, before] {
+            assert_eq!(response.unwrap_err().code, CODE_PANIC);
         }
+    }
+
+    #[test]
+    fn task_that_is_dropped_still_reports() {
+        // This runtime polls a task once, and then drops it.
+        let response = call_now(stuck(0, 0).handler);
+        assert_eq!(response.unwrap_err().code, CODE_PANIC);
     }
 
     #[test]
     fn handler_receives_sender_and_body() {
-        let echo = Handler::new(|from: MemberId, body| async move {
-            assert_eq!(from, MemberId([1; 32]));
-            Ok(body)
-        });
-        assert_eq!(call_now(&echo), Ok(Bytes::from_static(b"hi")));
+        let echo = |(from, body)| {
+            assert_eq!(from, PEER);
+            async { Ok(body) }.boxed()
+        };
+        assert_eq!(call_now(Arc::new(echo)), Ok("hi".into()));
     }
 
     #[test]
     fn per_member_limit_applies_until_handler_finishes() {
-        let (tasks, _done) = Tasks::new(ImmediateRuntime);
-        let limits = Limits { handlers: 40, handlers_per_member: 10, ..Limits::default() };
-        let handler_set =
-            HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
-        let mut handlers = HandlerPool::new(handler_set, limits);
-        let start = |handlers: &mut HandlerPool, from: u8| {
-            let rejection = handlers.start(
-                &tasks,
-                HandlerKind::Request,
-                RespondTo::Discard,
-                MemberId([from; 32]),
-                Bytes::new(),
-                Duration::MAX,
-            );
-            rejection.map(|(_, failure)| failure.code)
-        };
-        for _ in 0..limits.handlers_per_member {
-            assert_eq!(start(&mut handlers, 0), None);
+        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let mut pool =
+            HandlerPool::new(Limits { handlers: 40, handlers_per_member: 10, ..Limits::default() });
+        for id in 0..10 {
+            assert_eq!(pool.start(&tasks, stuck(id, 0)), Ok(()));
         }
-        assert_eq!(start(&mut handlers, 0), Some(CODE_BUSY));
-        assert_eq!(start(&mut handlers, 1), None);
-        handlers.on_finished(&MemberId([0; 32]));
-        assert_eq!(start(&mut handlers, 0), None);
-        assert_eq!(start(&mut handlers, 0), Some(CODE_BUSY));
+        assert_eq!(pool.start(&tasks, stuck(10, 0)).unwrap_err().code, CODE_BUSY);
+        assert_eq!(pool.start(&tasks, stuck(11, 1)), Ok(()));
+        pool.on_finished(&tasks, JobId::Reply(0));
+        assert_eq!(pool.start(&tasks, stuck(12, 0)), Ok(()));
+        assert_eq!(pool.start(&tasks, stuck(13, 0)).unwrap_err().code, CODE_BUSY);
+    }
+
+    #[test]
+    fn cancelling_frees_the_quota_but_cannot_pile_up_tasks() {
+        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let mut pool = HandlerPool::new(Limits { handlers_per_member: 2, ..Limits::default() });
+        // No task ever ends, as on a runtime that is blocked.
+        for id in 0..100 {
+            assert_eq!(pool.start(&tasks, stuck(id, 0)), Ok(()));
+            pool.cancel(JobId::Reply(id));
+        }
+        assert_eq!((pool.running, pool.len()), (2, 2));
+        assert_eq!(pool.start(&tasks, stuck(100, 0)), Ok(()));
+        pool.on_finished(&tasks, JobId::Reply(0));
+        assert_eq!((pool.running, pool.len()), (2, 2), "the waiting job takes over the slot");
     }
 
     #[test]
     fn stuck_handlers_do_not_starve_other_members() {
-        let (tasks, _done) = Tasks::new(ImmediateRuntime);
-        let handler_set =
-            HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
-        let mut handlers = HandlerPool::new(handler_set, Limits::default());
+        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let (mut pool, mut ids) = (HandlerPool::new(Limits::default()), 0..);
         for from in 0..20 {
-            let mut start = || {
-                handlers.start(
-                    &tasks,
-                    HandlerKind::Request,
-                    RespondTo::Discard,
-                    MemberId([from; 32]),
-                    Bytes::new(),
-                    Duration::MAX,
-                )
-            };
-            assert!(start().is_none(), "member {from} should get at least one handler");
-            while start().is_none() {}
+            let mut start = || pool.start(&tasks, stuck(ids.next().unwrap(), from));
+            assert!(start().is_ok(), "member {from} should get at least one handler");
+            while start().is_ok() {}
         }
     }
 }

@@ -1,18 +1,22 @@
 //! Messages sent to the event loop: client calls and results of background tasks.
 
 use crate::{
-    enrol::{CheckInOutcome, EnrolError},
     proto::{
-        BroadcastError, CODE_DROPPED, CODE_PANIC, Failure, Node, RequestError, RequestToken, Save,
-        StreamError, StreamId, Target,
+        Broadcast, BroadcastError, CODE_DROPPED, CODE_PANIC, CaResponse, Failure, Node,
+        RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
     },
     store::{Store, StoreError},
+    types::{
+        event::Event,
+        name::{Name, NameTooLong},
+    },
 };
 use async_channel::Sender;
 use bytes::Bytes;
 use futures_channel::oneshot;
-use ifrit_core::{Command, MemberId, Mono, Refused, certificate::Certificate};
-use std::{collections::VecDeque, net::SocketAddr, time::Duration};
+use futures_util::future::BoxFuture;
+use ifrit_core::{MemberId, Mono, Now, SendError};
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 /// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
 /// capacity.
@@ -28,29 +32,22 @@ pub(crate) type RequestReply = oneshot::Sender<Result<(MemberId, Bytes), Request
 pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
 /// Reply channel for the result of a stream operation.
 pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
-/// Reply channel for the result of a command.
-pub(crate) type CommandReply = oneshot::Sender<Result<(), Refused>>;
+/// Reply channel for the outcome of a message.
+pub(crate) type MessageReply = oneshot::Sender<Result<(), SendError>>;
+/// Callback for each event, and once with `None` when it is added. Returns `false` to be removed.
+pub(crate) type Observer = Box<dyn FnMut(&Node, Option<&Event>) -> bool + Send>;
+/// An operation on the node. Returns `false` to be retried, because of back-pressure.
+pub(crate) type Operation = Box<dyn FnMut(&mut Node, Now) -> bool + Send>;
 /// Result of a handler: the response body or a failure.
 pub(crate) type HandlerResult = Result<Bytes, Failure>;
 
-/// Recipient of a handler's response.
-pub(crate) enum RespondTo {
-    /// The response is discarded. Used for gossip replies.
-    Discard,
-    Peer(RequestToken),
-    /// A local client that sent a request to its own member.
-    Local(RequestReply),
-}
-
 /// A call from a client to the event loop.
 pub(crate) enum Call {
-    Command(Command, CommandReply),
-    SetSeeds(Vec<String>),
-    Moved,
-    SetGossip(Option<Bytes>, CommandReply),
+    Apply(Operation),
     Request {
         ticket: Ticket,
         to: Target,
+        name: Name,
         body: Bytes,
         timeout: Duration,
         reply: RequestReply,
@@ -58,33 +55,106 @@ pub(crate) enum Call {
     Cancel(Ticket),
     OpenStream {
         to: MemberId,
+        name: Name,
         timeout: Duration,
         reply: StreamReply<StreamHalves>,
     },
-    Query(Box<dyn FnOnce(&Node) + Send>),
-    #[cfg(feature = "fault-injection")]
-    SendRaw(MemberId, Vec<u8>, oneshot::Sender<bool>),
-    Broadcast(Bytes, BroadcastReply),
+    Send(MemberId, Bytes, MessageReply),
+    Broadcast(Name, Bytes, BroadcastReply),
+    Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
     /// Evaluates a condition after each notification and at the given interval.
     WaitFor(Condition, Duration, oneshot::Sender<()>),
+    Observe(Observer),
+    /// Drains the member for at most `timeout`, shuts it down, and reports what was cut off.
     Shutdown {
         mode: Shutdown,
-        done: oneshot::Sender<()>,
+        timeout: Duration,
+        done: oneshot::Sender<ShutdownOutcome>,
     },
+}
+
+/// A type-erased async function.
+pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Send + Sync>;
+/// A sender and its message.
+pub(crate) type Message = (MemberId, Bytes);
+
+/// An application handler, and what it handles.
+#[derive(Clone)]
+pub(crate) enum Registration {
+    Request(Name, AsyncFn<Message, HandlerResult>),
+    Stream(Name, AsyncFn<StreamHalves>),
+    Broadcast(Name, AsyncFn<Broadcast>),
+    Message(AsyncFn<Message>),
+    Gossip(AsyncFn<Message, HandlerResult>),
+    GossipReply(AsyncFn<Message, HandlerResult>),
+}
+
+/// Error returned when handlers cannot be registered. None of them has been registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HandlerError {
+    /// There is already a handler of this kind for this name.
+    #[error(
+        "duplicate {kind} handler for {name}: give each component its own name with `Handlers::named`"
+    )]
+    Duplicate {
+        /// The kind of handler, such as `request`.
+        kind: &'static str,
+        /// The name.
+        name: Name,
+    },
+    /// Messages and gossip are not addressed to a name.
+    #[error("a {0} handler cannot have a name: register it with `Handlers::new`")]
+    CannotBeNamed(&'static str),
+    /// The name is too long.
+    #[error(transparent)]
+    Name(#[from] NameTooLong),
+    /// The member has stopped.
+    #[error("the member has stopped: start a new one")]
+    Stopped,
+}
+
+/// What a shutdown has achieved.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShutdownOutcome {
+    /// Work that was unfinished when draining ended.
+    pub(crate) cut_off: Unfinished,
+    /// Whether the departure note was sent.
+    pub(crate) has_left: bool,
+}
+
+/// Identifies a running handler for a request, gossip or a gossip reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JobId {
+    Request(RequestToken),
+    /// A gossip reply, whose handler does not respond.
+    Reply(u64),
 }
 
 /// An operation on one half of a stream. Each half has at most one outstanding operation, which
 /// bounds the number of queued operations.
 pub(crate) enum StreamCall {
+    /// The stream's handler was dropped before it returned.
+    Abort,
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
     #[cfg(feature = "fault-injection")]
     SendRaw(Bytes, StreamReply<()>),
     Finish(StreamReply<()>),
     Receive(oneshot::Sender<Batch>),
-    /// The application dropped the half. The error code is sent to the peer, unless the half was
-    /// already closed.
-    Release(Side, Option<u32>),
+    /// The application dropped the half.
+    Release(Side, Release),
+}
+
+/// What to do with a half of a stream that the application has dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Release {
+    /// The half has already ended.
+    Closed,
+    /// Abort it, and send this error code to the peer.
+    Abort(u32),
+    /// A handler has returned: finish sending, and abort receiving only if another message arrives.
+    Finish,
 }
 
 /// How to shut down a member.
@@ -109,11 +179,16 @@ pub(crate) enum TaskResult {
     StreamHandled {
         from: MemberId,
     },
+    /// A handler has ended. `response` is `None` if it was cancelled.
     Responded {
-        to: RespondTo,
-        from: MemberId,
-        response: HandlerResult,
+        id: JobId,
+        response: Option<HandlerResult>,
     },
+    /// The handler for the broadcasts to this name has emptied its queue.
+    BroadcastsHandled(Name),
+    MessagesHandled,
+    /// The application's runtime has shut down.
+    RuntimeGone,
 }
 
 /// A pending save, which also covers the older saves of the same kind that it superseded.
@@ -128,12 +203,6 @@ pub(crate) struct FinishedSave {
     pub(super) store: Box<Store>,
     pub(super) request: SaveRequest,
     pub(super) result: Result<(), StoreError>,
-}
-
-/// A response from the CA. Contains `None` if the task panicked.
-pub(crate) enum CaResponse {
-    Certificate(Option<Result<Certificate, EnrolError>>),
-    CheckIn(Option<Result<CheckInOutcome, EnrolError>>),
 }
 
 /// A batch of complete messages, followed by the final status of the stream if it has ended.
@@ -164,12 +233,26 @@ pub(crate) struct StreamHalf {
     is_open: bool,
     /// Error code to send to the peer, if the application set one.
     code: Option<u32>,
+    /// Whether dropping the half finishes the stream, as it does for a stream that the peer opened.
+    finishes_on_drop: bool,
 }
 
 impl StreamHalf {
-    pub(super) fn pair(id: StreamId, peer: MemberId, results: &Sender<TaskResult>) -> StreamHalves {
-        let half =
-            |side| Self { id, peer, side, results: results.clone(), is_open: true, code: None };
+    pub(super) fn pair(
+        id: StreamId,
+        peer: MemberId,
+        is_incoming: bool,
+        results: &Sender<TaskResult>,
+    ) -> StreamHalves {
+        let half = |side| Self {
+            id,
+            peer,
+            side,
+            results: results.clone(),
+            is_open: true,
+            code: None,
+            finishes_on_drop: is_incoming,
+        };
         (half(Side::Sending), half(Side::Receiving))
     }
 
@@ -196,16 +279,25 @@ impl StreamHalf {
         self.code = Some(code);
     }
 
-    /// Sends `call` to the event loop. If the loop has exited, the call is dropped without a reply.
-    pub(crate) fn call(&self, call: StreamCall) {
-        drop(self.results.try_send(TaskResult::Stream(self.id, call)));
+    pub(crate) fn finish_on_drop(&mut self) {
+        self.finishes_on_drop = true;
+    }
+
+    /// Sends `call` to the event loop. Returns `false` if the loop has exited.
+    pub(crate) fn call(&self, call: StreamCall) -> bool {
+        self.results.try_send(TaskResult::Stream(self.id, call)).is_ok()
     }
 }
 
 impl Drop for StreamHalf {
     fn drop(&mut self) {
-        let default_code = || if std::thread::panicking() { CODE_PANIC } else { CODE_DROPPED };
-        let code = self.is_open.then(|| self.code.unwrap_or_else(default_code));
-        self.call(StreamCall::Release(self.side, code));
+        let release = match self.code {
+            _ if !self.is_open => Release::Closed,
+            Some(code) => Release::Abort(code),
+            None if std::thread::panicking() => Release::Abort(CODE_PANIC),
+            None if self.finishes_on_drop => Release::Finish,
+            None => Release::Abort(CODE_DROPPED),
+        };
+        self.call(StreamCall::Release(self.side, release));
     }
 }

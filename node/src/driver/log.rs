@@ -39,6 +39,7 @@ impl EventLog {
                 debug!(event = kind, suppressed, "{event}");
             }
             Event::Joined { .. }
+            | Event::Restarted { .. }
             | Event::Left { .. }
             | Event::Down { .. }
             | Event::Expired { .. }
@@ -54,6 +55,7 @@ impl EventLog {
             | Event::Slow { .. }
             | Event::NoteFlood { .. }
             | Event::EpochOverrun { .. }
+            | Event::Stalled { .. }
             | Event::Lagged { .. }
             | Event::SeedsUnreachable => warn!(event = kind, suppressed, "{event}"),
         }
@@ -79,9 +81,11 @@ fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
         | Event::ValuesEquivocation { .. }
         | Event::IdentityInUse { .. }
         | Event::Slow { .. }
+        | Event::Stalled { .. }
         | Event::AccusedMyself { .. } => Some(None),
         Event::Degraded { member }
         | Event::Left { member }
+        | Event::Restarted { member }
         | Event::Expired { member }
         | Event::Down { member, reason: DownReason::Cause(_) } => Some(Some(member.id)),
         _ => None,
@@ -101,7 +105,15 @@ mod tests {
         let (mut log, now) = (EventLog::default(), Instant::now());
         let member = |n: u8| {
             let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
-            Member { id, state: State::Degraded, name: None, addrs: Vec::new(), tags, epoch: 1 }
+            Member {
+                id,
+                state: State::Degraded,
+                name: None,
+                addrs: Vec::new(),
+                tags,
+                epoch: 1,
+                run: 1,
+            }
         };
         let mut logged = |n: u8| log.check_throttle(&Event::Degraded { member: member(n) }, now);
         assert_eq!(

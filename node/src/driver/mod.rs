@@ -7,61 +7,66 @@
 //!   (Runtime)        one timer, a budget per turn     └── DNS lookups, requests to the CA
 //! ```
 //!
+//! By default the loop has its own thread, and only handlers run on the application's runtime.
+//!
 //! The loop works with any runtime: the tokio and smol driver crates differ only in their
 //! implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done
 //! immediately, queued subject to a named limit, or dropped.
 
-pub(crate) mod clock;
 mod datagrams;
 pub(crate) mod events;
-pub(crate) mod handler;
+mod handler;
 pub(crate) mod inbox;
 mod log;
 mod pause;
 mod persister;
-pub(crate) mod renewer;
+pub(crate) mod registry;
 mod runtime;
 pub(crate) mod socket;
 mod streams;
 pub(crate) mod tasks;
 #[cfg(test)]
 pub(crate) mod testing;
+pub(crate) mod thread;
 pub(crate) mod trace;
 mod udp;
 mod waits;
+mod workers;
 
 pub use self::{
     datagrams::{Datagrams, ReadBuffer},
-    runtime::{Runtime, Socket},
+    runtime::{Isolation, Runtime, Socket, Task},
     udp::Udp,
 };
+use crate::driver::inbox::ShutdownOutcome;
 
 use self::{
-    clock::Clock,
     events::Publisher,
-    handler::{HandlerKind, HandlerPool, HandlerSet, StreamHandler},
-    inbox::{Call, CommandReply, HandlerResult, RequestReply, RespondTo, Shutdown, TaskResult},
+    handler::{HandlerPool, Job},
+    inbox::{AsyncFn, Call, HandlerResult, JobId, Message, Observer, Shutdown, TaskResult},
     log::EventLog,
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
-    renewer::CertificateRenewer,
+    registry::Registry,
     socket::{BufferedSocket, Path},
     streams::StreamMux,
-    tasks::{Lookups, Tasks},
+    tasks::{Lookups, Spawner, Tasks},
     trace::TraceWriter,
-    waits::{Conditions, PendingBroadcasts, PendingRequests},
+    waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
 };
 use crate::{
-    limits::{Limits, REQUEST_MAX, STARTUP_EVENTS_RETENTION},
-    proto::{Broadcast, CODE_TIMEOUT, Input, Node, NodeEvent, Output, RequestError, Target},
+    clock::Clock,
+    limits::{Limits, STARTUP_EVENTS_RETENTION},
+    proto::{
+        Broadcast, CODE_NO_HANDLER, CaResponse, Failure, Input, Node, NodeEvent, Output, Unfinished,
+    },
     store::Store,
-    types::event::Event,
+    types::{event::Event, name::Name},
 };
-use async_channel::Receiver;
-use bytes::Bytes;
+use async_channel::{Receiver, Sender};
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
-use ifrit_core::{Command, MemberId, Mono, Notification, Now, Refused};
+use ifrit_core::{Command, Inbox, Mono, Now, Refused};
 use std::{
     pin::Pin,
     sync::{
@@ -86,12 +91,17 @@ const RESULTS_PER_TURN: usize = 256;
 const OUTPUTS_PER_TURN: usize = 256;
 /// Delay before retrying a command that the node rejected because of back-pressure.
 const BACKPRESSURE_RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Time after which a paused inbox suggests a deadlock rather than a burst.
+const INBOX_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Delay after a socket polling error, so that a broken socket does not cause a busy loop.
 const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 
+/// Default time for which leaving or stopping waits for unfinished work. Together with the other
+/// phases, it fits in the 10 s that `docker stop` allows, unless the disk is slow.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time beyond Δ allowed for leaving. The core closes its links after Δ/2.
 pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
-/// Timeout for stopping, not counting any preceding leave phase. Allows for a slow disk.
+/// Timeout for stopping, not counting draining and leaving. Allows for a slow disk.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting
@@ -106,27 +116,34 @@ pub(crate) struct Driver<R: Runtime> {
     /// A command that the node rejected because of back-pressure. Later calls queue behind it.
     deferred_call: Option<Call>,
     events: Publisher<Event>,
-    /// Time until which startup events are buffered for the first subscriber.
+    /// Time until which startup events and broadcasts are buffered for the first subscriber.
     backlog_until: Option<Mono>,
     log: EventLog,
     broadcasts: Publisher<Broadcast>,
     pending_broadcasts: PendingBroadcasts,
     requests: PendingRequests,
+    messages: PendingMessages,
+    observers: Vec<Observer>,
     /// Set when a request cancellation could not be sent because the call queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
     conditions: Conditions,
     persister: Persister,
-    /// Certificate renewer, or `None` if the CA's address is unknown.
-    renewer: Option<CertificateRenewer>,
     lookups: Lookups,
+    registry: Registry,
     handlers: HandlerPool,
+    /// Number of gossip replies so far, which identifies their handlers.
+    gossip_replies: u64,
+    inbox: Inbox,
+    /// Time at which to warn that the inbox is still paused.
+    inbox_warning: Option<Mono>,
     mux: StreamMux,
     trace: Option<TraceWriter>,
     alarm: Alarm,
     node_state: NodeState,
     phase: Phase,
     leave_timeout: Duration,
-    shutdown_waiters: Vec<oneshot::Sender<()>>,
+    shutdown_waiters: Vec<oneshot::Sender<ShutdownOutcome>>,
+    outcome: ShutdownOutcome,
 }
 
 /// Configuration and resources for a [`Driver`].
@@ -139,10 +156,9 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) events: Publisher<Event>,
     pub(crate) broadcasts: Publisher<Broadcast>,
     pub(crate) store: Option<Store>,
-    pub(crate) renewer: Option<CertificateRenewer>,
-    pub(crate) handlers: HandlerSet,
+    pub(crate) spawner: Option<Spawner>,
+    pub(crate) registry: Registry,
     pub(crate) limits: Limits,
-    pub(crate) streams: Option<StreamHandler>,
     pub(crate) has_cancelled_calls: Arc<AtomicBool>,
     pub(crate) trace: Option<TraceWriter>,
     /// The network's Δ.
@@ -152,6 +168,8 @@ pub(crate) struct DriverConfig<R: Runtime> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
+    /// Unfinished work has until this deadline to complete. The member then leaves or stops.
+    Draining(Mono, Shutdown),
     /// The departure note has until this deadline to be sent.
     Leaving(Mono),
     /// The links are closed. Pending socket and disk writes have until this deadline to complete.
@@ -179,8 +197,8 @@ enum WakeReason {
 
 impl<R: Runtime> Driver<R> {
     pub(crate) fn new(config: DriverConfig<R>) -> Self {
-        let (tasks, results) = Tasks::new(config.runtime);
-        let mux = StreamMux::new(config.streams, tasks.results.clone());
+        let (tasks, results) = Tasks::new(config.runtime, config.spawner);
+        let mux = StreamMux::new(tasks.results.clone());
         let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
         Self {
             node: config.node,
@@ -199,9 +217,15 @@ impl<R: Runtime> Driver<R> {
             has_cancelled_calls: config.has_cancelled_calls,
             conditions: Conditions::default(),
             persister: Persister::new(config.store),
-            renewer: config.renewer,
+            messages: PendingMessages::default(),
+            observers: Vec::new(),
+            registry: config.registry,
+            gossip_replies: 0,
+            inbox: Inbox::Open,
+            inbox_warning: None,
+            outcome: ShutdownOutcome::default(),
             lookups: Lookups::default(),
-            handlers: HandlerPool::new(config.handlers, config.limits),
+            handlers: HandlerPool::new(config.limits),
             mux,
             trace: config.trace,
             alarm: Alarm::default(),
@@ -212,8 +236,13 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
+    pub(crate) fn results(&self) -> Sender<TaskResult> {
+        self.tasks.results.clone()
+    }
+
     /// Runs the event loop until a client stops it or the last client is dropped.
     pub(crate) async fn run(mut self) {
+        self.run_message_handler(self.now());
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
             reason =
@@ -223,7 +252,8 @@ impl<R: Runtime> Driver<R> {
                 } else {
                     // With multiple requests in flight, let all ready tasks submit their calls
                     // first, so that a single turn handles them all.
-                    let is_concurrent = self.requests.len() > 1 || self.handlers.len() > 1;
+                    let is_concurrent =
+                        self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
                     cooperative(self.wait(), is_concurrent).await
                 };
             if matches!(reason, WakeReason::SocketError) {
@@ -232,7 +262,8 @@ impl<R: Runtime> Driver<R> {
         }
         let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
         let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
-        let runtime = self.tasks.runtime.clone();
+        let (runtime, outcome) = (self.tasks.runtime.clone(), self.outcome);
+        self.tasks.drop_on_application_runtime(std::mem::take(&mut self.registry));
         // Release the socket and the directory and finish the trace before reporting that shutdown
         // is complete.
         drop(self);
@@ -240,7 +271,7 @@ impl<R: Runtime> Driver<R> {
             tail.write(&runtime, STOP_TIMEOUT).await;
         }
         for done in shutdown_waiters {
-            _ = done.send(());
+            _ = done.send(outcome);
         }
     }
 
@@ -264,23 +295,25 @@ impl<R: Runtime> Driver<R> {
             self.process_calls(now);
             self.cancel_abandoned(now);
             self.pending_broadcasts.send(now, &mut self.node);
+            self.messages.retry(now, &mut self.node);
         }
         // A call may have aborted the member.
         if self.is_alive() {
             now = self.drain(now);
         }
-        if self.may_contact_ca()
-            && let Some(renewer) = &mut self.renewer
-        {
-            renewer.ask(&self.tasks, now, &self.node);
-        }
         self.write_trace();
         if self.backlog_until.take_if(|until| *until <= now.mono).is_some() {
-            self.events.release_first();
+            self.events.drop_backlog();
+            self.broadcasts.drop_backlog();
+        }
+        if self.inbox_warning.take_if(|at| *at <= now.mono).is_some() {
+            tracing::warn!(
+                "the message handler has blocked its senders for {INBOX_WARNING_DELAY:?}: if it awaits `send`, spawn a task instead"
+            );
         }
         self.persister.retry(&self.tasks, now.mono);
         self.conditions.check(now.mono, &self.node);
-        self.advance(now.mono)
+        self.advance(now)
     }
 
     fn on_wake(&mut self, now: Now, reason: WakeReason) {
@@ -289,7 +322,7 @@ impl<R: Runtime> Driver<R> {
             WakeReason::Call(Some(call)) => self.on_call(now, call),
             // Do not interrupt a graceful leave.
             WakeReason::Call(None) if self.phase == Phase::Running => {
-                self.begin_shutdown(now, Shutdown::Stop)
+                self.begin_shutdown(now, Shutdown::Stop, DRAIN_TIMEOUT)
             }
             WakeReason::Call(None) | WakeReason::Ready | WakeReason::SocketError => {}
         }
@@ -297,10 +330,6 @@ impl<R: Runtime> Driver<R> {
 
     fn is_alive(&self) -> bool {
         !matches!(self.phase, Phase::Aborted(_))
-    }
-
-    fn may_contact_ca(&self) -> bool {
-        matches!(self.phase, Phase::Running | Phase::Leaving(_))
     }
 
     fn node_deadline(&self) -> Option<Mono> {
@@ -368,6 +397,14 @@ impl<R: Runtime> Driver<R> {
                 Output::Resolve { seed, name } => {
                     self.lookups.resolve(&self.tasks, seed, name.to_owned())
                 }
+                Output::Ca(request) => self.tasks.blocking(
+                    || request.perform(),
+                    |response| {
+                        TaskResult::CaResponded(
+                            response.unwrap_or_else(|| CaResponse::failed("the task panicked")),
+                        )
+                    },
+                ),
                 Output::Persist { seq, what } => {
                     if let Some(seq) = self.persister.save(&self.tasks, seq, what) {
                         self.feed(now, Input::Persisted { seq });
@@ -391,83 +428,93 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn on_event(&mut self, now: Now, event: NodeEvent) {
+        let no_name = Name::default();
         match event {
             NodeEvent::Member(notification) => {
                 self.conditions.schedule_check();
-                if let (Notification::RootRotated { .. }, Some(renewer)) =
-                    (&notification, &mut self.renewer)
-                {
-                    renewer.check_soon(now.mono);
-                }
-                let event = Event::new(&notification, &self.node.view());
+                let Some(event) = Event::new(&notification, &self.node.view()) else { return };
                 self.log.write(&event, self.tasks.runtime.now());
+                self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
                 self.events.publish(&event);
             }
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
-            NodeEvent::Request { token, from, body } => {
-                self.start_handler(now, HandlerKind::Request, RespondTo::Peer(token), from, body);
+            NodeEvent::Request { token, from, name, body } => {
+                let handler = self.registry.requests.get(&name).cloned();
+                self.start_handler(now, JobId::Request(token), (handler, &name), (from, body));
             }
+            NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
             NodeEvent::Gossip { token, from, content } => {
-                self.start_handler(now, HandlerKind::Gossip, RespondTo::Peer(token), from, content);
+                let handler = self.registry.gossip.clone();
+                self.start_handler(
+                    now,
+                    JobId::Request(token),
+                    (handler, &no_name),
+                    (from, content),
+                );
             }
             NodeEvent::GossipReply { from, body } => {
-                self.start_handler(now, HandlerKind::GossipReply, RespondTo::Discard, from, body)
+                self.gossip_replies += 1;
+                let handler = self.registry.gossip_reply.clone();
+                self.start_handler(
+                    now,
+                    JobId::Reply(self.gossip_replies),
+                    (handler, &no_name),
+                    (from, body),
+                );
             }
-            NodeEvent::Stream(event) => self.mux.on_event(now, &mut self.node, &self.tasks, event),
-            NodeEvent::Broadcast(broadcast) => self.broadcasts.publish(&broadcast),
+            NodeEvent::Message { from, body } => {
+                // Without a handler, the inbox is closed.
+                if let Some(worker) = &mut self.registry.messages {
+                    worker.push((from, body));
+                }
+                self.run_message_handler(now);
+            }
+            NodeEvent::Sent { to, token, result } => {
+                self.messages.on_sent(now, &mut self.node, to, token, result)
+            }
+            NodeEvent::Stream(event) => {
+                self.mux.on_event(now, &mut self.node, (&self.tasks, &self.registry), event)
+            }
+            NodeEvent::Broadcast(broadcast) => {
+                self.broadcasts.publish(&broadcast);
+                self.registry.run_broadcast_handlers(&self.tasks);
+            }
+            // A disk, name server or CA is slow. The node has logged a warning.
+            NodeEvent::Unreported(_) => {}
         }
     }
 
     fn start_handler(
         &mut self,
         now: Now,
-        kind: HandlerKind,
-        to: RespondTo,
-        from: MemberId,
-        body: Bytes,
+        id: JobId,
+        (handler, name): (Option<AsyncFn<Message, HandlerResult>>, &Name),
+        message: Message,
     ) {
-        if let Some((to, failure)) =
-            self.handlers.start(&self.tasks, kind, to, from, body, Duration::MAX)
-        {
-            self.respond(now, to, Err(failure));
-        }
-    }
-
-    /// Handles a request addressed to the local member by invoking its handler, as for a remote
-    /// request.
-    fn handle_local_request(
-        &mut self,
-        now: Now,
-        body: Bytes,
-        timeout: Duration,
-        reply: RequestReply,
-    ) {
-        if body.len() > REQUEST_MAX {
-            return drop(reply.send(Err(RequestError::TooLarge { limit: REQUEST_MAX })));
-        }
-        let (to, me) = (RespondTo::Local(reply), self.node.view().me());
-        let rejection =
-            self.handlers.start(&self.tasks, HandlerKind::Request, to, me, body, timeout);
-        if let Some((to, failure)) = rejection {
-            self.respond(now, to, Err(failure));
-        }
-    }
-
-    fn respond(&mut self, now: Now, to: RespondTo, response: HandlerResult) {
-        match to {
-            RespondTo::Discard => {}
-            RespondTo::Peer(token) => self.node.requests(now).respond(token, response),
-            RespondTo::Local(reply) => {
-                let result = match response {
-                    Ok(body) if body.len() > REQUEST_MAX => {
-                        Err(RequestError::TooLarge { limit: REQUEST_MAX })
-                    }
-                    Ok(body) => Ok((self.node.view().me(), body)),
-                    Err(failure) if failure.code == CODE_TIMEOUT => Err(RequestError::Timeout),
-                    Err(failure) => Err(RequestError::Remote(failure)),
-                };
-                _ = reply.send(result);
+        let started = match handler {
+            Some(handler) => self.handlers.start(&self.tasks, Job { id, handler, message }),
+            None => {
+                Err(Failure::new(CODE_NO_HANDLER, format!("no handler is registered for {name}")))
             }
+        };
+        if let Err(failure) = started {
+            self.respond(now, id, Err(failure));
+        }
+    }
+
+    fn respond(&mut self, now: Now, id: JobId, response: HandlerResult) {
+        if let JobId::Request(token) = id {
+            self.node.requests(now).respond(token, response);
+        }
+    }
+
+    /// Passes queued messages to their handler, and pauses the inbox while it is behind.
+    fn run_message_handler(&mut self, now: Now) {
+        let inbox =
+            self.registry.messages.as_mut().map_or(Inbox::Closed, |worker| worker.run(&self.tasks));
+        if std::mem::replace(&mut self.inbox, inbox) != inbox {
+            self.node.set_inbox(now, inbox);
+            self.inbox_warning = (inbox == Inbox::Paused).then_some(now.mono + INBOX_WARNING_DELAY);
         }
     }
 
@@ -483,79 +530,78 @@ impl<R: Runtime> Driver<R> {
                 // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
                 // each IPv6 address and wait for it to time out.
                 addrs.retain(|addr| self.udp.can_reach(addr));
-                self.feed(now, Input::Resolved { seed, addrs: &addrs });
+                self.feed(now, Input::Resolved { seed, addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
             TaskResult::StreamHandled { from } => self.mux.handler_returned(&from),
-            TaskResult::CaResponded(response) => {
-                if let Some(renewer) = &mut self.renewer {
-                    renewer.on_answer(now, &mut self.node, response);
+            TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
+            TaskResult::Responded { id, response } => {
+                self.handlers.on_finished(&self.tasks, id);
+                if let Some(response) = response {
+                    self.respond(now, id, response);
                 }
             }
-            TaskResult::Responded { to, from, response } => {
-                self.handlers.on_finished(&from);
-                self.respond(now, to, response);
+            TaskResult::BroadcastsHandled(name) => {
+                if let Some(worker) = self.registry.broadcasts.get_mut(&name) {
+                    worker.on_idle();
+                    worker.run(&name, &self.tasks);
+                }
             }
+            TaskResult::MessagesHandled => {
+                if let Some(worker) = &mut self.registry.messages {
+                    worker.on_idle();
+                }
+                self.run_message_handler(now);
+            }
+            TaskResult::RuntimeGone => self.begin_shutdown(now, Shutdown::Abort, Duration::ZERO),
         }
     }
 
     fn on_call(&mut self, now: Now, call: Call) {
         match call {
-            Call::Command(command, done) => self.command(now, command, done),
-            Call::SetGossip(content, done) => {
-                let result = self.node.set_gossip(now, content);
-                _ = done.send(result);
-            }
-            Call::SetSeeds(seeds) => self.node.set_seeds(now, seeds),
-            Call::Moved => self.node.local_address_changed(now),
-            Call::Request { ticket, to, body, timeout, reply } => match to {
-                // The caller was dropped, and its cancellation may have been lost because the queue
-                // was full.
-                _ if reply.is_canceled() => {}
-                Target::Member(to) if to == self.node.view().me() => {
-                    self.handle_local_request(now, body, timeout, reply)
+            Call::Apply(mut operation) => {
+                if !operation(&mut self.node, now) {
+                    self.deferred_call = Some(Call::Apply(operation));
                 }
-                Target::Echo(to) if to == self.node.view().me() => _ = reply.send(Ok((to, body))),
-                _ => self.requests.add(
-                    self.node.requests(now).send(to, body, timeout),
-                    ticket,
-                    reply,
-                ),
-            },
+            }
+            // The caller was dropped, and its cancellation may have been lost because the queue was
+            // full.
+            Call::Request { reply, .. } if reply.is_canceled() => {}
+            Call::Request { ticket, to, name, body, timeout, reply } => {
+                let id = self.node.requests(now).send_named(to, name, body, timeout);
+                self.requests.add(id, ticket, reply);
+            }
             Call::Cancel(ticket) => {
                 if let Some(id) = self.requests.cancel(ticket) {
                     self.node.requests(now).cancel(id);
                 }
             }
-            Call::OpenStream { to, timeout, reply } => {
-                self.mux.open(now, &mut self.node, to, timeout, reply);
+            Call::OpenStream { to, name, timeout, reply } => {
+                self.mux.open(now, &mut self.node, (to, name), timeout, reply)
             }
-            Call::Query(query) => query(&self.node),
-            #[cfg(feature = "fault-injection")]
-            Call::SendRaw(to, frame, done) => {
-                _ = done.send(self.node.send_raw(now, to, ifrit_core::Lane::Urgent, &frame));
-            }
-            Call::Broadcast(body, done) => {
-                self.pending_broadcasts.add(body, done);
+            Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
+            Call::Broadcast(name, body, done) => {
+                self.pending_broadcasts.add(name, body, done);
                 self.pending_broadcasts.send(now, &mut self.node);
+            }
+            Call::Register(handlers, done) => {
+                _ = done.send(self.registry.add(&handlers, &self.broadcasts));
+                self.tasks.drop_on_application_runtime(handlers);
+                self.registry.run_broadcast_handlers(&self.tasks);
+                self.run_message_handler(now);
             }
             Call::WaitFor(condition, interval, met) => {
                 self.conditions.add(condition, interval, met)
             }
-            Call::Shutdown { mode: Shutdown::Leave, done } if self.phase == Phase::Running => {
-                self.leave(now, done)
+            Call::Observe(mut observe) => {
+                if observe(&self.node, None) {
+                    self.observers.push(observe);
+                }
             }
-            Call::Shutdown { mode, done } => {
+            Call::Shutdown { mode, timeout, done } => {
                 self.shutdown_waiters.push(done);
-                self.begin_shutdown(now, mode);
+                self.begin_shutdown(now, mode, timeout);
             }
-        }
-    }
-
-    fn command(&mut self, now: Now, command: Command, done: CommandReply) {
-        match self.node.handle(now, Input::Command(command.clone())) {
-            Err(Refused::Backpressure) => self.deferred_call = Some(Call::Command(command, done)),
-            result => drop(done.send(result)),
         }
     }
 
@@ -566,26 +612,59 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn leave(&mut self, now: Now, done: oneshot::Sender<()>) {
-        if self.node.handle(now, Input::Command(Command::Leave)) == Err(Refused::Backpressure) {
-            self.deferred_call = Some(Call::Shutdown { mode: Shutdown::Leave, done });
-            return;
-        }
-        self.shutdown_waiters.push(done);
-        self.phase = Phase::Leaving(now.mono + self.leave_timeout);
-        if let Some(renewer) = &mut self.renewer {
-            renewer.leave(now.mono);
+    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
+    /// other requests can only shorten the deadline for draining.
+    fn begin_shutdown(&mut self, now: Now, mode: Shutdown, timeout: Duration) {
+        let deadline = now.mono + timeout;
+        match (mode, self.phase) {
+            (Shutdown::Abort, phase) => {
+                if let Phase::Draining(..) = phase {
+                    self.outcome.cut_off = self.unfinished();
+                }
+                self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT);
+            }
+            (_, Phase::Running) => {
+                self.node.drain(now);
+                self.phase = Phase::Draining(deadline, mode);
+            }
+            (Shutdown::Stop, Phase::Draining(earlier, _)) => {
+                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            }
+            (Shutdown::Leave, Phase::Draining(earlier, mode)) => {
+                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            }
+            (Shutdown::Stop, Phase::Leaving(_)) => self.close(now),
+            (Shutdown::Leave | Shutdown::Stop, _) => {}
         }
     }
 
-    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
-    /// other requests are ignored.
-    fn begin_shutdown(&mut self, now: Now, mode: Shutdown) {
-        match (mode, self.phase) {
-            (Shutdown::Abort, _) => self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT),
-            (Shutdown::Stop, Phase::Running | Phase::Leaving(_)) => self.close(now),
-            (Shutdown::Leave | Shutdown::Stop, _) => {}
+    fn unfinished(&self) -> Unfinished {
+        let handlers = self.handlers.len() + self.mux.handlers() + self.registry.backlog();
+        Unfinished { handlers, ..self.node.unfinished() }
+    }
+
+    /// Leaves or stops, once all work is complete or `deadline` has passed.
+    fn finish_draining(&mut self, now: Now, deadline: Mono, mode: Shutdown) {
+        let unfinished = self.unfinished();
+        if now.mono < deadline && (self.node_state == NodeState::Busy || !unfinished.is_empty()) {
+            return;
         }
+        if mode == Shutdown::Stop {
+            self.close(now);
+        } else if self.node.handle(now, Input::Command(Command::Leave))
+            == Err(Refused::Backpressure)
+        {
+            // The next turn takes the node's output, and then tries again.
+            self.node_state = NodeState::Busy;
+            return;
+        } else {
+            self.phase = Phase::Leaving(now.mono + self.leave_timeout);
+            self.node_state = NodeState::Busy;
+        }
+        if !unfinished.is_empty() {
+            tracing::warn!("shutting down before all work is complete; {unfinished}");
+        }
+        self.outcome.cut_off = unfinished;
     }
 
     fn close(&mut self, now: Now) {
@@ -595,15 +674,17 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Advances the shutdown phase if it is due. Returns `true` once shutdown is complete.
-    fn advance(&mut self, now: Mono) -> bool {
+    fn advance(&mut self, now: Now) -> bool {
         match self.phase {
             Phase::Running => false,
+            Phase::Draining(deadline, mode) => {
+                self.finish_draining(now, deadline, mode);
+                false
+            }
             Phase::Leaving(limit) => {
-                let links_closed =
-                    self.node_state != NodeState::Busy && self.node.counters().transport.links == 0;
-                let ca_notified = self.renewer.as_ref().is_none_or(CertificateRenewer::has_left);
-                if links_closed && ca_notified || now >= limit {
-                    self.close(self.now());
+                if self.node_state != NodeState::Busy && self.node.has_left() || now.mono >= limit {
+                    self.outcome.has_left = self.node.has_left();
+                    self.close(now);
                 }
                 false
             }
@@ -611,9 +692,9 @@ impl<R: Runtime> Driver<R> {
                 let is_idle = self.node_state != NodeState::Busy
                     && !self.udp.is_full()
                     && !self.persister.is_busy();
-                is_idle || now >= limit
+                is_idle || now.mono >= limit
             }
-            Phase::Aborted(limit) => !self.persister.is_busy() || now >= limit,
+            Phase::Aborted(limit) => !self.persister.is_busy() || now.mono >= limit,
         }
     }
 
@@ -622,17 +703,19 @@ impl<R: Runtime> Driver<R> {
         let limit = match self.phase {
             Phase::Running => None,
             Phase::Aborted(limit) => return Some(limit),
-            Phase::Leaving(limit) | Phase::Stopping(limit) => Some(limit),
+            Phase::Draining(limit, _) | Phase::Leaving(limit) | Phase::Stopping(limit) => {
+                Some(limit)
+            }
         };
         let retry_at =
             self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
-        let renewer = if self.may_contact_ca() { self.renewer.as_ref() } else { None };
         let timers = [
             self.persister.deadline(),
             self.conditions.deadline(),
             self.pending_broadcasts.deadline(),
+            self.messages.deadline(),
+            self.inbox_warning,
         ];
-        let timers = timers.into_iter().chain([renewer.and_then(CertificateRenewer::deadline)]);
         let deadlines =
             [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
         deadlines.flatten().min()

@@ -24,6 +24,7 @@ pub(crate) struct Persister {
     root: Option<SaveRequest>,
     certificate: Option<SaveRequest>,
     wills: Option<SaveRequest>,
+    delivered: Option<SaveRequest>,
     retry_at: Option<Mono>,
     /// Number of failures since the last successful save.
     failures: u64,
@@ -42,7 +43,17 @@ impl Persister {
     pub(crate) fn new(store: Option<Store>) -> Self {
         let store = store.map_or(StoreState::None, |store| StoreState::Idle(Box::new(store)));
         let (ceiling, records, root, certificate, wills) = (None, None, None, None, None);
-        Self { store, ceiling, records, root, certificate, wills, retry_at: None, failures: 0 }
+        Self {
+            store,
+            ceiling,
+            records,
+            root,
+            certificate,
+            wills,
+            delivered: None,
+            retry_at: None,
+            failures: 0,
+        }
     }
 
     /// Queues a save. If there is no store, returns `seq` so that it can be confirmed immediately.
@@ -136,6 +147,7 @@ impl Persister {
             Save::Certificate(_) => &mut self.certificate,
             Save::Root(_) => &mut self.root,
             Save::Wills(_) => &mut self.wills,
+            Save::Delivered(_) => &mut self.delivered,
         }
     }
 
@@ -146,8 +158,8 @@ impl Persister {
         if !matches!(self.store, StoreState::Idle(_)) {
             return;
         }
-        let Self { ceiling, root, certificate, wills, records, .. } = self;
-        let slots = [ceiling, root, certificate, wills, records];
+        let Self { ceiling, root, certificate, wills, delivered, records, .. } = self;
+        let slots = [ceiling, root, certificate, wills, delivered, records];
         let next = slots.into_iter().find_map(Option::take);
         let Some(request) = next else { return };
         let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else {
@@ -181,7 +193,7 @@ mod tests {
     #[test]
     fn saves_are_serialised_and_coalesced_by_kind() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         for n in 1..=4 {
             assert_eq!(persister.save(&tasks, Some(n), Save::EpochCeiling(n * 1_000)), None);
@@ -204,7 +216,7 @@ mod tests {
     #[test]
     fn r14_root_is_saved_before_its_certificate() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         // The first save is in flight, so the next two are queued and then run in priority order.
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
@@ -222,7 +234,7 @@ mod tests {
     #[test]
     fn failed_save_is_retried_and_confirmed_only_on_success() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else {
@@ -250,7 +262,7 @@ mod tests {
 
     #[test]
     fn save_without_store_is_confirmed_immediately() {
-        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
         assert_eq!(Persister::new(None).save(&tasks, Some(7), Save::EpochCeiling(1)), Some(7));
         assert!(done.is_empty());
     }

@@ -1,14 +1,16 @@
 //! Abstractions over the async runtime used by the event loop.
 
 use super::datagrams::{Datagrams, ReadBuffer};
-use crate::proto;
+use crate::{clock, proto};
+use futures_util::future::BoxFuture;
 use rustls::crypto::CryptoProvider;
 use std::{
+    fmt,
     future::Future,
     io,
     net::SocketAddr,
     sync::Arc,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 /// An async runtime. A driver crate only needs to implement this trait and [`Socket`].
@@ -33,6 +35,19 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     #[expect(clippy::disallowed_methods, reason = "the runtime is the time source")]
     fn wall(&self) -> SystemTime {
         SystemTime::now()
+    }
+
+    /// Returns the total time that [`Runtime::now`] has missed because the machine was suspended.
+    /// It is added to the member's monotonic time. By default, it is read from the OS on Linux and
+    /// Android, and is zero elsewhere.
+    fn suspended(&self) -> Duration {
+        clock::suspended()
+    }
+
+    /// Returns the means to run a member's event loop on its own thread. With `None`, the default,
+    /// the loop shares this runtime with the application.
+    fn isolation(&self) -> Option<Isolation> {
+        None
     }
 
     /// Completes at or shortly after `at`, or immediately if `at` is in the past.
@@ -65,6 +80,24 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn crypto(&self) -> Arc<CryptoProvider> {
         Arc::new(proto::provider())
+    }
+}
+
+/// A task for a runtime to run.
+pub type Task = BoxFuture<'static, ()>;
+
+/// How a [`Runtime`] separates a member's event loop from the application.
+pub struct Isolation {
+    /// Spawns a task on the application's runtime. Called from the event loop's thread.
+    pub spawn: Box<dyn Fn(Task) + Send + Sync>,
+    /// Runs a task on the calling thread with a private executor, which [`Runtime::spawn`] then
+    /// uses on that thread. Fails if the executor cannot be created.
+    pub block_on: fn(Task) -> io::Result<()>,
+}
+
+impl fmt::Debug for Isolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Isolation").finish_non_exhaustive()
     }
 }
 

@@ -2,22 +2,32 @@
 //! streams.
 
 use super::{
-    handler::StreamHandler,
-    inbox::{Batch, Side, StreamCall, StreamHalf, StreamHalves, StreamReply, TaskResult},
+    inbox::{
+        AsyncFn, Batch, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamReply,
+        TaskResult,
+    },
+    registry::Registry,
     runtime::Runtime,
-    tasks::Tasks,
+    tasks::{Report, Tasks},
+    workers::{call_caught, spawn},
 };
 use crate::{
     limits::{STREAMS_FROM_PEER, STREAMS_TOTAL, fair_share},
     proto::{
-        CODE_BUSY, CODE_NO_HANDLER, Node, Received, Sent, Stream, StreamError, StreamEvent,
-        StreamId,
+        CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, Node, Received, Sent, Stream, StreamError,
+        StreamEvent, StreamId,
     },
+    types::name::Name,
 };
 use async_channel::Sender;
 use futures_channel::oneshot;
+use futures_util::future::BoxFuture;
 use ifrit_core::{MemberId, Now};
 use std::{collections::BTreeMap, time::Duration};
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
 
 /// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -37,6 +47,10 @@ struct Waiters {
     send_error: Option<StreamError>,
     /// Number of halves that the application has dropped.
     released: usize,
+    /// Whether the handler has returned while its last message was still being sent.
+    is_finishing: bool,
+    /// Whether the handler has returned before the peer finished the stream.
+    is_discarding: bool,
 }
 
 impl Waiters {
@@ -45,6 +59,26 @@ impl Waiters {
         if let Some(done) = self.send.take_if(|_| result != Ok(Sent::Pending)) {
             _ = done.send(result.map(drop).map_err(|error| self.send_error.unwrap_or(error)));
         }
+    }
+
+    /// Ends the halves that a handler has left open. Returns `true` if nothing remains to be done
+    /// for this stream.
+    fn wind_down(&mut self, mut stream: Stream<'_>) -> bool {
+        if self.is_finishing && self.send.is_none() {
+            self.is_finishing = false;
+            // An error means that the peer has stopped reading, and there is nobody left to tell.
+            _ = stream.finish();
+        }
+        if self.is_discarding {
+            // Stopping right away would fail the peer's `finish`, although all its messages were
+            // read.
+            let received = stream.recv();
+            self.is_discarding = received == Ok(Received::Blocked);
+            if let Ok(Received::Message(_)) = received {
+                stream.stop(CODE_DROPPED);
+            }
+        }
+        self.released == 2 && !self.is_finishing && !self.is_discarding
     }
 
     /// Completes the pending receive, if a message has arrived or the receiving half has ended.
@@ -71,9 +105,25 @@ impl Waiters {
     }
 }
 
+/// A running stream handler. If its runtime shuts down, the peer must not mistake the dropped
+/// stream for a finished one.
+struct Handling {
+    /// Declared first, so that it is dropped before the stream.
+    abort: Option<Report>,
+    /// Catches panics. They drop the stream, which notifies the peer.
+    call: BoxFuture<'static, ()>,
+}
+
+impl Future for Handling {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        self.call.as_mut().poll(cx).map(|()| _ = self.abort.take().map(|abort| abort.replace(None)))
+    }
+}
+
 /// All message streams of one member.
 pub(crate) struct StreamMux {
-    handler: Option<StreamHandler>,
     /// Number of running handlers, per peer and in total.
     running: BTreeMap<MemberId, usize>,
     total: usize,
@@ -84,9 +134,8 @@ pub(crate) struct StreamMux {
 
 impl StreamMux {
     /// Creates a multiplexer whose streams send their calls to `results`.
-    pub(crate) fn new(handler: Option<StreamHandler>, results: Sender<TaskResult>) -> Self {
+    pub(crate) fn new(results: Sender<TaskResult>) -> Self {
         Self {
-            handler,
             running: BTreeMap::new(),
             total: 0,
             opening: BTreeMap::new(),
@@ -99,11 +148,11 @@ impl StreamMux {
         &mut self,
         now: Now,
         node: &mut Node,
-        to: MemberId,
+        (to, name): (MemberId, Name),
         timeout: Duration,
         reply: StreamReply<StreamHalves>,
     ) {
-        self.opening.insert(node.open_stream(now, to, timeout), (to, reply));
+        self.opening.insert(node.open_named_stream(now, to, name, timeout), (to, reply));
     }
 
     /// Handles a call on one half of a stream. The stream stays registered until both halves are
@@ -129,39 +178,53 @@ impl StreamMux {
                 waiters.receive = Some(reply);
                 waiters.poll_receive(stream);
             }
-            StreamCall::Release(side, code) => {
-                match (side, code) {
-                    (Side::Sending, Some(code)) => stream.reset(code),
-                    (Side::Receiving, Some(code)) => stream.stop(code),
-                    (_, None) => {}
+            StreamCall::Abort => stream.reset(CODE_DROPPED),
+            StreamCall::Release(side, release) => {
+                match (side, release) {
+                    (Side::Sending, Release::Abort(code)) => stream.reset(code),
+                    (Side::Receiving, Release::Abort(code)) => stream.stop(code),
+                    (Side::Sending, Release::Finish) => waiters.is_finishing = true,
+                    (Side::Receiving, Release::Finish) => waiters.is_discarding = true,
+                    (_, Release::Closed) => {}
                 }
                 match side {
+                    Side::Sending if waiters.is_finishing => {}
                     Side::Sending => waiters.send = None,
                     Side::Receiving => waiters.receive = None,
                 }
                 waiters.released += 1;
-                if waiters.released == 2 {
-                    self.streams.remove(&id);
-                }
+                self.wind_down(now, node, id);
             }
         }
+    }
+
+    fn wind_down(&mut self, now: Now, node: &mut Node, id: StreamId) {
+        let waiters = self.streams.get_mut(&id).filter(|waiters| waiters.released > 0);
+        if waiters.is_some_and(|waiters| waiters.wind_down(node.stream(now, id))) {
+            self.streams.remove(&id);
+        }
+    }
+
+    /// Returns the number of running stream handlers.
+    pub(crate) fn handlers(&self) -> usize {
+        self.total
     }
 
     pub(crate) fn on_event<R: Runtime>(
         &mut self,
         now: Now,
         node: &mut Node,
-        tasks: &Tasks<R>,
+        (tasks, registry): (&Tasks<R>, &Registry),
         event: StreamEvent,
     ) {
         match event {
             StreamEvent::Connected { id, result } => {
                 let Some((peer, reply)) = self.opening.remove(&id) else { return };
                 // If the caller was dropped, the halves are dropped too, which releases the stream.
-                _ = reply.send(result.map(|()| self.register(id, peer)));
+                _ = reply.send(result.map(|()| self.register(id, peer, false)));
             }
-            StreamEvent::Incoming { id, from } => {
-                if let Err(code) = self.accept(tasks, id, from) {
+            StreamEvent::Incoming { id, from, name } => {
+                if let Err(code) = self.accept(tasks, registry.streams.get(&name), id, from) {
                     let mut stream = node.stream(now, id);
                     stream.reset(code);
                     stream.stop(code);
@@ -170,10 +233,12 @@ impl StreamMux {
             StreamEvent::Readable { id } => {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
                 waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
             }
             StreamEvent::Writable { id } => {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
                 waiters.on_sent(node.stream(now, id).flush());
+                self.wind_down(now, node, id);
             }
             StreamEvent::Delivered { id, result } => {
                 if let Some(done) =
@@ -186,6 +251,7 @@ impl StreamMux {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
                 waiters.receive_error = Some(StreamError::Busy);
                 waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
             }
             StreamEvent::Ended { id, reason } => {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
@@ -195,13 +261,14 @@ impl StreamMux {
                     _ = done.send(Err(reason));
                 }
                 waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
             }
         }
     }
 
-    fn register(&mut self, id: StreamId, peer: MemberId) -> StreamHalves {
+    fn register(&mut self, id: StreamId, peer: MemberId, is_incoming: bool) -> StreamHalves {
         self.streams.insert(id, Waiters::default());
-        StreamHalf::pair(id, peer, &self.results)
+        StreamHalf::pair(id, peer, is_incoming, &self.results)
     }
 
     /// Starts the handler for an incoming stream, or returns the error code with which to refuse
@@ -209,17 +276,24 @@ impl StreamMux {
     fn accept<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
+        handler: Option<&AsyncFn<StreamHalves>>,
         id: StreamId,
         from: MemberId,
     ) -> Result<(), u32> {
-        let handler = self.handler.clone().ok_or(CODE_NO_HANDLER)?;
+        let handler = handler.cloned().ok_or(CODE_NO_HANDLER)?;
         let running = self.running.get(&from).copied().unwrap_or(0);
         if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {
             return Err(CODE_BUSY);
         }
         self.running.insert(from, running + 1);
         self.total += 1;
-        handler.spawn(tasks, self.register(id, from));
+        let stream = self.register(id, from, true);
+        let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
+        let handling = Handling {
+            abort,
+            call: Box::pin(async move { _ = call_caught(&handler, stream).await }),
+        };
+        spawn(tasks, handling, TaskResult::StreamHandled { from });
         Ok(())
     }
 

@@ -1,6 +1,9 @@
 //! Background tasks that report to the event loop: blocking work and application handlers.
 
-use super::{inbox::TaskResult, runtime::Runtime};
+use super::{
+    inbox::TaskResult,
+    runtime::{Runtime, Task},
+};
 use crate::types::addr::dialable;
 use async_channel::{Receiver, Sender};
 use std::{collections::BTreeMap, future::Future, net::ToSocketAddrs};
@@ -15,18 +18,35 @@ const LOOKUPS_MAX: usize = 4;
 pub(crate) struct Tasks<R> {
     pub(crate) runtime: R,
     pub(crate) results: Sender<TaskResult>,
+    /// Spawns on the application's runtime, if the event loop has its own thread.
+    spawner: Option<Spawner>,
 }
 
+pub(crate) type Spawner = Box<dyn Fn(Task) + Send + Sync>;
+
 impl<R: Runtime> Tasks<R> {
-    pub(crate) fn new(runtime: R) -> (Self, Receiver<TaskResult>) {
+    pub(crate) fn new(runtime: R, spawner: Option<Spawner>) -> (Self, Receiver<TaskResult>) {
         let (results, receiver) = async_channel::unbounded();
-        (Self { runtime, results }, receiver)
+        (Self { runtime, results, spawner }, receiver)
     }
 
     /// Runs `task` in the background, in the current span so that its log lines identify the
     /// member.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(task.in_current_span());
+    }
+
+    /// Runs application code in the background, on the application's runtime.
+    pub(super) fn spawn_handler(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.spawner {
+            Some(spawn) => spawn(Box::pin(task.in_current_span())),
+            None => self.spawn(task),
+        }
+    }
+
+    /// Drops application state where its destructors cannot block the event loop or make it panic.
+    pub(super) fn drop_on_application_runtime(&self, value: impl Send + 'static) {
+        self.spawn_handler(async move { drop(value) });
     }
 
     /// Runs `job` on a blocking thread, maps its output with `finish` and sends the result to the
@@ -90,6 +110,33 @@ impl Lookups {
     }
 }
 
+/// Sends a result to the event loop when dropped, so that it also learns of a task that has
+/// panicked.
+pub(super) struct Report {
+    results: Sender<TaskResult>,
+    result: Option<TaskResult>,
+}
+
+impl Report {
+    pub(super) fn new<R: Runtime>(tasks: &Tasks<R>, result: TaskResult) -> Self {
+        Self { results: tasks.results.clone(), result: Some(result) }
+    }
+
+    /// Sends `result` instead, if any.
+    pub(super) fn replace(mut self, result: Option<TaskResult>) {
+        self.result = result;
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        // The channel is unbounded, so this fails only if the event loop has exited.
+        if let Some(result) = self.result.take() {
+            _ = self.results.try_send(result);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -97,7 +144,7 @@ mod tests {
 
     #[test]
     fn lookups_are_bounded_and_use_latest_name_per_seed() {
-        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
         let mut lookups = Lookups::default();
         for seed in 0..10 {
             lookups.resolve(&tasks, seed, "127.0.0.1:1".to_owned());

@@ -2,11 +2,14 @@
 //! runtime's clock advances only while the event loop sleeps.
 
 use super::*;
-use crate::proto::{
-    NodeConfig,
-    tests::network::{START, addr, authority, identity},
+use crate::{
+    Target,
+    proto::{
+        NodeConfig,
+        tests::network::{START, addr, authority, identity},
+    },
 };
-use ifrit_core::{PersistedState, RecoveryPolicy, RngSeed};
+use ifrit_core::RngSeed;
 use std::{
     future::Future,
     io,
@@ -82,21 +85,15 @@ impl Socket for FullSocket {
 fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
     let start = Instant::now();
     let runtime = Stalled(Arc::new(Mutex::new(start)));
-    let clock = Clock::new(runtime.clone());
+    let clock = {
+        let runtime = runtime.clone();
+        Clock::new(move || (runtime.now(), runtime.wall(), Duration::ZERO))
+    };
     let dir = tempfile::tempdir().expect("create temp dir");
     let identity = identity(&authority(0), 1);
     let delta = identity.root.params.delta();
-    let config = NodeConfig {
-        identity,
-        addrs: vec![addr(1)],
-        tags: Vec::new(),
-        seeds: Vec::new(),
-        contacts: None,
-        stored: PersistedState::default(),
-        seed: RngSeed([7; 32]),
-        recovery: RecoveryPolicy::default(),
-        limits: Limits::default(),
-    };
+    let config =
+        NodeConfig { addrs: vec![addr(1)], seed: RngSeed([7; 32]), ..NodeConfig::new(identity) };
     let now = Now { wall: START + Duration::from_secs(60), ..clock.now() };
     let node = Node::new(config, start, now).expect("valid configuration");
     let (calls, receiver) = async_channel::bounded(64);
@@ -109,10 +106,9 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
         events: Publisher::new(Limits::default()),
         broadcasts: Publisher::new(Limits::default()),
         store: Some(Store::open(dir.path()).expect("open store")),
-        renewer: None,
-        handlers: HandlerSet::default(),
+        spawner: None,
+        registry: Registry::default(),
         limits: Limits::default(),
-        streams: None,
         has_cancelled_calls: Arc::default(),
         trace: None,
         delta,
@@ -124,18 +120,19 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
     let request = Call::Request {
         ticket: 0,
         to: Target::Addr(to),
+        name: Name::default(),
         body: vec![7; 1000].into(),
         timeout: Duration::MAX,
         reply,
     };
     let (done, mut ended) = oneshot::channel();
-    for call in [request, Call::Shutdown { mode, done }] {
+    for call in [request, Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
         assert!(calls.try_send(call).is_ok());
     }
     let run = Driver::new(driver_config).run();
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
-    assert_eq!(ended.try_recv(), Ok(Some(())));
+    assert!(matches!(ended.try_recv(), Ok(Some(outcome)) if outcome.cut_off.is_empty()));
     (runtime.now() - start, delta)
 }
 

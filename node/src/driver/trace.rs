@@ -4,11 +4,12 @@
 use super::{runtime::Runtime, tasks::in_span};
 use crate::store::file;
 use futures_util::{FutureExt, pin_mut, select_biased};
-use ifrit_core::recorder::Recorder;
+use ifrit_core::recorder::{MAGIC, Recorder};
 use std::{
-    fs::File,
-    io::{self, Write},
-    path::Path,
+    ffi::OsString,
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
     sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     thread::{self, JoinHandle},
     time::Duration,
@@ -18,6 +19,8 @@ use std::{
 /// [`RECORD_WAITING_MAX`](crate::limits::RECORD_WAITING_MAX) bytes. Further data stays in the
 /// recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
+/// Maximum number of traces of earlier runs, so that a crash loop does not fill the directory.
+const OLD_TRACES_MAX: usize = 20;
 
 /// The event loop's handle to the writer thread.
 pub(crate) struct TraceWriter {
@@ -36,10 +39,13 @@ pub(crate) struct TraceTail {
 }
 
 impl TraceWriter {
-    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left
-    /// behind, which is reused at the next startup.
-    pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Self::start(path.display().to_string(), file::create_private(path)?, File::sync_all)
+    /// Creates the trace file, after rotating the traces of earlier runs so that all of them
+    /// together stay within `limit` bytes. This function blocks. If startup fails later, an empty
+    /// file is left behind, which is reused at the next startup.
+    pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
+        rotate(path, limit / 2)?;
+        let output = Capped { file: file::create_private(path)?, left: limit / 2 };
+        Self::start(path.display().to_string(), output, |output| output.file.sync_all())
     }
 
     fn start<W: Write + Send + 'static>(
@@ -115,6 +121,61 @@ impl TraceTail {
         if let Some(writer) = self.trace.writer.take() {
             drop(writer.join());
         }
+    }
+}
+
+/// Renames the trace at `path` to `path.1`, that one to `path.2`, and so on. Keeps the newest
+/// traces that fit in `limit` bytes. Files that are not traces are never renamed or deleted.
+fn rotate(path: &Path, limit: u64) -> io::Result<()> {
+    let numbered = |n: usize| match n {
+        0 => path.to_owned(),
+        n => PathBuf::from(OsString::from_iter([path.into(), OsString::from(format!(".{n}"))])),
+    };
+    let (mut kept, mut total) = (0, 0);
+    for n in 0..=OLD_TRACES_MAX {
+        let Some(len) = trace_len(&numbered(n))? else { break };
+        total += len;
+        if total <= limit && n < OLD_TRACES_MAX {
+            kept = n + 1;
+        } else {
+            fs::remove_file(numbered(n))?;
+        }
+    }
+    (0..kept).rev().try_for_each(|n| fs::rename(numbered(n), numbered(n + 1)))
+}
+
+/// Returns the size of a trace, or `None` if the file is missing or empty. Fails with
+/// `AlreadyExists` if it has other content.
+fn trace_len(path: &Path) -> io::Result<Option<u64>> {
+    let len = match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_file() && metadata.len() > 0 => metadata.len(),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => return Ok(None),
+    };
+    let mut start = Vec::new();
+    File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut start)?;
+    if MAGIC.starts_with(&start) { Ok(Some(len)) } else { Err(io::ErrorKind::AlreadyExists.into()) }
+}
+
+/// A file that accepts a limited number of bytes.
+struct Capped {
+    file: File,
+    left: u64,
+}
+
+impl Write for Capped {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.left == 0 {
+            return Err(io::Error::other("the trace has reached its size limit"));
+        }
+        let len = usize::try_from(self.left).map_or(bytes.len(), |left| left.min(bytes.len()));
+        let written = self.file.write(&bytes[..len])?;
+        self.left -= written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 
@@ -240,7 +301,7 @@ mod tests {
     #[test]
     fn only_empty_regular_file_is_overwritten() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let create = |name: &str| match TraceWriter::create(&dir.path().join(name)) {
+        let create = |name: &str| match TraceWriter::create(&dir.path().join(name), 1000) {
             Ok(trace) => {
                 trace.end(None).write_blocking();
                 None
@@ -257,5 +318,22 @@ mod tests {
         );
         assert_eq!(create("no/such"), Some(io::ErrorKind::NotFound));
         assert!(!file::is_accessible_to_others(&dir.path().join("new")));
+    }
+
+    #[test]
+    fn traces_of_earlier_runs_are_kept_within_the_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, limit) = (dir.path().join("trace"), 1000);
+        for run in 0..10 {
+            let len = if run == 9 { 5000 } else { 200 };
+            let last = [&MAGIC[..], &vec![run; len - MAGIC.len()]].concat();
+            TraceTail { trace: TraceWriter::create(&path, limit).unwrap(), last }.write_blocking();
+        }
+        let mut files: Vec<_> =
+            fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path()).collect();
+        files.sort();
+        let contents: Vec<_> = files.iter().map(|file| fs::read(file).unwrap()).collect();
+        let runs: Vec<_> = contents.iter().map(|bytes| (bytes[MAGIC.len()], bytes.len())).collect();
+        assert_eq!(runs, [(9, 500), (8, 200), (7, 200)], "{files:?}");
     }
 }

@@ -1,10 +1,13 @@
-//! Pending client calls: requests, conditions and broadcasts.
+//! Pending client calls: requests, messages, conditions and broadcasts.
 
-use super::inbox::{BroadcastReply, Condition, RequestReply, Ticket};
-use crate::proto::{BroadcastError, Node, RequestError, RequestId};
+use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket};
+use crate::{
+    proto::{BroadcastError, Node, RequestError, RequestId},
+    types::name::Name,
+};
 use bytes::Bytes;
 use futures_channel::oneshot;
-use ifrit_core::{MemberId, Mono, Now};
+use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -54,6 +57,90 @@ impl PendingRequests {
         let id = self.ids.remove(&ticket)?;
         self.callers.remove(&id);
         Some(id)
+    }
+}
+
+/// Callers waiting for the outcome of a message. Each queued message belongs to a waiting caller.
+#[derive(Default)]
+pub(crate) struct PendingMessages {
+    /// Messages that the node has rejected because of back-pressure, by recipient.
+    queues: BTreeMap<MemberId, VecDeque<(Bytes, MessageReply)>>,
+    sent: BTreeMap<u64, MessageReply>,
+    /// Time at which to retry all queues, which may be blocked by a limit that they share.
+    retry_at: Option<Mono>,
+}
+
+/// Interval between retries of all queued messages.
+const MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl PendingMessages {
+    pub(crate) fn send(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        to: MemberId,
+        body: Bytes,
+        reply: MessageReply,
+    ) {
+        let queue = self.queues.entry(to).or_default();
+        queue.push_back((body, reply));
+        if queue.len() == 1 {
+            self.flush(now, node, to);
+        }
+    }
+
+    pub(crate) fn on_sent(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        to: MemberId,
+        token: u64,
+        result: Result<(), SendError>,
+    ) {
+        if let Some(reply) = self.sent.remove(&token) {
+            _ = reply.send(result);
+        }
+        self.flush(now, node, to);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.sent.len()
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.retry_at
+    }
+
+    pub(crate) fn retry(&mut self, now: Now, node: &mut Node) {
+        if self.retry_at.take_if(|at| *at <= now.mono).is_some() {
+            for queue in self.queues.values_mut() {
+                queue.retain(|(_, reply)| !reply.is_canceled());
+            }
+            for to in self.queues.keys().copied().collect::<Vec<_>>() {
+                self.flush(now, node, to);
+            }
+        }
+    }
+
+    /// Passes queued messages to the node until it applies back-pressure.
+    fn flush(&mut self, now: Now, node: &mut Node, to: MemberId) {
+        let Some(queue) = self.queues.get_mut(&to) else { return };
+        while let Some((body, reply)) = queue.pop_front() {
+            if reply.is_canceled() {
+                continue;
+            }
+            match node.send(now, to, &body) {
+                Ok(token) => _ = self.sent.insert(token, reply),
+                Err(Refused::Backpressure) => {
+                    self.retry_at.get_or_insert(now.mono + MESSAGE_RETRY_INTERVAL);
+                    return queue.push_front((body, reply));
+                }
+                // The client has checked the size, so the member is shutting down. Dropping the
+                // reply channel reports that.
+                Err(_) => {}
+            }
+        }
+        self.queues.remove(&to);
     }
 }
 
@@ -119,7 +206,7 @@ impl Conditions {
 /// [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
-    queue: VecDeque<(Bytes, BroadcastReply)>,
+    queue: VecDeque<((Name, Bytes), BroadcastReply)>,
     /// Time of the next attempt.
     due: Option<Mono>,
 }
@@ -128,9 +215,9 @@ pub(crate) struct PendingBroadcasts {
 const PENDING_BROADCASTS_MAX: usize = 256;
 
 impl PendingBroadcasts {
-    pub(crate) fn add(&mut self, body: Bytes, done: BroadcastReply) {
+    pub(crate) fn add(&mut self, name: Name, body: Bytes, done: BroadcastReply) {
         if self.queue.len() < PENDING_BROADCASTS_MAX {
-            self.queue.push_back((body, done));
+            self.queue.push_back(((name, body), done));
         } else {
             _ = done.send(Err(BroadcastError::Busy { wait: Duration::from_secs(1) }));
         }
@@ -149,8 +236,8 @@ impl PendingBroadcasts {
         }
         self.due = None;
         self.queue.retain(|(_, done)| !done.is_canceled());
-        while let Some((body, _)) = self.queue.front() {
-            let result = node.broadcast(now, body);
+        while let Some(((name, body), _)) = self.queue.front() {
+            let result = node.broadcast_named(now, name, body);
             if let Err(BroadcastError::Busy { wait }) = result {
                 self.due = Some(now.mono + wait);
                 return;

@@ -21,6 +21,7 @@ pub use self::{
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
     protocol::CHECK_IN_PATH,
 };
+pub use crate::proto::CheckInOutcome;
 
 use self::protocol::{
     Bytes, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH, EnrolRequest,
@@ -33,7 +34,7 @@ use crate::{
         identity::{Identity, IdentityError, generate_key},
         invite::{Invite, InviteError, base32},
     },
-    proto::Contacts,
+    proto::{CaOutcome, CaRequest, CaRequestKind, CaResponse, Contacts},
     store::{Store, StoreError, load_existing_key, save_key},
 };
 use ifrit_core::{
@@ -41,12 +42,7 @@ use ifrit_core::{
     crypto::{Hash, P256Signer},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{
-    collections::BTreeSet,
-    io,
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
 
 /// Timeout for an exchange with the CA, measured from when the connection is established.
 pub const DEADLINE: Duration = Duration::from_secs(20);
@@ -58,21 +54,6 @@ pub struct Enrolment {
     pub identity: Identity,
     /// Members to contact first.
     pub contacts: Contacts,
-}
-
-/// The CA's response to a check-in.
-#[derive(Clone, Debug)]
-pub struct CheckInOutcome {
-    /// The latest revocation list as signed by the CA, or `None` if no member has ever been
-    /// revoked. The core verifies its signature.
-    pub revocations: Option<Vec<u8>>,
-    /// Other members to contact, or `None` if the local member has been revoked.
-    pub contacts: Option<Contacts>,
-    /// The source address of the check-in, as observed by the CA.
-    pub source: Option<IpAddr>,
-    /// Whether the CA could reach this member at its advertised address, or `None` if it did not
-    /// try.
-    pub is_reachable: Option<bool>,
 }
 
 /// An enrolment error. The generated key remains in the directory, so if the response was lost,
@@ -149,6 +130,23 @@ impl EnrolError {
     /// Returns `true` if the error is transient, so that retrying the same call may succeed.
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::RateLimited)
+    }
+}
+
+impl CaRequest {
+    /// Sends the request to the CA. Blocks on DNS and for up to [`DEADLINE`] on the CA, so **call
+    /// it on another thread**: a member whose event loop is blocked is reported down.
+    pub fn perform(self) -> CaResponse {
+        let Self { ca, identity, kind, now } = self;
+        let outcome = match kind {
+            CaRequestKind::Renew => renew(&ca, &identity, now)
+                .map(|renewed| CaOutcome::Renewed(Box::new(renewed.identity.certificate))),
+            CaRequestKind::CheckIn { addr, interval } => {
+                check_in(&ca, &identity, addr, interval, now).map(CaOutcome::CheckedIn)
+            }
+            CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Left),
+        };
+        CaResponse { result: outcome.map_err(|error| error.to_string()), requested: Some(now) }
     }
 }
 

@@ -13,10 +13,6 @@ pub(crate) const RENEW_PATH: &str = "/v1/renew";
 /// Path for periodic member check-ins (`POST`).
 pub const CHECK_IN_PATH: &str = "/v1/call";
 
-/// Maximum delay before a new member's first check-in.
-#[cfg(any(feature = "ca", feature = "client"))]
-pub(crate) const FIRST_CHECK_IN_DELAY_MAX: std::time::Duration = std::time::Duration::from_secs(60);
-
 /// A check-in, which reports that the member is running or leaving.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CheckInRequest {

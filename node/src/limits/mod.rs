@@ -42,8 +42,13 @@ pub const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 pub const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete or unanswered incoming requests per peer.
 pub const REQUEST_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Maximum bytes of responses that one peer may leave unread. Further responses are refused.
-pub const RESPONSE_BYTES_PER_PEER: usize = 16 * 1024 * 1024;
+/// Maximum bytes of responses being sent to one peer. Further responses are queued, and the peer's
+/// new requests are not passed to the application until that queue is empty.
+pub const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
+/// Maximum bytes of responses being sent or queued across all peers. Queued responses come from
+/// handlers that were already running when their peer reached [`RESPONSE_BYTES_PER_PEER`]. Beyond
+/// this, the largest response of the peer with the most data is dropped.
+pub const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
 /// Maximum total bytes of incomplete or unanswered requests in each direction.
 pub const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
 /// Maximum bytes of incomplete responses received from one peer: the peer's own limit on unread
@@ -77,14 +82,17 @@ pub const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of events buffered per subscriber, sized for a thousand members coming up at
 /// once. Beyond this, the oldest events are dropped.
 pub const EVENTS_MAX: usize = 4_096;
-/// Period for which startup events are retained for the first subscriber. It outlasts a join, but
-/// is finite so that programs that never subscribe get the memory back.
+/// Period for which startup events and broadcasts are retained for the first subscriber. It
+/// outlasts a join, but is finite so that programs that never subscribe get the memory back.
 pub const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum bytes of broadcasts buffered per subscriber: eight times [`BROADCAST_BURST`].
 pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Maximum size of an application gossip message or its response. Gossip is sent twice per Δ.
+/// Maximum size of an application gossip message or its response. By default, gossip is sent twice
+/// per Δ.
 pub const GOSSIP_MAX: usize = 64 * 1024;
+/// Minimum gossip interval. Each round costs two requests, so a shorter one would be a busy loop.
+pub const GOSSIP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Bytes added to the size of each broadcast in all quotas, to account for storing, verifying and
 /// announcing it.
 pub const BROADCAST_OVERHEAD: usize = 512;
@@ -274,7 +282,7 @@ pub const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
 /// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an
 /// accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
 pub const LANE_RESERVE: u64 = 64 * 1024;
-/// Maximum number of streams that a peer may open as lanes: three, plus headroom for lanes of
+/// Maximum number of streams that a peer may open as lanes: four, plus headroom for lanes of
 /// future versions, which are refused.
 pub const LANE_STREAMS_MAX: u32 = 8;
 /// Initial number of streams that a peer may open. Each costs 100 bytes, even if it is never
@@ -321,6 +329,11 @@ pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members
 /// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
+/// Maximum delay before a new member's first check-in with the CA.
+pub const FIRST_CHECK_IN_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Time after which a node warns that the result of an output has not been reported. It exceeds
+/// the timeouts of a request to the CA.
+pub const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of members notified when this member's process exits (R25). Only one correct member needs
 /// to receive the will.
 pub const WILL_CONTACTS: usize = 8;
@@ -337,6 +350,9 @@ pub const OFFENDERS_MAX: usize = 32;
 /// Maximum bytes of trace data waiting to be written: enough for a disk that stalls for seconds
 /// under full load. Exceeding it leaves a gap in the trace.
 pub const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
+
+/// Maximum disk space for the traces of all runs. One run may use half of it.
+pub const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Returns one peer's share of a common resource: its own limit, capped at a fraction of the
 /// remaining capacity. This prevents a few peers at their limits from exhausting the resource.
@@ -368,6 +384,8 @@ pub struct Limits {
     pub events: usize,
     /// Maximum bytes of broadcasts buffered per subscriber. Defaults to [`EVENT_BYTES_MAX`].
     pub event_bytes: usize,
+    /// Maximum disk space for recordings, in bytes. Defaults to [`RECORD_BYTES`].
+    pub record_bytes: u64,
 }
 
 impl Default for Limits {
@@ -381,6 +399,7 @@ impl Default for Limits {
             handler_timeout: HANDLER_TIMEOUT,
             events: EVENTS_MAX,
             event_bytes: EVENT_BYTES_MAX,
+            record_bytes: RECORD_BYTES,
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Inputs and outputs of a [`Node`](crate::Node).
 
-use super::{app::NodeEvent, wills::Wills};
+use super::{
+    app::NodeEvent,
+    ca::{CaRequest, CaResponse},
+    wills::Wills,
+};
 use ifrit_core::{Command, Mono, WaitReason};
-use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
 /// An input to a node.
@@ -24,30 +27,19 @@ pub enum Input<'a> {
         /// Index of the seed.
         seed: u16,
         /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
-        addrs: &'a [SocketAddr],
+        addrs: Vec<SocketAddr>,
     },
     /// Confirms that the write requested by an [`Output::Persist`] is durable.
     Persisted {
         /// Sequence number of that output.
         seq: u64,
     },
+    /// The result of an [`Output::Ca`].
+    Ca(CaResponse),
     /// The deadline from [`Output::Wait`] has been reached. Waking a node early has no effect.
     Wake,
     /// A command from the application or the operator.
     Command(Command),
-}
-
-/// Information about other members, provided by the CA.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contacts {
-    /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random
-    /// for each response.
-    #[serde(rename = "contacts")]
-    pub addrs: Vec<SocketAddr>,
-    /// Number of other members that have recently checked in with the CA. Zero means that this
-    /// member is the first to join or the only one left. `None` if the CA has not been queried in
-    /// this run.
-    pub others: Option<u32>,
 }
 
 /// State to write to disk.
@@ -64,6 +56,9 @@ pub enum Save {
     /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must
     /// be saved before any certificate issued by that root.
     Root(Vec<u8>),
+    /// The position up to which broadcasts have been delivered, for
+    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved when the node stops.
+    Delivered(Vec<u8>),
 }
 
 /// An action that the caller must perform on behalf of a node.
@@ -92,6 +87,10 @@ pub enum Output<'a> {
         /// Name to resolve, as `host:port`.
         name: &'a str,
     },
+    /// Contact the CA with [`CaRequest::perform`], on another thread, and report the result with
+    /// [`Input::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
+    /// as a contact for newcomers.
+    Ca(CaRequest),
     /// Write state to disk.
     Persist {
         /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or
@@ -126,4 +125,6 @@ pub enum WaitFor {
     Link,
     /// A request's deadline.
     Request,
+    /// The next renewal or check-in, or the time at which an output's result is overdue.
+    Upkeep,
 }

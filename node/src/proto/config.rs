@@ -1,11 +1,15 @@
 //! Node configuration.
 
-use super::api::Contacts;
-use crate::{limits::Limits, pki::identity::Identity};
+use super::ca::Contacts;
+use crate::{
+    limits::Limits,
+    pki::identity::{Identity, random},
+};
 use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, limits::SEEDS_MAX};
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
-/// Configuration for creating a [`Node`](crate::Node).
+/// Configuration for creating a [`Node`](crate::Node). Start from
+/// [`Store::node_config`](crate::store::Store::node_config) or [`NodeConfig::new`].
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// The member's identity.
@@ -21,14 +25,43 @@ pub struct NodeConfig {
     /// Contacts provided by the CA, which fill any remaining seed slots. `None` if there is no CA
     /// to query, in which case a member without seeds is the first in its network.
     pub contacts: Option<Contacts>,
+    /// Address of the CA (`host:port`). With `None`, the node never emits
+    /// [`Output::Ca`](crate::Output::Ca), so its certificate eventually expires.
+    pub ca: Option<String>,
     /// State persisted by a previous run.
     pub stored: PersistedState,
+    /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
+    pub delivered: Vec<u8>,
+    /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
+    /// [`GOSSIP_INTERVAL_MIN`](crate::limits::GOSSIP_INTERVAL_MIN).
+    pub gossip_interval: Option<Duration>,
     /// Fresh random seed for this run. Not used for secrets.
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
     pub limits: Limits,
     /// Policy by which a degraded member becomes live again (R8).
     pub recovery: RecoveryPolicy,
+}
+
+impl NodeConfig {
+    /// Returns the default configuration for `identity`: a random seed, and no addresses, seeds, CA
+    /// or stored state.
+    pub fn new(identity: Identity) -> Self {
+        Self {
+            identity,
+            addrs: Vec::new(),
+            tags: Vec::new(),
+            seeds: Vec::new(),
+            contacts: None,
+            ca: None,
+            stored: PersistedState::default(),
+            delivered: Vec::new(),
+            gossip_interval: None,
+            seed: RngSeed(random()),
+            limits: Limits::default(),
+            recovery: RecoveryPolicy::default(),
+        }
+    }
 }
 
 /// An error that occurred while creating a [`Node`](crate::Node).

@@ -116,6 +116,7 @@ fn is_transition(notice: &Notification) -> bool {
         notice,
         Notification::Misbehaviour { .. }
             | Notification::Slow { .. }
+            | Notification::Stalled { .. }
             | Notification::NoteFlood { .. }
             | Notification::Updated { .. }
             | Notification::ValuesChanged { .. }

@@ -5,9 +5,12 @@
 
 mod api;
 mod app;
+mod awaited;
+mod ca;
 mod config;
 mod history;
 mod offenders;
+mod renewal;
 mod seeds;
 mod stats;
 #[cfg(test)]
@@ -19,39 +22,48 @@ mod wills;
 #[cfg(all(test, feature = "ca"))]
 pub(crate) use self::transport::Transport;
 pub use self::{
-    api::{Contacts, Input, Output, Save, WaitFor},
+    api::{Input, Output, Save, WaitFor},
     app::{
         Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
         CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received, RequestError,
         RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent, StreamId,
-        Target, Verdict,
+        Target, Unfinished, Verdict,
     },
+    ca::Contacts,
+    ca::{CaRequest, CaResponse, CheckInOutcome},
     config::{NodeConfig, NodeError},
     history::{History, Transition},
     offenders::{Offence, Offenders},
     stats::{AppCounters, Counters, Queue, TransportCounters},
     wills::Wills,
 };
-pub(crate) use self::{app::AppSigner, transport::provider};
+pub(crate) use self::{
+    app::AppSigner,
+    ca::{CaOutcome, CaRequestKind},
+    transport::provider,
+};
 
 use self::{
     app::{App, Session},
+    awaited::Awaited,
+    ca::CaSchedule,
     seeds::Seeds,
     transport::Packet,
 };
 use crate::{
     limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
     pki::verifier::RingVerifier,
+    types::name::Name,
 };
 use bytes::Bytes;
 use ifrit_core::{
-    Config, ConfigError, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
-    Refused, RngSeed, WaitReason, crypto::Signature, limits::SEEDS_MAX, recorder::Recorder,
-    records::Note, view::View,
+    Config, ConfigError, Event, Inbox, LocalIdentity, MemberId, Mono, Now, PersistedState,
+    Protocol, Refused, RngSeed, SendError, WaitReason, crypto::Signature, limits::SEEDS_MAX,
+    recorder::Recorder, records::Note, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -60,6 +72,7 @@ use std::{
 #[derive(Debug)]
 enum PendingOutput {
     Resolve(u16),
+    Ca(CaRequest),
     Persist(Option<u64>, Save),
     Notify(NodeEvent),
 }
@@ -80,6 +93,13 @@ pub struct Node {
     transport: transport::Transport,
     app: App,
     seeds: Seeds,
+    ca: CaSchedule,
+    awaited: Awaited,
+    /// Time of the latest request to the CA.
+    ca_requested: ifrit_core::Wall,
+    /// Recipients of the messages that have no outcome yet, by token.
+    messages: BTreeMap<u64, MemberId>,
+    next_message: u64,
     history: History,
     offenders: Offenders,
     pending: VecDeque<PendingOutput>,
@@ -106,6 +126,7 @@ pub struct Node {
     seed_links: BTreeSet<MemberId>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
+    is_draining: bool,
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R25).
     wills_signed_for: Option<(u64, usize)>,
@@ -177,7 +198,13 @@ impl Node {
         if config.seeds.len() > SEEDS_MAX {
             return Err(NodeError::TooManySeeds);
         }
-        let app = App::new(AppSigner::new(&config.identity), &config.limits);
+        let mut app =
+            App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);
+        app.restore_broadcasts(now.mono, &config.delivered);
+        let ca = config.ca.filter(|_| !config.identity.root.is_open());
+        // A member with a CA must not assume that it is the first until the CA says so.
+        let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
+        let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono);
         let transport = transport::Transport::new(
             &config.identity,
             config.seed.child("links"),
@@ -185,7 +212,7 @@ impl Node {
             provider,
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
-        let seeds = Seeds::new(config.seeds, config.contacts);
+        let seeds = Seeds::new(config.seeds, contacts);
         let core = Config {
             root: config.identity.root.clone(),
             addrs: config.addrs,
@@ -203,6 +230,11 @@ impl Node {
             offenders: Offenders::default(),
             app,
             seeds,
+            ca,
+            awaited: Awaited::default(),
+            ca_requested: now.wall,
+            messages: BTreeMap::new(),
+            next_message: 0,
             history: History::new(config.limits.history),
             pending: VecDeque::new(),
             packet: None,
@@ -216,6 +248,7 @@ impl Node {
             lingering: BTreeSet::new(),
             seed_links: BTreeSet::new(),
             has_new_seeds: false,
+            is_draining: false,
             stopped: false,
             wills_signed_for: None,
         };
@@ -239,6 +272,7 @@ impl Node {
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
         match input {
+            Input::Ca(response) => self.on_ca_response(now, response),
             Input::Datagram { bytes, .. }
                 if Note::has_header(bytes, self.app.signer().network()) =>
             {
@@ -250,7 +284,7 @@ impl Node {
             Input::Datagram { from, local, ecn, bytes } => {
                 self.transport.handle_datagram(now, from, local, ecn, bytes)
             }
-            Input::Resolved { seed, addrs } => self.resolved(now, seed, addrs),
+            Input::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
             Input::Persisted { seq } => return self.core(now, Event::Persisted { seq }),
             Input::Command(command) => return self.command(now, command),
             Input::Wake => {}
@@ -280,6 +314,11 @@ impl Node {
                 };
             }
             if !self.step(now) {
+                self.poll_ca(now);
+                self.warn_if_unreported(now);
+                if !self.pending.is_empty() {
+                    continue;
+                }
                 // Wills come last, so that signing them never delays a rebuttal.
                 if let Some(wills) = self.next_wills() {
                     return Output::Persist { seq: None, what: Save::Wills(wills) };
@@ -345,11 +384,50 @@ impl Node {
         self.session(now).requests()
     }
 
+    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::limits::MESSAGE_MAX) bytes to
+    /// any member, with the guarantees of [`Event::Send`]. Exactly one [`NodeEvent::Sent`] with the
+    /// returned token follows.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent. After [`Refused::Backpressure`], retry once a
+    /// `Sent` event has arrived, or after 100 ms.
+    pub fn send(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> Result<u64, Refused> {
+        let (now, token) = (self.advance(now), self.next_message);
+        if self.stopped {
+            return Err(Refused::Left);
+        }
+        self.core(now, Event::Send { to, token, bytes })?;
+        self.next_message += 1;
+        self.messages.insert(token, to);
+        Ok(token)
+    }
+
+    /// Sets what happens to incoming messages. By default they are delivered as
+    /// [`NodeEvent::Message`].
+    pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
+        let now = self.advance(now);
+        if !self.is_draining {
+            // This event is never rejected.
+            let _ = self.core(now, Event::SetInbox(inbox));
+        }
+    }
+
     /// Opens a message stream, and dials the member if there is no link to it. Exactly one
     /// [`StreamEvent::Connected`] follows, within `timeout`. If the member refuses the stream, the
     /// first send or receive fails.
     pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
-        self.session(now).open_stream(to, timeout)
+        self.open_named_stream(now, to, Name::default(), timeout)
+    }
+
+    /// Like [`Node::open_stream`], but addressed to a name on the recipient.
+    pub fn open_named_stream(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        name: Name,
+        timeout: Duration,
+    ) -> StreamId {
+        self.session(now).open_stream(to, name, timeout)
     }
 
     /// Returns a handle to a message stream.
@@ -383,19 +461,37 @@ impl Node {
     /// members connects the two. Members that join later or were partitioned receive the broadcasts
     /// that are still retained. `body` is limited to
     /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for
-    /// its own broadcast.
+    /// its own broadcast. Before leaving or stopping, [drain](Node::drain) the node, or its last
+    /// broadcasts may be lost.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
     pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
-        self.session(now).broadcast(body)
+        self.broadcast_named(now, &Name::default(), body)
+    }
+
+    /// Like [`Node::broadcast`], but addressed to a name.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent.
+    pub fn broadcast_named(
+        &mut self,
+        now: Now,
+        name: &Name,
+        body: &[u8],
+    ) -> Result<u64, BroadcastError> {
+        if self.ca.is_leaving() {
+            return Err(BroadcastError::Stopped);
+        }
+        self.session(now).broadcast(name, body)
     }
 
     /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per
-    /// Δ, the payload is sent to the closest live member in each direction on one ring, cycling
-    /// through the rings. The recipients get [`NodeEvent::Gossip`], and their responses are
-    /// reported as [`NodeEvent::GossipReply`]. Lost gossip is not retransmitted, and an
-    /// unresponsive neighbour does not delay gossip to other members.
+    /// [interval](NodeConfig::gossip_interval), the payload is sent to the closest live member in
+    /// each direction on one ring, cycling through the rings. The recipients get
+    /// [`NodeEvent::Gossip`], and their responses are reported as [`NodeEvent::GossipReply`]. Lost
+    /// gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other
+    /// members.
     ///
     /// # Errors
     /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.
@@ -454,6 +550,38 @@ impl Node {
         self.transport.on_local_address_changed(now);
     }
 
+    /// Prepares to leave or stop without losing work. The node refuses new requests, streams and
+    /// messages, delivers no more broadcasts, and hands its own broadcasts over to its neighbours.
+    ///
+    /// Keep running it until [`Node::unfinished`] is empty or your deadline has passed. Then either
+    /// call [`Node::stop`], or first send [`Command::Leave`](ifrit_core::Command::Leave) and wait
+    /// for [`Node::has_left`].
+    pub fn drain(&mut self, now: Now) {
+        self.set_inbox(now, Inbox::Closed);
+        self.is_draining = true;
+        self.session(now).drain();
+    }
+
+    /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
+    /// only after [`Node::drain`]. Takes O(streams) time.
+    pub fn unfinished(&self) -> Unfinished {
+        let view = self.view();
+        let connected = view.neighbours().filter(|id| self.transport.is_up(id)).count();
+        // Members that are down may only be on the other side of a partition.
+        let has_peers = !view.joined()
+            || view.live() > 1
+            || view.members().any(|member| member.state == ifrit_core::view::State::Down);
+        // As with a newcomer's contacts, at least one of these is assumed to be correct (R16).
+        let neighbours = connected.min(view.params().contacts).max(has_peers.into());
+        Unfinished { messages: self.messages.len(), ..self.app.unfinished(neighbours) }
+    }
+
+    /// Returns `true` once a departure is complete: the links are closed, and the CA has been
+    /// notified or has proved unreachable.
+    pub fn has_left(&self) -> bool {
+        self.transport.counters().links == 0 && self.ca.has_left()
+    }
+
     /// Closes all links and cancels all requests. The view is saved, so that the next run can find
     /// other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then
     /// drop the node.
@@ -461,6 +589,16 @@ impl Node {
         let now = self.advance(now);
         if !self.stopped {
             self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));
+            let delivered = self.app.delivered_broadcasts();
+            if !delivered.is_empty() {
+                self.pending.push_back(PendingOutput::Persist(None, Save::Delivered(delivered)));
+            }
+            // Report the outcomes that the core already knows before giving up on the rest.
+            self.execute_actions(now);
+        }
+        for (token, to) in std::mem::take(&mut self.messages) {
+            let result = Err(SendError::Lost);
+            self.pending.push_back(PendingOutput::Notify(NodeEvent::Sent { to, token, result }));
         }
         self.stopped = true;
         self.session(now).close();
@@ -470,6 +608,7 @@ impl Node {
     fn to_output(&self, pending: PendingOutput) -> Output<'_> {
         match pending {
             PendingOutput::Resolve(seed) => Output::Resolve { seed, name: self.seeds.name(seed) },
+            PendingOutput::Ca(request) => Output::Ca(request),
             PendingOutput::Persist(seq, what) => Output::Persist { seq, what },
             PendingOutput::Notify(event) => Output::Notify(event),
         }

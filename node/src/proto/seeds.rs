@@ -1,6 +1,6 @@
 //! Seeds: names to resolve, and the resulting addresses to try in sequence.
 
-use super::{api::Contacts, transport::DialToken};
+use super::{ca::Contacts, transport::DialToken};
 use crate::limits::SEED_ADDRS_MAX;
 use ifrit_core::{Seeds as CoreSeeds, limits::SEEDS_MAX};
 use std::{collections::VecDeque, net::SocketAddr};

@@ -2,13 +2,16 @@
 
 use super::{
     Node, NodeEvent, PendingOutput, Save, WaitFor, Wills,
+    awaited::Awaitable,
+    ca::CaResponse,
     offenders::Offence,
     transport::{DialToken, Frame, LinkEvent},
 };
 use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
+use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
-    Protocol, Refused, limits::FRAME_WORK, recorder::Recorder, records::Note,
+    Protocol, Refused, Unreported, limits::FRAME_WORK, recorder::Recorder, records::Note,
 };
 use std::net::SocketAddr;
 
@@ -79,9 +82,14 @@ impl Node {
         if certificate.is_some() {
             // The certificate may be issued by a root that the core has only just learned. That
             // root must be saved and installed first.
-            self.drain(now);
+            self.execute_actions(now);
         }
-        self.core(now, Event::Command(command))?;
+        let is_leave = command == Command::Leave;
+        let result = self.core(now, Event::Command(command));
+        if is_leave && result != Err(Refused::Backpressure) {
+            self.ca.leave(now.mono);
+        }
+        result?;
         if let Some(der) = certificate {
             self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
             // The core accepted the certificate, so the key and id are unchanged. If TLS still
@@ -113,7 +121,7 @@ impl Node {
             return self.transport.events().pop().is_some() || self.transport.transmit(now);
         }
         self.dispatch_link_event(now)
-            || self.drain(now)
+            || self.execute_actions(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
@@ -136,7 +144,15 @@ impl Node {
         let core = self.core_deadline.map(|at| (at, WaitFor::Core(self.core_reason)));
         let links = self.transport.deadline().map(|at| (at, WaitFor::Link));
         let requests = self.app.deadline().map(|at| (at, WaitFor::Request));
-        let first = [retry, core, links, requests].into_iter().flatten().min_by_key(|(at, _)| *at);
+        let upkeep = self
+            .ca
+            .deadline()
+            .into_iter()
+            .chain(self.awaited.deadline())
+            .min()
+            .map(|at| (at, WaitFor::Upkeep));
+        let first =
+            [retry, core, links, requests, upkeep].into_iter().flatten().min_by_key(|(at, _)| *at);
         first.map_or((None, WaitFor::Input), |(at, reason)| (Some(at), reason))
     }
 
@@ -259,6 +275,7 @@ impl Node {
     }
 
     pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
+        self.awaited.remove(Awaitable::Resolve(seed));
         self.seeds.resolved(seed, addrs);
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
@@ -286,7 +303,7 @@ impl Node {
     }
 
     /// Executes the core's pending actions. Returns `false` if there were none.
-    fn drain(&mut self, now: Now) -> bool {
+    pub(super) fn execute_actions(&mut self, now: Now) -> bool {
         if !std::mem::take(&mut self.needs_drain) {
             return false;
         }
@@ -319,30 +336,7 @@ impl Node {
                     };
                     self.pending.push_back(PendingOutput::Persist(Some(seq), what));
                 }
-                Action::Notify(notice) => {
-                    let member = notice.subject().and_then(|id| self.protocol.view().member(&id));
-                    let epoch =
-                        notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
-                    if let Some(id) = notice.subject() {
-                        self.transport.acceptor().set_member_addrs(
-                            id,
-                            member.map(|member| member.addrs).unwrap_or_default(),
-                        );
-                    }
-                    if let Notification::Joined { .. } = notice {
-                        // Members that were already down produce no notification.
-                        self.index_member_addrs();
-                    }
-                    self.history.record(now, &notice, epoch);
-                    self.app.on_members_changed();
-                    if let Notification::Misbehaviour { peer, kind } = notice {
-                        self.offenders.record(peer, Offence::Core(kind));
-                    }
-                    if let Notification::RootRotated { .. } = notice {
-                        self.on_root_rotated();
-                    }
-                    self.pending.push_back(PendingOutput::Notify(NodeEvent::Member(notice)));
-                }
+                Action::Notify(notification) => self.on_notification(now, notification),
                 Action::Wait { until, reason } => {
                     self.core_deadline = until;
                     self.core_reason = reason;
@@ -353,6 +347,85 @@ impl Node {
                 self.execute_link_request(now, request);
             }
         }
+        true
+    }
+
+    fn on_notification(&mut self, now: Now, notification: Notification) {
+        let event = match notification {
+            Notification::Message { from, bytes } => {
+                NodeEvent::Message { from, body: Bytes::from_owner(bytes) }
+            }
+            Notification::Sent { to, token, result } => {
+                self.messages.remove(&token);
+                NodeEvent::Sent { to, token, result }
+            }
+            Notification::Unreported(Unreported::Persist) => return self.warn(Awaitable::Persist),
+            // The node reports these outcomes itself. Dials can be queued, and it warns about
+            // names.
+            Notification::Unreported(_) => return,
+            notification => {
+                self.on_membership_event(now, &notification);
+                NodeEvent::Member(notification)
+            }
+        };
+        self.pending.push_back(PendingOutput::Notify(event));
+    }
+
+    fn on_membership_event(&mut self, now: Now, notification: &Notification) {
+        let subject = notification.subject();
+        let member = subject.and_then(|id| self.protocol.view().member(&id));
+        let epoch = notification.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
+        if let Some(id) = subject {
+            self.transport
+                .acceptor()
+                .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
+        }
+        self.history.record(now, notification, epoch);
+        self.app.on_members_changed();
+        match (notification, subject) {
+            // Members that were already down produce no notification.
+            (Notification::Joined { .. }, _) => self.index_member_addrs(),
+            (Notification::Misbehaviour { peer, kind }, _) => {
+                self.offenders.record(*peer, Offence::Core(*kind))
+            }
+            (Notification::RootRotated { .. }, _) => {
+                self.ca.on_root_rotated(now.mono);
+                self.on_root_rotated();
+            }
+            (Notification::Down { .. } | Notification::Died { .. }, Some(member)) => {
+                self.session(now).on_member_down(member)
+            }
+            _ => {}
+        }
+    }
+
+    /// Warns about outputs whose result is overdue. A request to the CA then counts as failed, so
+    /// that a single lost result does not end all renewals.
+    pub(super) fn warn_if_unreported(&mut self, now: Now) {
+        while !self.stopped
+            && let Some(output) = self.awaited.take_overdue(now.mono)
+        {
+            self.warn(output);
+            if output == Awaitable::Ca {
+                self.on_ca_response(now, CaResponse::failed("the event loop reported no result"));
+            }
+        }
+    }
+
+    fn warn(&mut self, output: Awaitable) {
+        if let Some(warning) = self.awaited.warning(output) {
+            tracing::warn!("{warning}");
+            self.pending.push_back(PendingOutput::Notify(NodeEvent::Unreported(warning)));
+        }
+    }
+
+    /// Hands a lingering link back to the core, which needs it again. Returns `false` if the link
+    /// is not lingering. Replacing the link instead would break the streams that use it.
+    fn revive_link(&mut self, member: MemberId) -> bool {
+        let view = self.protocol.view();
+        let certificate = view.certificate(&member).filter(|_| self.lingering.contains(&member));
+        let Some(certificate) = certificate.map(<[u8]>::to_vec) else { return false };
+        self.transport.events().push_front(LinkEvent::Up { member, certificate });
         true
     }
 
@@ -391,15 +464,11 @@ impl Node {
 
     fn execute_link_request(&mut self, now: Now, request: LinkRequest) {
         match request {
-            LinkRequest::Dial(member, addr) => {
-                if self.lingering.remove(&member) {
-                    // The core wants a new link. The old link was only kept open for requests.
-                    self.transport.close(now, member, DisconnectReason::Idle);
-                }
-                self.transport.dial(now, member, addr);
-            }
+            LinkRequest::Dial(member, _) if self.revive_link(member) => {}
+            LinkRequest::Dial(member, addr) => self.transport.dial(now, member, addr),
             LinkRequest::Seed(seed) if self.seeds.request(seed) => {
-                self.pending.push_back(PendingOutput::Resolve(seed))
+                self.awaited.insert(Awaitable::Resolve(seed), now.mono);
+                self.pending.push_back(PendingOutput::Resolve(seed));
             }
             LinkRequest::Seed(_) => {}
             LinkRequest::Disconnect(member, DisconnectReason::Idle)
@@ -438,17 +507,21 @@ impl Node {
         if self.budget == 0 {
             return false;
         }
-        let budget = self.budget;
+        // Alternate between messages and streams, so that neither starves the other.
+        let frame = self.transport.next_frame(now, Lane::App);
+        let has_frame = frame.map(|frame| self.dispatch_frame(now, frame)).is_some();
+        let budget = self.budget.max(1);
         let read = self.session(now).read(budget);
         self.spend(read.unwrap_or(0) + FRAME_WORK as usize);
-        read.is_some()
+        has_frame || read.is_some()
     }
 
     /// Passes a frame to the core and deducts the resulting work from the turn's budget.
     fn dispatch_frame(&mut self, now: Now, frame: Frame) {
         let before = self.protocol.work_done();
         let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
-        if self.core(now, event) == Err(Refused::Backpressure) {
+        let is_reviving = frame.lane == Lane::App && self.revive_link(frame.from);
+        if is_reviving || self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
@@ -462,7 +535,7 @@ impl Node {
     }
 
     fn is_used_by_app(&self, member: &MemberId) -> bool {
-        self.transport.link_to(member).is_some_and(|link| self.app.uses(link))
+        self.transport.link_to(member).is_some_and(|link| self.app.uses(member, link))
     }
 
     /// Closes links that were kept open only for requests and streams, once those have finished.

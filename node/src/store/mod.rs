@@ -34,7 +34,7 @@ use self::{
 use crate::{
     limits::CONTACTS_MAX,
     pki::identity::{Identity, IdentityError},
-    proto::{Contacts, Save},
+    proto::{Contacts, NodeConfig, Save},
 };
 use ifrit_core::{PersistedState, Wall, limits::EPOCH_BLOCK};
 use state::{Kind, StateFile, StateRead};
@@ -58,6 +58,7 @@ pub struct Store {
     records: StateFile,
     contacts: StateFile,
     ca: StateFile,
+    delivered: StateFile,
     wills: WillFile,
     /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
@@ -77,6 +78,8 @@ pub struct SavedState {
     pub contacts: Contacts,
     /// The CA's address (`host:port`), if known.
     pub ca: Option<String>,
+    /// The position up to which broadcasts were delivered when the member last stopped.
+    pub delivered: Vec<u8>,
     /// Problems found in the directory. These should be shown to the operator.
     pub warnings: Vec<Warning>,
 }
@@ -144,6 +147,7 @@ fn loss_consequence(path: &Path) -> &'static str {
     match path.file_name().and_then(|name| name.to_str()) {
         Some("epoch") => "the next epoch depends only on the clock: make sure the clock is correct",
         Some("records") => "the view will be rebuilt from the seeds",
+        Some("delivered") => "recent broadcasts may be delivered again",
         Some("ca") => {
             "the certificate cannot be renewed until the CA's address is configured again"
         }
@@ -156,8 +160,8 @@ fn loss_consequence(path: &Path) -> &'static str {
 #[non_exhaustive]
 pub enum StoreError {
     /// The directory is in use by another process.
-    #[error("{} is in use by another process{}: stop it, or use a separate directory for this member",
-            dir.display(), pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
+    #[error("{} is in use by {}: stop it, or use a separate directory for this member",
+            dir.display(), lock_holder(*pid))]
     Locked {
         /// Path of the directory.
         dir: PathBuf,
@@ -186,10 +190,30 @@ pub enum StoreError {
     Identity(#[from] IdentityError),
 }
 
+fn lock_holder(pid: Option<u32>) -> String {
+    match pid {
+        Some(pid) if pid == std::process::id() => {
+            format!("another member in this process (pid {pid})")
+        }
+        Some(pid) => format!("another process (pid {pid})"),
+        None => "another process".to_owned(),
+    }
+}
+
 impl StoreError {
     fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_path_buf();
         move |source| Self::Io { path, source }
+    }
+}
+
+impl SavedState {
+    /// Returns the default configuration for `identity`, combined with this state.
+    pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
+        let Self { stored, contacts, ca, delivered, .. } = self;
+        // Without a CA, no contacts will be supplied later.
+        let contacts = Some(contacts).filter(|known| ca.is_some() || !known.addrs.is_empty());
+        NodeConfig { stored, contacts, ca, delivered, ..NodeConfig::new(identity) }
     }
 }
 
@@ -212,6 +236,7 @@ impl Store {
             records: StateFile::new(dir, Kind::Records),
             contacts: StateFile::new(dir, Kind::Contacts),
             ca: StateFile::new(dir, Kind::Ca),
+            delivered: StateFile::new(dir, Kind::Delivered),
             wills: WillFile::default(),
             ceiling: 0,
             is_ceiling_written: false,
@@ -248,6 +273,24 @@ impl Store {
     /// Takes the state read by [`Store::open`]. Subsequent calls return an empty state.
     pub fn load(&mut self) -> SavedState {
         std::mem::take(&mut self.loaded)
+    }
+
+    /// Returns the configuration for a [`Node`](crate::Node) with everything that this directory
+    /// holds, and reserves the node's first epochs. Set the addresses afterwards.
+    ///
+    /// # Errors
+    /// Fails if the directory has no valid identity, or if no epochs can be reserved.
+    pub fn node_config(&mut self, now: Wall) -> Result<NodeConfig, StoreError> {
+        let identity = Identity::load(&self.dir)?;
+        identity.check_dates(now)?;
+        self.reserve(now)?;
+        Ok(self.load().into_config(identity))
+    }
+
+    /// Saves the automatically chosen UDP port, for [`previous_port`].
+    #[cfg(feature = "client")]
+    pub(crate) fn save_port(&self, port: u16) -> Result<(), StoreError> {
+        StateFile::new(&self.dir, Kind::Port).write(&port.to_be_bytes())
     }
 
     /// Returns the CA's address. Must be called before [`Store::load`].
@@ -296,6 +339,7 @@ impl Store {
                 Ok(())
             }
             Save::Records(records) => self.records.write(records),
+            Save::Delivered(positions) => self.delivered.write(positions),
             Save::Certificate(der) => Ok(save_certificate(&self.dir, der)?),
             Save::Root(bundle) => Ok(save_root(&self.dir, bundle)?),
             Save::Wills(wills) => {
@@ -343,6 +387,9 @@ impl Store {
         let lines = String::from_utf8_lossy(&contacts);
         self.loaded.contacts.addrs =
             lines.lines().filter_map(|line| line.parse().ok()).take(CONTACTS_MAX).collect();
+        let delivered = self.delivered.read()?;
+        self.loaded.delivered =
+            self.extract_payload(delivered, |store| store.delivered.path.clone());
         let ca = self.ca.read()?;
         let ca = self.extract_payload(ca, |store| store.ca.path.clone());
         self.loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
@@ -375,6 +422,14 @@ impl Store {
 /// Returns [`StoreError::Locked`] if the directory is in use, or [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
+}
+
+/// Returns the UDP port that the member in `dir` last used. It is only a hint, so errors are
+/// ignored.
+#[cfg(feature = "client")]
+pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
+    let Ok(StateRead::Current(port)) = StateFile::new(dir, Kind::Port).read() else { return None };
+    port.try_into().ok().map(u16::from_be_bytes)
 }
 
 /// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not

@@ -22,6 +22,8 @@ pub(super) enum Kind {
     Records = 2,
     Contacts = 3,
     Ca = 4,
+    Delivered = 5,
+    Port = 6,
 }
 
 impl Kind {
@@ -31,6 +33,8 @@ impl Kind {
             Self::Records => "records",
             Self::Contacts => "contacts",
             Self::Ca => "ca",
+            Self::Delivered => "delivered",
+            Self::Port => "port",
         }
     }
 }

@@ -36,6 +36,7 @@ fn saved_state_round_trips() {
     assert_eq!(loaded(dir.path()), SavedState::default());
     fill(dir.path());
     let expected = SavedState {
+        delivered: Vec::new(),
         stored: PersistedState { epoch_ceiling: 20_000, records: vec![2; 300] },
         contacts: Contacts { addrs: vec![addr(2)], others: None },
         ca: Some("ca.example:2".into()),
@@ -66,7 +67,10 @@ fn locked_directory_error_includes_pid() {
     assert!(
         matches!(error, StoreError::Locked { pid: Some(pid), .. } if pid == std::process::id())
     );
-    assert!(error.to_string().contains("in use by another process (pid "), "{error}");
+    assert!(
+        error.to_string().contains("in use by another member in this process (pid "),
+        "{error}"
+    );
     drop(first);
     open(dir.path());
 }

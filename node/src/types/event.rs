@@ -93,7 +93,13 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member has changed its addresses or tags.
+    /// A member's process has restarted, so its sessions and values are gone. Follows
+    /// [`Event::Up`] if the member was not live in the meantime.
+    Restarted {
+        /// The member.
+        member: Member,
+    },
+    /// A live member, possibly the local one, has changed its addresses or tags.
     Updated {
         /// The member.
         member: Member,
@@ -169,6 +175,12 @@ pub enum Event {
         /// The first epoch that was not reserved.
         epoch: u64,
     },
+    /// The local member's event loop did not run when it should have. Peers accuse a stalled
+    /// member, and report it down if the stall exceeds the network's patience.
+    Stalled {
+        /// The delay in milliseconds.
+        late_ms: u64,
+    },
     /// No seed is responding. The member keeps retrying.
     SeedsUnreachable,
     /// The subscriber was too slow, and events were dropped at this point in the stream.
@@ -231,7 +243,8 @@ impl Event {
     pub const KINDS: &[&str] = Self::VARIANTS;
 
     /// Converts a notification from the core into an event, looking up member details in `view`.
-    pub fn new(notification: &Notification, view: &View<'_>) -> Self {
+    /// Returns `None` for notifications about messages and unreported actions.
+    pub fn new(notification: &Notification, view: &View<'_>) -> Option<Self> {
         Self::at_epoch(notification, view, None)
     }
 
@@ -241,7 +254,7 @@ impl Event {
         notification: &Notification,
         view: &View<'_>,
         epoch: Option<u64>,
-    ) -> Self {
+    ) -> Option<Self> {
         let member = |id: &MemberId, state| {
             let member = Member::in_view(*id, view, state);
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
@@ -249,7 +262,7 @@ impl Event {
         let accused = |accusation: &Accusation, state| {
             (member(&accusation.accused, state), accusation.into())
         };
-        match notification {
+        Some(match notification {
             Notification::Joined { unconfirmed } => Self::Joined { unconfirmed: *unconfirmed },
             Notification::Up { member: id, .. } => Self::Up { member: member(id, State::Live) },
             Notification::Accused { accusation } => {
@@ -312,7 +325,14 @@ impl Event {
             },
             Notification::EpochOverrun { epoch } => Self::EpochOverrun { epoch: *epoch },
             Notification::SeedsUnreachable => Self::SeedsUnreachable,
-        }
+            Notification::Restarted { member: id } => {
+                Self::Restarted { member: member(id, State::Live) }
+            }
+            Notification::Stalled { late_ms } => Self::Stalled { late_ms: *late_ms },
+            Notification::Message { .. }
+            | Notification::Sent { .. }
+            | Notification::Unreported(_) => return None,
+        })
     }
 
     /// Returns the member that the event is about, or `None` if it concerns the local member or the
@@ -329,6 +349,7 @@ impl Event {
             | Self::Expired { member }
             | Self::Revoked { member }
             | Self::Updated { member }
+            | Self::Restarted { member }
             | Self::ValuesChanged { member }
             | Self::Equivocation { member, .. }
             | Self::NoteFlood { member, .. }
@@ -341,6 +362,7 @@ impl Event {
             | Self::IdentityInUse { .. }
             | Self::ClockWrong { .. }
             | Self::EpochOverrun { .. }
+            | Self::Stalled { .. }
             | Self::SeedsUnreachable
             | Self::Lagged { .. } => None,
         }
@@ -455,6 +477,12 @@ impl fmt::Display for Event {
                     ),
                 }
             }
+            Self::Restarted { member } => write!(f, "{} has restarted", name(member)),
+            Self::Stalled { late_ms } => write!(
+                f,
+                "this member stalled for {late_ms} ms, so peers may have accused it or reported it down: \
+                 check for CPU limits, a suspended machine, and code that blocks its event loop"
+            ),
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
             Self::SeedsUnreachable => f.write_str("no seed is reachable; retrying"),
             Self::Lagged { missed } => {

@@ -30,6 +30,10 @@ pub struct Member {
     /// Epoch of the member's latest note. Increases when the member updates its note, rebuts an
     /// accusation or restarts.
     pub epoch: u64,
+    /// Identifies the run of the member's process, and increases when the member restarts. Equal to
+    /// the epoch of that run's first note.
+    #[serde(default)]
+    pub run: u64,
 }
 
 impl Member {
@@ -48,8 +52,15 @@ impl Member {
     /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only
     /// `id` and `state` set.
     pub(crate) fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
-        let placeholder =
-            || Self { id, state, name: None, addrs: Vec::new(), tags: BTreeMap::new(), epoch: 0 };
+        let placeholder = || Self {
+            id,
+            state,
+            name: None,
+            addrs: Vec::new(),
+            tags: BTreeMap::new(),
+            epoch: 0,
+            run: 0,
+        };
         view.member(&id).map_or_else(placeholder, Self::from)
     }
 }
@@ -57,7 +68,15 @@ impl Member {
 impl From<MemberView> for Member {
     fn from(view: MemberView) -> Self {
         let Tags { name, tags } = Tags::decode(&view.tags).unwrap_or_default();
-        Self { id: view.id, state: view.state, name, addrs: view.addrs, tags, epoch: view.epoch }
+        Self {
+            id: view.id,
+            state: view.state,
+            name,
+            addrs: view.addrs,
+            tags,
+            epoch: view.epoch,
+            run: view.run,
+        }
     }
 }
 

@@ -31,6 +31,8 @@ pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
         mask: Mask::all(pki.params().rings),
         addrs: vec!["10.1.2.3:7000".parse().expect("valid address")],
         tags: Vec::new(),
+        run: None,
+        values: None,
     }
 }
 

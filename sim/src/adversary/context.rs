@@ -26,6 +26,8 @@ pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
         mask: own.mask,
         addrs: own.addrs,
         tags: own.tags,
+        run: Some(own.run),
+        values: None,
     }
 }
 

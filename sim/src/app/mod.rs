@@ -28,6 +28,8 @@
 //! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
 //! ```
 //!
+//! A panic in any task or handler fails the test, unless you call [`Network::allow_panics`].
+//!
 //! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
 //! same way. `sim/examples/shards.rs` uses this approach to find a bug in a sharded service.
 //!
@@ -42,8 +44,9 @@
 //! - sockets other than Ifrit's: `tokio::net` panics;
 //! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
 //!   `tokio::time::Instant` and [`Client::now`] instead;
-//! - threads, smol timers, and operating system randomness. `tokio::select!` polls its branches in
-//!   random order unless you specify `biased;`, and `HashMap` iteration order is also random;
+//! - threads (including `spawn_blocking`), smol timers, and operating system randomness.
+//!   `tokio::select!` polls its branches in random order unless you specify `biased;`, and
+//!   `HashMap` iteration order is also random;
 //! - loops that only await `yield_now`. They never terminate, because time does not advance while a
 //!   member is busy.
 //!
@@ -57,6 +60,7 @@
 //! ```
 
 mod liar;
+mod panics;
 mod runtime;
 mod udp;
 
@@ -118,6 +122,7 @@ pub struct Network {
     members: Vec<Machine>,
     /// Runtime for the test's own futures.
     test: TokioRuntime,
+    allows_panics: bool,
 }
 
 /// A simulated machine that hosts one member.
@@ -152,6 +157,7 @@ impl Network {
             origin: Instant::now(),
             members: Vec::new(),
             test: paused_runtime(),
+            allows_panics: false,
         }
     }
 
@@ -206,7 +212,8 @@ impl Network {
     /// notifying any peer.
     pub fn crash(&mut self, member: usize) {
         self.members[member].client = None;
-        self.members[member].runtime = None;
+        let runtime = self.members[member].runtime.take();
+        self.checked(|| drop(runtime));
     }
 
     /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its
@@ -270,6 +277,12 @@ impl Network {
         ));
     }
 
+    /// Lets the test continue when a task or handler panics, as a production member would. Use it
+    /// to test how a service copes with panics.
+    pub fn allow_panics(&mut self) {
+        self.allows_panics = true;
+    }
+
     /// Sets the packet loss rate, from 0 to 1.
     pub fn set_loss(&mut self, rate: f64) {
         lock(&self.wire).conditions.loss_ppm = (rate.clamp(0.0, 1.0) * 1e6) as u32;
@@ -290,8 +303,9 @@ impl Network {
         let until = self.now() + WAIT_MAX;
         let mut test = pin!(test);
         while self.now() < until {
-            let done =
-                self.test.block_on(async { tokio::time::timeout(TICK, test.as_mut()).await });
+            let done = self.checked(|| {
+                self.test.block_on(async { tokio::time::timeout(TICK, test.as_mut()).await })
+            });
             if let Ok(done) = done {
                 return done;
             }
@@ -307,7 +321,7 @@ impl Network {
     pub fn run_for(&mut self, duration: Duration) {
         let until = self.now() + duration;
         while self.now() < until {
-            self.test.block_on(async { tokio::time::sleep(TICK).await });
+            self.checked(|| self.test.block_on(async { tokio::time::sleep(TICK).await }));
             self.tick();
         }
     }
@@ -395,16 +409,34 @@ impl Network {
             let Some(runtime) = machine.runtime.as_ref() else { continue };
             let behind = now - machine.now;
             machine.now = now + TICK;
-            machine.tls_rng.scope(|| {
-                runtime.block_on(async {
-                    if !behind.is_zero() {
-                        tokio::time::advance(behind).await;
-                    }
-                    tokio::time::sleep(TICK).await;
-                });
+            let ((), caught) = panics::collect(|| {
+                machine.tls_rng.scope(|| {
+                    runtime.block_on(async {
+                        if !behind.is_zero() {
+                            tokio::time::advance(behind).await;
+                        }
+                        tokio::time::sleep(TICK).await;
+                    });
+                })
             });
+            self.check_panics(Some(member), &caught);
         }
         lock(&self.wire).tick();
+    }
+
+    /// Runs `work`, and fails the test if a task panics meanwhile.
+    fn checked<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (output, caught) = panics::collect(work);
+        self.check_panics(None, &caught);
+        output
+    }
+
+    fn check_panics(&self, member: Option<usize>, caught: &[String]) {
+        if let Some(first) = caught.first().filter(|_| !self.allows_panics) {
+            let whose =
+                member.map_or_else(|| "the test".to_owned(), |member| format!("member {member}"));
+            panic!("seed {}, at {:?}: a task of {whose} {first}", self.seed, self.now());
+        }
     }
 }
 

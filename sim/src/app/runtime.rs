@@ -48,6 +48,10 @@ impl Runtime for Virtual {
         SystemTime::UNIX_EPOCH + Duration::from_millis(WALL_START.0) + lock(&self.wire).now
     }
 
+    fn suspended(&self) -> Duration {
+        Duration::ZERO
+    }
+
     async fn sleep_until(&self, at: Instant) {
         tokio::time::sleep(at.saturating_duration_since(self.now())).await;
     }

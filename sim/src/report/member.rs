@@ -11,10 +11,10 @@ use crate::numbers;
 use ifrit_core::{
     Action, Event, MemberId, Mono, Notification, Now,
     crypto::Verifier,
-    recorder::{Ended, ReplayError, ReplayObserver, Replayed, replay_observed},
-    records::Accusation,
+    recorder::{Ended, MAGIC, ReplayError, ReplayObserver, Replayed, replay_observed},
     view::View,
 };
+use ifrit_node::Event as MemberEvent;
 use maud::{Markup, html};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,7 +26,7 @@ const PLOT: f64 = 150.0;
 
 /// Returns `true` if `file` is the trace of a real member rather than of a simulation.
 pub fn is_member_trace(file: &[u8]) -> bool {
-    file.starts_with(b"ifrit tr")
+    file.starts_with(&MAGIC)
 }
 
 /// Renders the HTML report for a recorded member.
@@ -124,50 +124,35 @@ impl ReplayObserver for ReplayStats {
             }
             Action::Dial { .. } | Action::DialSeed { .. } => self.count("dials"),
             Action::Disconnect { .. } => self.count("links closed locally"),
-            Action::Notify(notice) => {
-                // Start the first bucket, because the initial notifications precede any event.
-                self.bucket(now);
-                let (kind, words) = describe(notice);
-                self.count(kind);
-                let at = now.mono.since(self.start).as_secs_f64();
-                if self.notices.len() < NOTICES {
-                    self.notices.push((at, words));
-                }
-            }
-            Action::Persist { .. } | Action::Wait { .. } => {}
+            Action::Notify(_) | Action::Persist { .. } | Action::Wait { .. } => {}
+        }
+    }
+
+    fn notification(&mut self, now: Now, notification: &Notification, view: View<'_>) {
+        // Start the first bucket, because the initial notifications precede any event.
+        self.bucket(now);
+        self.count(category(notification));
+        if self.notices.len() < NOTICES
+            && let Some(event) = MemberEvent::new(notification, &view)
+        {
+            self.notices.push((now.mono.since(self.start).as_secs_f64(), event.to_string()));
         }
     }
 }
 
-/// Returns the category and the description of a notification.
-fn describe(notice: &Notification) -> (&'static str, String) {
-    let charge = |accusation: &Accusation| {
-        let (accuser, accused) = (accusation.accuser.short(), accusation.accused.short());
-        format!(
-            "{accuser} accuses {accused} on ring {}, epoch {}",
-            accusation.ring, accusation.epoch
-        )
-    };
-    match notice {
-        Notification::Joined { unconfirmed: false } => ("joins", "joined the network".into()),
-        Notification::Joined { unconfirmed: true } => {
-            ("joins", "joined the network with too few contacts (unconfirmed)".into())
-        }
-        Notification::Up { member, .. } => {
-            ("members that came up", format!("{} is live", member.short()))
-        }
-        Notification::Accused { accusation } => ("accusations stored", charge(accusation)),
-        Notification::AccusedMyself { accusation } => {
-            ("accusations against this member", charge(accusation))
-        }
-        Notification::Rebutted { member, .. } => {
-            ("rebuttals by other members", format!("{} sent a rebuttal", member.short()))
-        }
-        Notification::Down { accusation } => (
-            "members that went down",
-            format!("{} is down: {}", accusation.accused.short(), charge(accusation)),
-        ),
-        other => ("other notifications", format!("{other:?}")),
+/// Returns the name of the counter for a notification.
+fn category(notification: &Notification) -> &'static str {
+    match notification {
+        Notification::Joined { .. } => "joins",
+        Notification::Up { .. } => "members that came up",
+        Notification::Accused { .. } => "accusations stored",
+        Notification::AccusedMyself { .. } => "accusations against this member",
+        Notification::Rebutted { .. } => "rebuttals by other members",
+        Notification::Down { .. } | Notification::Died { .. } => "members that went down",
+        Notification::Left { .. } => "members that left",
+        Notification::Message { .. } => "messages received",
+        Notification::Sent { .. } => "messages sent",
+        _ => "other notifications",
     }
 }
 

@@ -40,7 +40,7 @@ pub fn report_page(trace: &Trace) -> String {
             }
             div.command { code { (words::command(trace)) } }
         }
-        @if let Some(shows) = description(&header.scenario) { p.shows { (shows) } }
+        @if let Some(shows) = crate::scenario::description(&header.scenario) { p.shows { (shows) } }
         section { (tables::expectations(trace)) }
         section { h2 { "What happened" } (story(trace)) }
         section { h2 { "Convergence" } figure { (curves::convergence(trace)) } }
@@ -91,11 +91,4 @@ fn scenario(trace: &Trace) -> Markup {
             ul.soft { @for what in &trace.left_out { li { (what) } } }
         }
     }
-}
-
-/// Returns the scenario's leading comment, which describes its purpose.
-fn description(scenario: &str) -> Option<String> {
-    let comment = scenario.lines().map_while(|line| line.trim_start().strip_prefix('#'));
-    let text = comment.map(str::trim).collect::<Vec<_>>().join(" ");
-    (!text.is_empty()).then_some(text)
 }

@@ -4,6 +4,7 @@ use crate::{
     numbers,
     trace::{Band, SubjectState, Trace},
 };
+use std::collections::BTreeSet;
 
 /// Maximum number of events described.
 const EVENTS: usize = 12;
@@ -24,23 +25,23 @@ fn untimed(what: String) -> Sentence {
 pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
     let mut story = vec![untimed(setting(trace))];
     let end = trace.header.until_s;
-    story.extend(trace.bands.iter().take(EVENTS).map(|band| event(band, end)));
+    let mut timed: Vec<_> =
+        trace.bands.iter().take(EVENTS).map(|band| (band.from_s, event(band, end))).collect();
+    let states = [
+        SubjectState::Healthy,
+        SubjectState::Gone,
+        SubjectState::Apart,
+        SubjectState::Disturbed,
+        SubjectState::Liar,
+    ];
+    timed.extend(states.into_iter().filter_map(|was| removed(trace, was)));
+    timed.sort_by(|a, b| a.0.total_cmp(&b.0));
+    story.extend(timed.into_iter().map(|(_, sentence)| sentence));
     if trace.bands.len() > EVENTS {
         let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
         story.push(untimed(format!("… and {more}.")));
     }
     story.push(untimed(accused(trace)));
-    story.extend(
-        [
-            SubjectState::Healthy,
-            SubjectState::Gone,
-            SubjectState::Apart,
-            SubjectState::Disturbed,
-            SubjectState::Liar,
-        ]
-        .into_iter()
-        .filter_map(|was| removed(trace, was)),
-    );
     story.push(untimed(views(trace)));
     story
 }
@@ -83,23 +84,22 @@ fn accused(trace: &Trace) -> String {
     if count == 0 {
         return "No member was accused.".into();
     }
-    let fatal = trace.edges.iter().filter(|edge| edge.downs > 0).count();
-    let out = match fatal {
-        0 => "and none led to a removal".to_owned(),
-        fatal => format!(
-            "and {} of {} caused a removal",
-            numbers::count(fatal as u64),
-            numbers::plural(trace.edges.len(), "accuser/accused pair")
-        ),
+    let removed: BTreeSet<_> = trace.removals.iter().map(|removal| removal.subject).collect();
+    let outcome = match removed.len() {
+        0 => "No member was removed.".to_owned(),
+        members => {
+            format!("Accusations removed {} from at least one view.", numbers::members(members))
+        }
     };
     format!(
-        "{} recorded; {} rebutted by newer notes, {out}.",
+        "Members made {}, and the accused rebutted {}. {outcome}",
         numbers::plural(count as usize, "accusation"),
         numbers::count(rebutted)
     )
 }
 
-fn removed(trace: &Trace, was: SubjectState) -> Option<Sentence> {
+/// Describes the removals of members in the given state. Also returns the time of the first one.
+fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
     let removals: Vec<_> = trace.removals.iter().filter(|removal| removal.was == was).collect();
     let first = removals.iter().map(|removal| removal.first_s).min()?;
     let last = removals.iter().map(|removal| removal.last_s).max()?;
@@ -119,10 +119,13 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<Sentence> {
         SubjectState::Liar => "Byzantine and unresponsive",
         SubjectState::Gone => "crashed or left",
     };
-    Some(Sentence {
-        when: numbers::time_range(first.into(), last.into()),
-        what: format!("Removed ({why}): {who}, by {by}."),
-    })
+    Some((
+        first.into(),
+        Sentence {
+            when: numbers::time_range(first.into(), last.into()),
+            what: format!("Removed ({why}): {who}, by {by}."),
+        },
+    ))
 }
 
 fn views(trace: &Trace) -> String {

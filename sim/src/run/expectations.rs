@@ -1,6 +1,6 @@
 //! Checks the outcome of a run against the scenario's expectations.
 
-use super::{Outcome, Verdict, Violation, outcome::round};
+use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
 use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ pub(super) struct Extra {
     pub(super) unnoticed: Option<Duration>,
     /// Mean bytes sent per member, divided by the total size of all certificates and notes.
     pub(super) bytes_per_records: f64,
+    pub(super) messages: MessageTotals,
 }
 
 /// A scenario expectation and the observed value.
@@ -115,6 +116,17 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         .view_max
         .map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
     check("view_max", holds, found);
+    let MessageTotals { requested, delivered, wrong } = extra.messages;
+    let holds = expect
+        .messages_delivered
+        .map(|least| (delivered >= least && wrong == 0, format!("≥ {least}")));
+    let faults = if wrong > 0 {
+        format!(", and {wrong} duplicated, reordered or corrupted")
+    } else {
+        String::new()
+    };
+    check("messages_delivered", holds, format!("{delivered} of {requested}{faults}"));
+
     let healthy = outcome.transitions.healthy;
     check(
         "transitions_healthy",

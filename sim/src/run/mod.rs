@@ -14,6 +14,7 @@ mod disturbances;
 mod expectations;
 mod expected_views;
 mod held_out;
+mod messages;
 mod meter;
 mod outcome;
 mod runner;

@@ -2,19 +2,34 @@
 
 use crate::{
     rng::{CounterRng, Decision},
-    scenario::Selector,
+    scenario::{Scenario, Selector},
 };
+use std::collections::BTreeSet;
 
 /// Resolves all selectors of a run. No member is sampled twice.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Chooser {
     rng: CounterRng,
     taken: Vec<bool>,
+    /// Members that some selector names by index. They are sampled only if no others are left.
+    named: BTreeSet<usize>,
 }
 
 impl Chooser {
     pub(super) fn new(rng: CounterRng, members: usize) -> Self {
-        Self { rng, taken: vec![false; members] }
+        Self { rng, taken: vec![false; members], named: BTreeSet::new() }
+    }
+
+    /// Reserves the members that the scenario's selectors name by index.
+    pub(super) fn reserving(mut self, scenario: &Scenario) -> Self {
+        let timeline =
+            scenario.at.iter().flat_map(|at| at.action.selectors()).map(|(_, selector)| selector);
+        for selector in timeline.chain(scenario.adversary.iter().map(|entry| &entry.members)) {
+            if let Selector::Ids(ids) = selector {
+                self.named.extend(ids);
+            }
+        }
+        self
     }
 
     /// Returns `true` if `member` has already been chosen.
@@ -49,17 +64,25 @@ impl Chooser {
                 let left = pool.len();
                 return Err(format!("requested {count} members, but only {left} available"));
             }
-            Selector::Count(count) => self.sample(place, pool, *count),
+            Selector::Count(count) => self.sample_unnamed(place, pool, *count),
             Selector::Fraction(share) => {
                 let count = ((all as f64 * share).round() as usize).max(1);
-                self.sample(place, pool, count)
+                self.sample_unnamed(place, pool, count)
             }
         };
         chosen.sort_unstable();
+        chosen.dedup();
         for member in &chosen {
             self.taken[*member] = true;
         }
         Ok(chosen)
+    }
+
+    fn sample_unnamed(&self, place: (usize, u64), pool: &[usize], count: usize) -> Vec<usize> {
+        let mut ranked = self.sample(place, pool, pool.len());
+        ranked.sort_by_key(|member| self.named.contains(member));
+        ranked.truncate(count);
+        ranked
     }
 
     /// Returns the `count` members of `pool` with the lowest hashes, or the whole pool if it is

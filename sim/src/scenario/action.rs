@@ -123,6 +123,27 @@ pub enum Action {
         /// Size of the value in bytes.
         bytes: u64,
     },
+    /// Makes members send one-way messages, as fast as back-pressure allows (R26).
+    Send {
+        /// The senders.
+        members: Selector,
+        /// The recipients. Every sender sends to every recipient.
+        to: Selector,
+        /// Size of each message in bytes, including an 8-byte sequence number.
+        #[serde(default = "default_message_bytes")]
+        bytes: usize,
+        /// Number of messages per sender and recipient.
+        #[serde(default = "default_message_count")]
+        count: u32,
+    },
+}
+
+fn default_message_bytes() -> usize {
+    100
+}
+
+fn default_message_count() -> u32 {
+    1
 }
 
 impl Action {
@@ -145,7 +166,37 @@ impl Action {
             Self::Rotate(_) => "rotate",
             Self::Tamper(_) => "tamper",
             Self::Publish { .. } => "publish",
+            Self::Send { .. } => "send",
         }
+    }
+
+    /// Returns the action's selectors, each with its key relative to the action.
+    pub(crate) fn selectors(&self) -> Vec<(String, &Selector)> {
+        let (members, to) = match self {
+            Self::Crash(selector)
+            | Self::Kill(selector)
+            | Self::Restart(selector)
+            | Self::Leave(selector)
+            | Self::Rotate(selector)
+            | Self::Tamper(selector) => return vec![(String::new(), selector)],
+            Self::Partition { groups, .. } => {
+                return groups
+                    .iter()
+                    .enumerate()
+                    .map(|(i, group)| (format!(".groups[{i}]"), group))
+                    .collect();
+            }
+            Self::Join { .. } | Self::Heal {} => (None, None),
+            Self::Latency { members, .. } | Self::Loss { members, .. } => (members.as_ref(), None),
+            Self::Pause { members, .. }
+            | Self::Skew { members, .. }
+            | Self::Certificate { members, .. }
+            | Self::Publish { members, .. } => (Some(members), None),
+            Self::Revoke { members, to } => (Some(members), to.as_ref()),
+            Self::Send { members, to, .. } => (Some(members), Some(to)),
+        };
+        let keyed = [(".members", members), (".to", to)].into_iter();
+        keyed.filter_map(|(key, selector)| Some((key.to_owned(), selector?))).collect()
     }
 
     /// Returns the action's duration, if it ends on its own.

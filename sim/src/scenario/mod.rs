@@ -1,58 +1,10 @@
 //! Scenario files, which describe the members, the events of a run and the expected results.
 //!
-//! A scenario is a TOML file with `format = 1`. Unknown keys are rejected, and every error reports
-//! the file, line and key. Durations have units: `"500ms"`, `"5s"`, `"2m"`. `t`, `from` and `until`
-//! are relative to the start of the run. With `start = "converged"`, all views are complete at that
-//! point.
-//!
-//! | key | default | meaning |
-//! |---|---|---|
-//! | `format` | required | 1 |
-//! | `name` | required | the name of the scenario in all output |
-//! | `members` | required | initial number of members; overridden by `--members` |
-//! | `seeds` | `[1]` | a list, or `{ from, count }`; overridden by `--seed` |
-//! | `until` | required | duration of the run |
-//! | `start` | `"converged"` | or `"bootstrap"`: all members start concurrently and know only the first member |
-//! | `preset` | `"lan"` | or `"wan"`, `"local"` |
-//! | `crypto` | `"ideal"` | or `"real"` |
-//! | `stack` | `"core"` | or `"node"`: members run with QUIC and TLS; suitable for up to about 100 members |
-//! | `cpu` | | limits CPU time: `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` runs all members on one shared machine |
-//! | `[network_params]` | | set by the CA: `p_byz` (0.1), `epsilon` (0.001) or `rings`; `members` (expected number), `patience` (longest pause before a member may be reported down; defaults to the preset), `lease` (24 h) |
-//! | `[links]` | | `latency` (uniform 0.5 to 5 ms): `{ kind = "uniform", min, max }`, `{ kind = "exp", min, mean, max }`, `{ kind = "fixed", value }`; `loss`, `duplicate`, `reorder` (fractions of packets), `bandwidth` (bytes per second that each member can send) |
-//! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }`, the Byzantine members are direct ring predecessors of member N; with `inside`, they include N itself |
-//! | `[[at]]` | | `t` and `do`. With `every`, the entry repeats at random times with that mean interval, up to `until` (end of the run) |
-//! | `[expect]` | | see [`Expect`] |
-//!
-//! `do` is one of:
-//!
-//! | `do` | |
-//! |---|---|
-//! | `crash = SELECTOR` | processes crash |
-//! | `kill = SELECTOR` | processes crash, and their hosts send their wills to their ring neighbours |
-//! | `restart = SELECTOR` | crashed members restart from their persisted state |
-//! | `leave = SELECTOR` | members leave gracefully and exit 2 s later |
-//! | `join = { count, contacts }` | new members start. Each gets the required number of live contacts, chosen from `"correct"` members (default), `"all"` members, or `"liars"` (Byzantine members) |
-//! | `pause = { members, for }` | processes are suspended while their clocks keep running, and packets are queued. A pause within the network's patience does not excuse a removal |
-//! | `latency = { members, add, for }` | adds latency to packets to and from these members, or to all packets |
-//! | `loss = { members, rate, for }` | adds loss to packets to and from these members, or to all packets |
-//! | `skew = { members, by }` | sets wall clocks ahead, or behind (`"-30s"`); `"0s"` resets them |
-//! | `partition = { groups, oneway, for }` | packets pass only within a group, and with `oneway` also from a group to later groups. Unlisted members form an additional, last group |
-//! | `heal = {}` | ends partitions |
-//! | `certificate = { members, valid }` | the CA issues new certificates that expire after `valid` |
-//! | `revoke = { members, to }` | the CA revokes members, and an operator delivers the new list to the members in `to` (default: one random member). The remaining members receive it by gossip |
-//! | `rotate = SELECTOR` | the CA rotates its root, and gives these members its revocation list and new certificates. The previous root stays valid |
-//! | `tamper = SELECTOR` | an attacker without a key delays, replays and forges these members' packets. Requires `stack = "node"`, and does not excuse a removal |
-//! | `publish = { members, bytes }` | members replace their published value with a new value of this size |
-//!
-//! Without `for`, a disturbance lasts until the end of the run.
-//!
-//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms
-//! sample from the correct, running members that have not been selected yet; the sample is
-//! determined by the seed and the table. A fraction is relative to all running members and selects
-//! at least one. A restarted member can be sampled again. New members are numbered from `members`
-//! upwards in join order, so `ids` can refer to them, even in an `[[adversary]]` table.
+//! The guide in this crate's `README.md` describes the format. Unknown keys are rejected, and every
+//! error reports the file, line and key.
 
 mod action;
+mod bundled;
 mod document;
 mod expect;
 pub(crate) mod generate;
@@ -61,6 +13,7 @@ mod validate;
 mod value;
 
 pub use action::{Action, At, Contacts, Selector};
+pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
 pub use generate::{FEATURES, generate, generated_name, generated_seed};
@@ -232,8 +185,8 @@ impl PartialEq for Line {
 }
 
 impl Scenario {
-    /// Reads and validates a scenario file. `members` overrides the member count in the file. The
-    /// path `generated:SEED` denotes a randomly generated scenario.
+    /// Reads and validates a scenario file. `members` overrides the member count in the file. See
+    /// [`Scenario::text`] for the paths that are not files.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.
@@ -241,7 +194,9 @@ impl Scenario {
         Self::parse(&path.display().to_string(), &Self::text(path)?, members)
     }
 
-    /// Returns the text of a scenario file, or of the generated scenario for `generated:SEED`.
+    /// Returns the text of a scenario file. `generated:SEED` denotes a randomly generated scenario,
+    /// and the name of a [bundled](BUNDLED) scenario denotes that scenario, unless such a file
+    /// exists.
     ///
     /// # Errors
     /// Fails if the file cannot be read.
@@ -250,11 +205,12 @@ impl Scenario {
         if let Some(seed) = generated_seed(&file) {
             return Ok(generate(seed));
         }
-        std::fs::read_to_string(path).map_err(|error| Error {
-            file,
-            line: 0,
-            key: String::new(),
-            reason: error.to_string(),
+        if let Some(text) = bundled::find(&file).filter(|_| !path.is_file()) {
+            return Ok(text.to_owned());
+        }
+        std::fs::read_to_string(path).map_err(|error| {
+            let hint = if path.exists() { String::new() } else { bundled::hint(&file) };
+            Error { file, line: 0, key: String::new(), reason: format!("{error}{hint}") }
         })
     }
 
@@ -316,19 +272,32 @@ impl Scenario {
     }
 
     /// Creates the initial world for a run.
-    pub fn world(&self, seed: u64, newcomers: usize) -> World {
-        let setup = self.setup(seed, newcomers);
-        let mut world = match self.start {
-            Start::Converged => World::converged(setup),
-            Start::Bootstrap => World::bootstrap(setup),
+    ///
+    /// # Errors
+    /// Fails if the run starts converged, but the members cannot converge even over perfect links.
+    pub fn world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
+        let setup = || self.setup(seed, newcomers);
+        // If the scenario's links are too poor to converge, they become so when the run starts.
+        let perfect = || Setup {
+            latency: Latency::Fixed(Duration::from_micros(100)),
+            loss_ppm: 0,
+            ..setup()
         };
+        let mut world = match self.start {
+            Start::Converged => World::try_converged(setup()).or_else(|_| World::try_converged(perfect())).map_err(|_| {
+                self.error(Line(0), "start", "the members do not converge with these parameters; use \"bootstrap\" to see why")
+            })?,
+            Start::Bootstrap => World::bootstrap(setup()),
+        };
+        world.net.conditions.latency = self.links.latency;
+        world.net.conditions.loss_ppm = ppm(self.links.loss);
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
         world.net.conditions.reorder_ppm = ppm(self.links.reorder);
         world.net.conditions.bandwidth = self.links.bandwidth;
         if let Some(cpu) = self.cpu {
             world.limit_cpu(cpu);
         }
-        world
+        Ok(world)
     }
 
     /// Creates an error for the given line of the scenario file.

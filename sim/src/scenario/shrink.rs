@@ -210,6 +210,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         | Action::Skew { members, .. }
         | Action::Certificate { members, .. }
         | Action::Revoke { members, .. }
+        | Action::Send { members, .. }
         | Action::Publish { members, .. } => Some(members),
         Action::Latency { members, .. } | Action::Loss { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),

@@ -7,10 +7,12 @@ use crate::{
     world::cpu::Cpu,
 };
 use core::time::Duration;
-use ifrit_core::limits::VALUES_MAX;
+use ifrit_core::limits::{MESSAGE_MAX, VALUES_MAX};
 use serde::Deserialize;
 
 const MEMBERS_MAX: usize = 1 << 20;
+/// Maximum expected number of repetitions of one entry, all of which are scheduled up front.
+const REPETITIONS_MAX: u128 = 1 << 20;
 
 /// Keys whose values are lists.
 const LISTS: &[&str] =
@@ -115,45 +117,39 @@ impl Validator<'_> {
     fn at(&self, key: &str, at: &At) -> Result<(), Error> {
         self.interval(key, "t", at.t, at.until)?;
         self.ensure(at.every != Some(Duration::ZERO), &format!("{key}.every"), "must be above 0")?;
+        if let Some(every) = at.every {
+            let span = at.until.unwrap_or(self.scenario.until) - at.t;
+            let joins = if let Action::Join { count, .. } = at.action { count.max(1) } else { 1 };
+            let repetitions = (span.as_nanos() / every.as_nanos()).saturating_mul(joins as u128);
+            let reason = format!(
+                "is too short: at most {REPETITIONS_MAX} repetitions or joins are supported"
+            );
+            self.ensure(repetitions <= REPETITIONS_MAX, &format!("{key}.every"), &reason)?;
+        }
         let reason = "requires `every`; to end an action, use `for`";
         self.ensure(at.until.is_none() || at.every.is_some(), &format!("{key}.until"), reason)?;
         self.action(&format!("{key}.do.{}", at.action.name()), &at.action)
     }
 
     fn action(&self, key: &str, action: &Action) -> Result<(), Error> {
-        let field = |name: &str, selector| self.selector(&format!("{key}.{name}"), selector);
-        match action {
-            Action::Crash(selector)
-            | Action::Kill(selector)
-            | Action::Restart(selector)
-            | Action::Leave(selector)
-            | Action::Rotate(selector)
-            | Action::Tamper(selector) => self.selector(key, selector),
+        match *action {
             Action::Join { count, .. } => {
-                self.at_most(&format!("{key}.count"), *count, MEMBERS_MAX)
+                self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?
             }
-            Action::Heal {}
-            | Action::Latency { members: None, .. }
-            | Action::Loss { members: None, .. } => Ok(()),
-            Action::Pause { members, .. }
-            | Action::Skew { members, .. }
-            | Action::Certificate { members, .. }
-            | Action::Latency { members: Some(members), .. }
-            | Action::Loss { members: Some(members), .. } => field("members", members),
-            Action::Partition { groups, .. } => groups
-                .iter()
-                .enumerate()
-                .try_for_each(|(i, group)| field(&format!("groups[{i}]"), group)),
-            Action::Revoke { members, to } => {
-                field("members", members)?;
-                to.as_ref().map_or(Ok(()), |to| field("to", to))
-            }
-            Action::Publish { members, bytes } => {
-                let bytes = usize::try_from(*bytes).unwrap_or(usize::MAX);
+            Action::Publish { bytes, .. } => {
+                let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
                 self.at_most(&format!("{key}.bytes"), bytes, VALUES_MAX / 2)?;
-                field("members", members)
             }
+            Action::Send { bytes, .. } => {
+                self.ensure(bytes >= 8, &format!("{key}.bytes"), "must be at least 8")?;
+                self.at_most(&format!("{key}.bytes"), bytes, MESSAGE_MAX)?;
+            }
+            _ => {}
         }
+        action
+            .selectors()
+            .into_iter()
+            .try_for_each(|(field, selector)| self.selector(&format!("{key}{field}"), selector))
     }
 
     /// Checks that an interval lies within the run and is not empty.

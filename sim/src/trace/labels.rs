@@ -31,6 +31,7 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         Action::Certificate { .. } => of("short-lived certificate"),
         Action::Revoke { .. } => of("revocation"),
         Action::Publish { .. } => of("new values"),
+        Action::Send { .. } => of("messages"),
     }
 }
 
@@ -53,6 +54,7 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         | Action::Join { .. }
         | Action::Heal {}
         | Action::Revoke { .. }
+        | Action::Send { .. }
         | Action::Publish { .. } => false,
     }
 }

@@ -16,7 +16,7 @@ use ifrit_core::{
     Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
     Seeds, SetValue, crypto::P256Signer, internals::SharedView,
 };
-use ifrit_node::{Node, NodeConfig, NodeEvent, limits::Limits, pki::Identity};
+use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
 
 /// Delay between a member announcing its departure and its process exiting.
 const LEAVE_DELAY: Duration = Duration::from_secs(2);
@@ -103,15 +103,11 @@ impl World {
         let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
-            identity: identity.expect("simulated certificates are valid"),
             addrs: vec![*addr],
-            tags: Vec::new(),
             seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
-            contacts: None,
             stored,
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
-            limits: Limits::default(),
-            recovery: RecoveryPolicy::default(),
+            ..NodeConfig::new(identity.expect("simulated certificates are valid"))
         };
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
         QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)

@@ -39,9 +39,21 @@ impl World {
     /// # Panics
     /// Panics if connecting takes more than a virtual minute.
     pub fn converged(setup: Setup) -> Self {
-        match setup.stack {
-            Stack::Node => Self::bootstrapped(setup),
-            Stack::Core => Self::new(setup).converge(),
+        Self::try_converged(setup).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    /// Like [`World::converged`], but returns an explanation if the members do not converge.
+    pub(crate) fn try_converged(setup: Setup) -> Result<Self, String> {
+        if setup.stack == Stack::Core {
+            return Self::new(setup).try_converge();
+        }
+        let mut world = Self::bootstrap(setup);
+        world.run_for(START_SPREAD);
+        match world.run_until_condition(JOIN_TIMEOUT, Self::has_converged) {
+            Some(_) => Ok(world),
+            None => {
+                Err(format!("views did not converge within {JOIN_TIMEOUT:?}:\n{}", world.explain()))
+            }
         }
     }
 
@@ -49,7 +61,11 @@ impl World {
     ///
     /// # Panics
     /// Panics if connecting takes more than a virtual minute.
-    pub fn converge(mut self) -> Self {
+    pub fn converge(self) -> Self {
+        self.try_converge().unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    fn try_converge(mut self) -> Result<Self, String> {
         let origin = KNOWN + Duration::from_nanos(self.rng.bits(Decision::Clock, 0, 0, 1) >> 20);
         for node in 0..self.setup.members {
             self.processes[node].clock = Clock { origin, ahead_ms: 0 };
@@ -65,8 +81,10 @@ impl World {
         let took = self.run_until_condition(CONNECT_TIMEOUT, |world| {
             world.has_converged() && world.all_linked()
         });
-        assert!(took.is_some(), "not connected after {CONNECT_TIMEOUT:?}:\n{}", self.explain());
-        self
+        match took {
+            Some(_) => Ok(self),
+            None => Err(format!("not connected after {CONNECT_TIMEOUT:?}:\n{}", self.explain())),
+        }
     }
 
     /// Creates a world in which all members except newcomers have started and joined, and all views

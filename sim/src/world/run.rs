@@ -303,6 +303,21 @@ impl World {
         result
     }
 
+    /// Sends a one-way message, as the member's application would. Its delivery and its outcome are
+    /// observed as notifications.
+    ///
+    /// # Errors
+    /// Returns an error if the member rejects the message.
+    pub fn send_message(&mut self, node: usize, to: usize, bytes: &[u8]) -> Result<(), Refused> {
+        let (to, now) = (self.id(to), self.clocks(node));
+        let Some(Program::Quic(quic)) = &mut self.processes[node].program else {
+            return self.try_deliver_event(node, Event::Send { to, token: 0, bytes });
+        };
+        let result = quic.with(|quic| quic.send(now, to, bytes));
+        self.drain_actions(node);
+        result.map(drop)
+    }
+
     /// Submits a command to a member, as its application would.
     ///
     /// # Errors

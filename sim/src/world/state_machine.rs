@@ -59,8 +59,8 @@ pub(super) fn member_of(machine: &dyn StateMachine) -> Option<&Protocol> {
 /// Starts a state machine. Returns `None` if the process exits immediately.
 pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 
-/// Starts a real member. Returns `None` if its persisted state shows that the CA has revoked it
-/// (R14).
+/// Starts a real member. Returns `None` if it refuses to start, as an agent would: because it is
+/// revoked (R14), or its certificate is not valid according to its clock.
 ///
 /// # Panics
 /// Panics if the core rejects the generated configuration for any other reason.
@@ -68,7 +68,13 @@ pub fn spawn_member(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     let ProcessInit { config, identity, stored, view, seed, now, .. } = init;
     let member = Protocol::sharing(config, identity, stored, &view, seed, now);
     match member {
-        Err(ConfigError::Revoked(_)) => None,
-        member => Some(Box::new(member.expect("simulated certificates and clocks are valid"))),
+        Err(error) if is_refusal(&error) => None,
+        member => Some(Box::new(member.expect("simulated configuration is valid"))),
     }
+}
+
+/// Returns `true` if a scenario can cause this error.
+pub(super) fn is_refusal(error: &ConfigError) -> bool {
+    use ConfigError::{Expired, NoEpochLeft, NotYetValid, Revoked};
+    matches!(error, Revoked(_) | Expired { .. } | NotYetValid { .. } | NoEpochLeft(_))
 }

@@ -483,6 +483,8 @@ fn expired_lease() -> Result<(), String> {
         mask: Mask::all(7),
         addrs: Vec::new(),
         tags: Vec::new(),
+        run: None,
+        values: None,
     };
     let old = world.pki().note(&world.scalar(GONE), fields);
     let bundle = Bundle::of(world.id(GONE)).certificate(world.certificate(GONE)).note(&old);

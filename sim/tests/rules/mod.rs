@@ -7,6 +7,7 @@ mod crash;
 mod degraded;
 mod join;
 mod liars;
+mod messages;
 mod notes;
 mod partition;
 mod patience;

@@ -181,3 +181,41 @@ fn sweep_reports_every_run_and_compare_finds_regressions() {
     assert_eq!(compare(&before, &after), Some(2), "empty input is an error");
     std::fs::remove_dir_all(&dir).unwrap();
 }
+
+/// Runs the command in `dir`, checks that it succeeds, and returns its output.
+fn succeeds_in(dir: &tempfile::TempDir, args: &str) -> String {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_ifrit-sim"));
+    let output = sim.args(args.split_whitespace()).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{args}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn bundled_scenarios_are_listed_and_run_in_any_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let list = succeeds_in(&dir, "list");
+    let names = super::files().into_iter().map(|file| file.with_extension(""));
+    for name in names.map(|file| file.file_name().unwrap().to_str().unwrap().to_owned()) {
+        assert!(list.contains(&name), "{name}: {list}");
+    }
+    assert!(ifrit_sim::adversary::STRATEGIES.iter().all(|strategy| list.contains(strategy.name)));
+    succeeds_in(&dir, "run crash --members 8 --seed 1");
+    let unknown = ifrit_sim(&["run", "crsah"]);
+    assert_eq!(unknown.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("`crash`"), "{unknown:?}");
+}
+
+#[test]
+fn guide_commands_work_on_its_first_scenario() {
+    let (guide, dir) = (include_str!("../../README.md"), tempfile::tempdir().unwrap());
+    let first = guide.split("```toml").nth(1).unwrap().split("```").next().unwrap();
+    std::fs::write(dir.path().join("friday.toml"), first).unwrap();
+    let commands = guide.lines().filter_map(|line| line.strip_prefix("ifrit-sim "));
+    // `shrink` needs a failing run, `sweep` is slow, and FILE is a recording.
+    for command in
+        commands.filter(|line| !["shrink", "sweep", "FILE"].iter().any(|w| line.contains(w)))
+    {
+        succeeds_in(&dir, command.split('#').next().unwrap());
+    }
+    succeeds_in(&dir, "replay friday.toml");
+}

@@ -184,3 +184,22 @@ fn member_crashed_before_start_does_not_start() {
     assert!(crash.passed(), "{:?}", crash.violations);
     assert_eq!((crash.view.min, crash.view.max), (4, 4));
 }
+
+#[test]
+fn links_too_poor_to_converge_take_effect_at_the_start() {
+    for links in ["latency = { kind = \"fixed\", value = \"1s\" }", "loss = 0.9"] {
+        let poor = outcome(&format!("members = 10\nuntil = \"5s\"\n[links]\n{links}"), 1);
+        assert_eq!(poor.view.expected, 10);
+    }
+}
+
+#[test]
+fn crash_that_nobody_detected_misses_the_expectation() {
+    let crash = "[[at]]\nt = \"5s\"\ndo = { crash = { ids = [1] } }";
+    let restart = "[[at]]\nt = \"7s\"\ndo = { restart = { ids = [1] } }";
+    let text = format!(
+        "members = 10\nuntil = \"20s\"\n{crash}\n{restart}\n[expect]\ndetected_by_all = \"1s\""
+    );
+    let missed: Vec<_> = outcome(&text, 1).violations.into_iter().map(|v| v.invariant).collect();
+    assert_eq!(missed, ["expect.detected_by_all"]);
+}

@@ -6,8 +6,8 @@ use crate::{
     open_quic::{self, TAG},
     world::{START, WORLD},
 };
-use ifrit_core::{Mono, Now, PersistedState, RecoveryPolicy, RngSeed};
-use ifrit_node::{Input, Node, NodeConfig, Output, limits::Limits, pki::Identity};
+use ifrit_core::{Mono, Now, RngSeed};
+use ifrit_node::{Input, Node, NodeConfig, Output, pki::Identity};
 use ifrit_sim::world::TlsRng;
 use std::{
     collections::VecDeque,
@@ -48,17 +48,13 @@ fn addr(n: usize) -> SocketAddr {
 fn endpoint(n: usize) -> Endpoint {
     let member = &WORLD.members[n];
     let root = WORLD.ca.root().der();
+    let identity = Identity::new(root, &member.certificate, member.key.clone())
+        .expect("key matches the certificate");
     let config = NodeConfig {
-        identity: Identity::new(root, &member.certificate, member.key.clone())
-            .expect("key matches the certificate"),
         addrs: vec![addr(n)],
-        tags: Vec::new(),
         seeds: (0..n).map(|seed| addr(seed).to_string()).collect(),
-        contacts: None,
-        stored: PersistedState::default(),
         seed: RngSeed([n as u8; 32]),
-        limits: Limits::default(),
-        recovery: RecoveryPolicy::default(),
+        ..NodeConfig::new(identity)
     };
     let provider = Arc::new(open_quic::provider());
     let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider)
@@ -83,7 +79,7 @@ impl Net {
                     self.wire.extend(parts.map(|part| (to, end.addr, part.to_vec())));
                 }
                 Output::Resolve { seed, .. } => resolve.push(seed),
-                Output::Persist { .. } | Output::Notify(_) => {}
+                Output::Persist { .. } | Output::Notify(_) | Output::Ca(_) => {}
                 Output::Wait { until, .. } => {
                     end.until = until;
                     for queue in end.node.queues() {
@@ -91,7 +87,10 @@ impl Net {
                     }
                     assert_eq!(end.node.counters().transport.panics, 0);
                     for seed in resolve {
-                        self.handle(n, Input::Resolved { seed, addrs: &[addr(usize::from(seed))] });
+                        self.handle(
+                            n,
+                            Input::Resolved { seed, addrs: vec![addr(usize::from(seed))] },
+                        );
                     }
                     return;
                 }

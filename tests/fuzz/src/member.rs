@@ -266,6 +266,8 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         mask,
         addrs,
         tags: vec![flags; usize::from(flags >> 3 & 7)],
+        run: None,
+        values: None,
     };
     fields.sign(&params, &mut FakeSigner(owner.public))
 }
@@ -296,7 +298,7 @@ fn bundle(choices: &mut Choices<'_>, run: &mut Run) -> Bundle {
 /// Applies one event, or a few related events.
 fn step(choices: &mut Choices<'_>, run: &mut Run) {
     let op = choices.byte();
-    let lane = Lane::ALL[usize::from(op / 32) % 3];
+    let lane = Lane::ALL[usize::from(op / 32) % Lane::ALL.len()];
     match op % 32 {
         0 => run.advance(Duration::from_millis(u64::from(choices.byte()) * 4)),
         1 => run.advance(Duration::from_millis(u64::from(choices.number()))),

@@ -48,6 +48,8 @@ fn check_note(bytes: &[u8]) {
         mask: note.mask(),
         addrs: note.addrs(),
         tags: note.tags().to_vec(),
+        run: None,
+        values: None,
     };
     // Future versions may add flags and append fields.
     const FLAGS_AT: usize = 2 + 8 + 32 + 8;
@@ -95,7 +97,7 @@ fn check_broadcast(bytes: &[u8]) {
         message.run_id(),
         message.sequence(),
         message.at(),
-        message.bytes(),
+        (message.name(), message.bytes()),
         |_| signature,
     );
     assert_eq!(rebuilt.signed().bytes(), bytes);

@@ -21,7 +21,7 @@ async fn receive<D: Driver>(
     let all = async {
         while received.len() < count {
             match from.next().await.expect("member is running") {
-                Broadcast::Message { author, run, sequence, body } if author == of => {
+                Broadcast::Message { author, run, sequence, body, .. } if author == of => {
                     received.push((run, sequence, body));
                 }
                 Broadcast::Message { .. } => {}
@@ -77,8 +77,9 @@ pub(crate) async fn late_joiner_receives_earlier_broadcasts<D: Driver>() {
         author.broadcast(vec![n]).await.expect("broadcast succeeds");
     }
     let late = cluster.add::<D>(|builder| builder).await;
-    let mut listener = late.broadcasts();
+    // The broadcasts may arrive before the application subscribes.
     cluster.converge::<D>().await;
+    let mut listener = late.broadcasts();
     let received = receive::<D>(&mut listener, author.id(), 10).await;
     assert!(received.iter().map(|(_, sequence, _)| *sequence).eq(0..10));
     cluster.stop::<D>().await;
@@ -102,8 +103,7 @@ pub(crate) async fn restarted_author_broadcasts_in_new_run<D: Driver>() {
     assert_eq!(texts(&[&before[..], &after[..]].concat()), [b"before".as_slice(), b"after"]);
     assert!(after[0].0 > before[0].0, "run must increase: {before:?} {after:?}");
     assert_eq!((before[0].1, after[0].1), (0, 0));
-    // The restarted author receives its earlier broadcasts back from its peers.
-    assert_eq!(texts(&receive::<D>(&mut own, author.id(), 1).await), [b"before"]);
+    assert_eq!(own.try_next(), None, "own broadcasts should not return after a clean restart");
     cluster.stop::<D>().await;
 }
 

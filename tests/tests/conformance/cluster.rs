@@ -11,7 +11,7 @@ use ifrit_core::{
 };
 use ifrit_node::{
     ca::wall,
-    client::{Builder, Client},
+    client::{Builder, Client, Event, ShutdownError, Stopped},
     pki::{Authority, Identity, generate_key},
 };
 use std::time::Duration;
@@ -126,10 +126,32 @@ impl Cluster {
         }
     }
 
+    pub(crate) async fn assert_nobody_went_down(&self) {
+        for member in &self.members {
+            for past in member.history().await.expect("member is running") {
+                assert!(!matches!(past.event, Event::Down { .. }), "{}", past.event);
+            }
+        }
+    }
+
+    /// Stops all members without waiting for handlers that never return.
+    pub(crate) async fn stop_without_draining<D: Driver>(self) {
+        let stops = self.members.iter().map(|member| member.stop_with(Duration::ZERO));
+        for result in D::within("stop", join_all(stops)).await {
+            assert_ne!(result, Err(Stopped.into()));
+        }
+    }
+
     pub(crate) async fn stop<D: Driver>(self) {
         let stops = self.members.iter().map(Client::stop);
         for result in D::within("stop", join_all(stops)).await {
-            result.expect("member was running");
+            // A neighbour that stops first cannot confirm a recent broadcast.
+            if let Err(ShutdownError::Unfinished(mut cut_off)) = result {
+                cut_off.broadcasts = 0;
+                assert!(cut_off.is_empty(), "{cut_off}");
+            } else {
+                result.expect("member was running");
+            }
         }
     }
 }

@@ -159,5 +159,5 @@ pub(crate) async fn unread_connection_does_not_delay_others<D: Driver>() {
         () = exchange => {}
         result = (&mut stalls).fuse() => panic!("write completed without a reader: {result:?}"),
     }
-    cluster.stop::<D>().await;
+    cluster.stop_without_draining::<D>().await;
 }

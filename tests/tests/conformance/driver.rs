@@ -10,13 +10,17 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) trait Driver: Sized {
     type Runtime: Runtime;
     const RUNTIME: Self::Runtime;
+    /// Whether event loops share the application's runtime instead of having their own threads.
+    const IS_SINGLE_RUNTIME: bool;
 
     /// Runs a test on the driver's runtime.
     fn run<T>(test: impl Future<Output = T>) -> T;
 
     /// Returns a builder bound to loopback, so that tests also run on machines without a network.
     fn builder() -> Builder<Self::Runtime> {
-        Builder::new(Self::RUNTIME).bind(SocketAddr::from(([127, 0, 0, 1], 0)))
+        Builder::new(Self::RUNTIME)
+            .single_runtime(Self::IS_SINGLE_RUNTIME)
+            .bind(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 
     /// Awaits `future`, and panics with `what` in the message if it times out.
@@ -32,9 +36,10 @@ pub(crate) trait Driver: Sized {
     }
 }
 
-pub(crate) struct OnTokio;
+pub(crate) struct OnTokio<const IS_SINGLE_RUNTIME: bool>;
 
-impl Driver for OnTokio {
+impl<const IS_SINGLE_RUNTIME: bool> Driver for OnTokio<IS_SINGLE_RUNTIME> {
+    const IS_SINGLE_RUNTIME: bool = IS_SINGLE_RUNTIME;
     type Runtime = ifrit_tokio::Tokio;
     const RUNTIME: Self::Runtime = ifrit_tokio::Tokio;
 
@@ -44,9 +49,10 @@ impl Driver for OnTokio {
     }
 }
 
-pub(crate) struct OnSmol;
+pub(crate) struct OnSmol<const IS_SINGLE_RUNTIME: bool>;
 
-impl Driver for OnSmol {
+impl<const IS_SINGLE_RUNTIME: bool> Driver for OnSmol<IS_SINGLE_RUNTIME> {
+    const IS_SINGLE_RUNTIME: bool = IS_SINGLE_RUNTIME;
     type Runtime = ifrit_smol::Smol;
     const RUNTIME: Self::Runtime = ifrit_smol::Smol;
 

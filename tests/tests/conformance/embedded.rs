@@ -1,7 +1,11 @@
 //! Runs the examples as a new user would: as separate processes, alongside members that run on a
 //! driver.
 
-use crate::{cluster::Cluster, driver::Driver};
+use crate::{
+    cluster::Cluster,
+    driver::Driver,
+    renewal::{invite, start_ca},
+};
 use ifrit_core::MemberId;
 use ifrit_node::pki::Identity;
 use ifrit_tokio::{Client, RequestError};
@@ -29,8 +33,13 @@ struct Program {
 
 impl Program {
     fn start(name: &str, args: &[&str]) -> Self {
+        Self::with_invite(name, args, "")
+    }
+
+    fn with_invite(name: &str, args: &[&str], invite: &str) -> Self {
         let mut child = Command::new(example(name))
             .args(args)
+            .env("IFRIT_JOIN", invite)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -42,13 +51,14 @@ impl Program {
         Self { child, lines }
     }
 
-    /// Waits for a line that contains `pattern`.
-    fn wait_for_line(&self, pattern: &str) {
-        let mut output = Vec::new();
-        while !output.last().is_some_and(|line: &String| line.contains(pattern)) {
+    /// Returns the next line that contains `pattern`, discarding the lines before it.
+    fn wait_for_line(&self, pattern: &str) -> String {
+        let mut skipped = Vec::new();
+        loop {
             match self.lines.recv_timeout(LINE_TIMEOUT) {
-                Ok(line) => output.push(line),
-                Err(error) => panic!("{error}: expected {pattern:?}, got {output:#?}"),
+                Ok(line) if line.contains(pattern) => return line,
+                Ok(line) => skipped.push(line),
+                Err(error) => panic!("{error}: expected {pattern:?}, got {skipped:#?}"),
             }
         }
     }
@@ -87,7 +97,7 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     let request = async {
         loop {
             match client.request(of, "who are you?").await {
-                Err(RequestError::Unreachable) => {}
+                Err(RequestError::Unreachable | RequestError::Lost) => {}
                 result => return result.expect("request succeeds"),
             }
         }
@@ -111,8 +121,10 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
         (cluster.members[0].clone(), cluster.members[0].local_addr());
     let mut epoch = 0;
     for run in ["the first run", "after a kill"] {
-        let program =
-            Program::start("embed", &[dir.to_str().expect("valid UTF-8"), &seed.to_string()]);
+        let program = Program::start(
+            "embed",
+            &[dir.to_str().expect("valid UTF-8"), "127.0.0.1:0", &seed.to_string()],
+        );
         cluster
             .wait_for_all::<D>(run, move |view| {
                 view.member(&id)
@@ -126,17 +138,54 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-/// Runs the core over a custom transport. The example exits on its own after a crash and a restart.
+/// A custom event loop enrols, renews its certificate, and fetches a revocation from the CA.
+pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
+    let ((_dir, ca), [own, other]) =
+        (start_ca().await, [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created")));
+    let args = [own.path().to_str().expect("valid UTF-8"), "127.0.0.1:0"];
+    let program = Program::with_invite("embed", &args, &invite(&ca).await);
+    program.wait_for_line("Joined");
+    let id = Identity::load(own.path()).expect("example has enrolled").id();
+    let first = std::fs::read(own.path().join("cert.pem")).expect("certificate was saved");
+
+    let peer = D::builder().data_dir(other.path()).invite(invite(&ca).await);
+    let peer = peer.start().await.expect("enrolment succeeds");
+    let mut certificates = std::collections::BTreeSet::new();
+    let has_renewed_twice = peer.wait_for(move |view| {
+        certificates.extend(view.certificate(&id).map(<[u8]>::to_vec));
+        certificates.len() > 2
+    });
+    D::within("renewal", has_renewed_twice).await.expect("member is running");
+    assert_ne!(std::fs::read(own.path().join("cert.pem")).ok(), Some(first));
+
+    peer.abort().await.expect("member was running");
+    ca.revoke(peer.id()).await.expect("member is known");
+    program.wait_for_line("Revoked");
+}
+
+/// The core's example joins over TCP and TLS, exchanges messages, detects a crash and a restart,
+/// and rejects a member of another network.
 #[test]
-fn core_runs_over_pipes() {
-    assert!(
-        include_str!("../../../README.md")
-            .contains("cargo run -p ifrit-node --example core_only\n")
-    );
-    let program = Program::start("core_only", &[]);
-    for pattern in
-        ["reports it up", "reports it down: accused by", "restarts from", "reports it up"]
-    {
-        program.wait_for_line(pattern);
+fn core_runs_over_tls() {
+    let start = |cluster: &Cluster, index: usize, seed: Option<&str>| {
+        let dir = cluster.dirs[index].path().to_str().expect("valid UTF-8");
+        let program = Program::start("tls", &[&[dir, "127.0.0.1:0"][..], seed.as_slice()].concat());
+        let line = program.wait_for_line("is listening on");
+        let (id, addr) = line.split_once(" is listening on ").expect("line matches");
+        (program, id.to_owned(), addr.to_owned())
+    };
+    let (mut cluster, mut foreign) = (Cluster::new(), Cluster::new());
+    let [first, second, third] = [(); 3].map(|()| cluster.enrol());
+    let (first, first_id, seed) = start(&cluster, first, None);
+    let (_second, second_id, _) = start(&cluster, second, Some(&seed));
+    first.wait_for_line(&format!("{second_id} says hello"));
+    for _ in 0..2 {
+        let (program, id, _) = start(&cluster, third, Some(&seed));
+        program.wait_for_line(&format!("{first_id} says hello"));
+        first.wait_for_line(&format!("{id} says hello"));
+        drop(program);
+        first.wait_for_line(&format!("{id} is down"));
     }
+    let index = foreign.enrol();
+    start(&foreign, index, Some(&seed)).0.wait_for_line("SeedsUnreachable");
 }

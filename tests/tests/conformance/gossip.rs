@@ -122,5 +122,5 @@ pub(crate) async fn unresponsive_neighbour_does_not_delay_gossip<D: Driver>() {
         })
         .await;
     }
-    cluster.stop::<D>().await;
+    cluster.stop_without_draining::<D>().await;
 }

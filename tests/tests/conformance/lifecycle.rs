@@ -53,7 +53,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     let (waited, stopped) = D::within("stop", join(forever, stop)).await;
     assert_eq!((waited, stopped), (Err(Stopped), Ok(())));
     assert_eq!(member.members().await, Err(Stopped));
-    assert_eq!(member.stop().await, Err(Stopped));
+    assert_eq!(member.stop().await, Err(Stopped.into()));
     assert!(member.set_tags([("role", "new")]).await.is_err());
     assert_eq!(member.request(target, "hello").await, Err(RequestError::Cancelled));
 }

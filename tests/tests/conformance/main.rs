@@ -1,5 +1,5 @@
 //! Checks that both drivers behave identically. Each scenario is generic over [`driver::Driver`]
-//! and runs on both tokio and smol.
+//! and runs on both tokio and smol, with and without a thread per event loop.
 //!
 //! The tests use real loopback sockets, certificates and files. They never sleep for a fixed time;
 //! instead they wait for a condition with a generous timeout.
@@ -23,23 +23,24 @@ mod start;
 mod streams;
 mod values;
 
-/// Generates one `#[test]` per scenario and driver.
+/// Generates one `#[test]` per scenario, driver and threading mode.
 macro_rules! on_both_drivers {
     ($($module:ident :: $scenario:ident),* $(,)?) => {
-        mod tokio_driver { $(
-            #[test]
-            fn $scenario() {
-                <crate::driver::OnTokio as crate::driver::Driver>::run(
-                    crate::$module::$scenario::<crate::driver::OnTokio>());
-            }
-        )* }
-        mod smol_driver { $(
-            #[test]
-            fn $scenario() {
-                <crate::driver::OnSmol as crate::driver::Driver>::run(
-                    crate::$module::$scenario::<crate::driver::OnSmol>());
-            }
-        )* }
+        on_both_drivers!(@mode tokio_driver, OnTokio<false>, $($module::$scenario),*);
+        on_both_drivers!(@mode smol_driver, OnSmol<false>, $($module::$scenario),*);
+        on_both_drivers!(@mode tokio_single_runtime, OnTokio<true>, $($module::$scenario),*);
+        on_both_drivers!(@mode smol_single_runtime, OnSmol<true>, $($module::$scenario),*);
+    };
+    (@mode $mode:ident, $driver:ty, $($module:ident :: $scenario:ident),*) => {
+        mod $mode {
+            use crate::driver::*;
+            $(
+                #[test]
+                fn $scenario() {
+                    <$driver>::run(crate::$module::$scenario::<$driver>());
+                }
+            )*
+        }
     };
 }
 
@@ -91,6 +92,7 @@ on_both_drivers![
     network::tags_propagate_to_all_members,
     values::initial_values_are_published_at_start,
     values::values_propagate_and_are_removed_when_owner_leaves,
+    embedded::custom_event_loop_is_a_complete_member,
     embedded::custom_event_loop_interoperates_with_drivers,
     streams::messages_arrive_intact_and_in_order_both_ways,
     streams::stream_identifies_opener_and_supports_half_close,

@@ -131,8 +131,7 @@ pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
     let client = cluster.add::<D>(|builder| builder.limits(client_limits)).await;
     cluster.converge::<D>().await;
     // The client allows four requests in flight, so it rejects the fifth locally. The server runs
-    // three handlers, so it rejects the fourth. The other three requests time out, but their
-    // handlers keep running.
+    // three handlers, so it rejects the fourth. The other three requests time out.
     let timeout = Duration::from_secs(5);
     let requests = |count: usize| {
         join_all((0..count).map(|_| client.request_with(busy.id(), "hello", timeout)))
@@ -145,8 +144,6 @@ pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
         responses.iter().filter(|response| **response == Err(RequestError::Timeout)).count();
     let rejected_remotely = responses.iter().filter(|response| is_rejected(response)).count();
     assert_eq!((rejected_locally, timed_out, rejected_remotely), (1, 3, 1), "{responses:?}");
-    let response = D::within("response", client.request(busy.id(), "one more")).await;
-    assert!(is_rejected(&response), "{response:?}");
     cluster.converge::<D>().await;
     cluster.stop::<D>().await;
 }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// Certificate lifetime: short, but much longer than a renewal takes.
 const LIFETIME: Duration = Duration::from_secs(6);
 
-async fn start_ca() -> (TempDir, Server) {
+pub(crate) async fn start_ca() -> (TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let server =
         ca::builder(dir.path()).network(local_spec()).start().await.expect("CA is created");
@@ -23,7 +23,7 @@ async fn start_ca() -> (TempDir, Server) {
     (dir, server)
 }
 
-async fn invite(ca: &Server) -> String {
+pub(crate) async fn invite(ca: &Server) -> String {
     ca.invite().await.expect("invite is created")
 }
 
@@ -83,8 +83,13 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
         assert_eq!(back, Some(vec![round; 100].into()));
     }
     while let Some(event) = events.try_next() {
-        let is_expected =
-            matches!(event, Event::Updated { .. } | Event::Joined { .. } | Event::Slow { .. });
+        let is_expected = matches!(
+            event,
+            Event::Updated { .. }
+                | Event::Joined { .. }
+                | Event::Slow { .. }
+                | Event::Stalled { .. }
+        );
         assert!(is_expected, "{event:?}");
     }
     assert_eq!((one.id(), two.id()), (first, second));
@@ -143,6 +148,7 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
         D::within("echo", stream.recv()).await.expect("stream is still open"),
         Some("still there".into())
     );
+    drop(stream);
     two.stop().await.expect("member was running");
     let two = D::builder().data_dir(dirs[1].path()).seed_addr(one.local_addr());
     let two = two.start().await.expect("stored root and certificate match");

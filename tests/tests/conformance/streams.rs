@@ -23,6 +23,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 /// Starts two members: one that opens streams and one that handles them with `handler`.
@@ -149,22 +150,32 @@ pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
 }
 
 pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
-    let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        // The handler's end of the stream is dropped when the handler returns.
-        assert_eq!(stream.recv().await, Ok(Some("one".into())));
+    let (accepted, incoming) = async_channel::bounded(1);
+    let (cluster, opener, to) = pair::<D, _, _>(move |stream| {
+        _ = accepted.try_send(stream);
+        async {}
     })
     .await;
-    let mut stream = open::<D>(&opener, to).await;
-    send::<D>(&mut stream, b"one").await;
-    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_DROPPED }));
-    let result = D::within("send failure", async {
-        loop {
-            if let Err(error) = stream.send("more").await {
-                return error;
+    let dropped = StreamError::Reset { code: CODE_DROPPED };
+    // A handler's end is finished when it is dropped, and the opener's end is reset.
+    for (opener_drops, end) in [(true, Err(dropped)), (false, Ok(None))] {
+        let mut opened = open::<D>(&opener, to).await;
+        send::<D>(&mut opened, b"one").await;
+        let mut accepted = D::within("stream", incoming.recv()).await.expect("handler is called");
+        assert_eq!(recv::<D>(&mut accepted).await, Ok(Some(b"one".to_vec())));
+        let (mut stream, other) =
+            if opener_drops { (accepted, opened) } else { (opened, accepted) };
+        drop(other);
+        assert_eq!(recv::<D>(&mut stream).await, end);
+        let result = D::within("send failure", async {
+            loop {
+                if let Err(error) = stream.send("more").await {
+                    return error;
+                }
             }
-        }
-    });
-    assert_eq!(result.await, StreamError::Reset { code: CODE_DROPPED });
+        });
+        assert_eq!(result.await, dropped);
+    }
     cluster.stop::<D>().await;
 }
 
@@ -233,7 +244,7 @@ pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
         assert_eq!(recv::<D>(&mut stream).await, Ok(Some(vec![1; 100_000])));
     }
     cluster.converge::<D>().await;
-    cluster.stop::<D>().await;
+    cluster.stop_without_draining::<D>().await;
 }
 
 pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
@@ -441,7 +452,7 @@ pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
             if kept { StreamError::Refused } else { StreamError::Reset { code: CODE_BUSY } };
         assert_eq!(recv::<D>(&mut stream).await, Err(refused));
         cluster.converge::<D>().await;
-        cluster.stop::<D>().await;
+        cluster.stop_without_draining::<D>().await;
     }
 }
 
@@ -463,8 +474,8 @@ pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
     let acceptor = cluster.members.pop().expect("cluster has two members");
-    // Stopping closes the links, so the peer notices immediately.
-    D::within("stop", acceptor.stop()).await.expect("member was running");
+    // This handler never returns. Stopping closes the links, so the peer notices immediately.
+    _ = D::within("stop", acceptor.stop_with(Duration::ZERO)).await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
     let mut restarted = cluster
         .builder::<D>(1)

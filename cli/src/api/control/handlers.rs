@@ -19,7 +19,7 @@ use tokio::{
 /// Time for a tool to read a line. `ifrit monitor | less` may stop reading.
 const WRITE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The longest timeout of `ifrit send`.
+/// The longest timeout of `ifrit request`.
 const SEND_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The present settings.

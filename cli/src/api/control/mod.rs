@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes of a request: the longest text of `ifrit send`, with all its characters escaped.
+/// Bytes of a request: the longest text of `ifrit request`, with all its characters escaped.
 const REQUEST_MAX: usize = 512 * 1024;
 /// Bytes of a response: much more than an explanation with an accusation on each of 255 rings.
 const RESPONSE_MAX: usize = 4 * 1024 * 1024;

@@ -318,6 +318,7 @@ mod tests {
             addrs: Vec::new(),
             tags: Vec::new(),
             cause: None,
+            run: 1,
         };
         let best = |states: &[State]| {
             let mut found = Found::default();

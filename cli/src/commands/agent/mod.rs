@@ -19,6 +19,7 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_node::store::{CERTIFICATE_FILE, check_unused};
+use ifrit_tokio::ShutdownError;
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId};
 use serde_json::json;
 use servers::Servers;
@@ -277,16 +278,25 @@ fn print_started(
     out.print(&json!({ "agent": "started", "id": id.to_string(), "addr": addr, "dir": dir }), text)
 }
 
+/// Leaves the network. Work that was cut off is only logged, because the member has left
+/// regardless.
+async fn leave(client: &Client) -> Result<(), ShutdownError> {
+    match client.leave().await {
+        Err(ShutdownError::Unfinished(_)) => Ok(()),
+        result => result,
+    }
+}
+
 async fn leave_network(client: &Client, signals: &mut Signals, out: Out) -> anyhow::Result<()> {
     tokio::select! {
-        left = client.leave() => left?,
+        left = leave(client) => left?,
         () = signals.next() => bail!("interrupted while leaving: peers will report this member down"),
     }
     print_end(out, "left", "left the network and stopped")
 }
 
 async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> anyhow::Result<()> {
-    let left = client.leave().await.map_err(|error| error.to_string());
+    let left = leave(client).await.map_err(|error| error.to_string());
     let failed = left.clone().err();
     if request.done.send(left).is_ok() {
         let _ = timeout(REPLY_TIMEOUT, request.answered).await;

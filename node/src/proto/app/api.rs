@@ -31,7 +31,7 @@ pub enum StreamError {
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.
-    #[error("stream reset by peer (code {code})")]
+    #[error("stream reset by peer: {}", Code(*code))]
     Reset {
         /// Error code sent by the peer.
         code: u32,
@@ -45,7 +45,8 @@ pub enum StreamError {
     /// The peer finished the stream in the middle of a message.
     #[error("the stream ended in the middle of a message")]
     Truncated,
-    /// The link was lost. Data that was sent but not acknowledged may still have arrived.
+    /// The link was lost, or the peer is down. Data that was sent but not acknowledged may still
+    /// have arrived.
     #[error("the link was lost")]
     Lost,
     /// The member is not in the view.
@@ -109,6 +110,24 @@ pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
 /// The [`Failure::code`] of an error that a handler propagated with `?`.
 pub const CODE_ERROR: u32 = 0xffff_ff06;
 
+/// Displays the library's error codes as words, and the application's as numbers.
+struct Code(u32);
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.0 {
+            CODE_NO_HANDLER => "no handler",
+            CODE_BUSY => "too busy",
+            CODE_PANIC => "handler panicked",
+            CODE_TIMEOUT => "handler timed out",
+            CODE_DROPPED => "dropped before it was finished",
+            CODE_TOO_LARGE => "message too large",
+            CODE_ERROR => "handler error",
+            code => return write!(f, "code {code}"),
+        })
+    }
+}
+
 impl Failure {
     /// Creates a failure with an application-defined code, which must be below `0xffff_ff00`, and a
     /// human-readable message.
@@ -121,7 +140,7 @@ impl Failure {
 /// member.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (code {})", escaped(&self.text), self.code)
+        write!(f, "{} ({})", escaped(&self.text), Code(self.code))
     }
 }
 
@@ -131,47 +150,103 @@ impl<E: Error> From<E> for Failure {
     }
 }
 
-/// The reason that a request failed.
+/// The reason that a request failed. [`RequestError::may_have_run`] says whether it is safe to
+/// repeat.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No link to the peer could be established, or the link was lost before the response arrived.
-    /// The request may have been handled.
-    #[error("the member is unreachable")]
+    /// The peer is down or has left, or no link to it could be established.
+    #[error("the member is unreachable; the request was not sent")]
     Unreachable,
-    /// The request timed out. It may have been handled.
-    #[error("the request timed out")]
+    /// The request was sent, but the link was lost, the peer went down, or the response was
+    /// malformed or dropped at a memory limit.
+    #[error("the response was lost; the handler may have run")]
+    Lost,
+    /// The request timed out.
+    #[error("the request timed out; the handler may have run")]
     Timeout,
-    /// The peer refused the request, because the local member is not live in the peer's view or has
-    /// exceeded a quota.
-    #[error("the member refused the request")]
+    /// The peer refused the request, because it is shutting down, or because the local member is
+    /// not live in the peer's view or has exceeded a quota.
+    #[error("the member refused the request; the handler did not run")]
     Refused,
-    /// The peer's handler returned an error.
-    #[error("the member's handler failed: {0}")]
+    /// The peer's handler returned an error. With [`CODE_NO_HANDLER`] or [`CODE_BUSY`], no handler
+    /// was started.
+    #[error("{}: {}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
     Remote(Failure),
-    /// The request or response body exceeds [`REQUEST_MAX`].
-    #[error("body exceeds {limit} bytes")]
+    /// The request body exceeds [`REQUEST_MAX`].
+    #[error("body exceeds {limit} bytes; the request was not sent")]
     TooLarge {
         /// The size limit in bytes.
         limit: usize,
     },
+    /// The response body exceeds [`REQUEST_MAX`].
+    #[error("the handler ran, but its response exceeds {REQUEST_MAX} bytes")]
+    ResponseTooLarge,
     /// The member is not in the view.
-    #[error("unknown member")]
+    #[error("unknown member; the request was not sent")]
     UnknownMember,
-    /// Either the request was not sent because too many are outstanding, or it was handled but its
-    /// response, being the largest, was evicted when incomplete responses exceeded the buffer
-    /// limit.
-    #[error("too many pending requests")]
+    /// Too many requests are outstanding.
+    #[error("too many pending requests; the request was not sent")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
-    /// node stopped. It may have been handled.
-    #[error("cancelled")]
+    /// node stopped.
+    #[error("the request was cancelled; the handler may have run")]
     Cancelled,
 }
 
 impl RequestError {
-    pub(super) fn too_large() -> Self {
-        Self::TooLarge { limit: REQUEST_MAX }
+    /// Returns `false` if the peer's handler certainly did not run, so that even a request that is
+    /// not idempotent can be repeated. This relies on the peer being correct.
+    pub fn may_have_run(&self) -> bool {
+        match self {
+            Self::Unreachable
+            | Self::Refused
+            | Self::TooLarge { .. }
+            | Self::UnknownMember
+            | Self::Busy => false,
+            Self::Remote(failure) => !matches!(failure.code, CODE_NO_HANDLER | CODE_BUSY),
+            Self::Lost | Self::Timeout | Self::ResponseTooLarge | Self::Cancelled => true,
+        }
+    }
+}
+
+/// Work that a node has accepted but not completed. See [`Node::drain`](crate::Node::drain).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unfinished {
+    /// Own broadcasts that too few neighbours have confirmed.
+    pub broadcasts: usize,
+    /// Own messages without an outcome.
+    pub messages: usize,
+    /// Incoming requests whose response has not been delivered.
+    pub requests: usize,
+    /// Incoming streams that this member has not finished, and finished streams whose data has not
+    /// been delivered.
+    pub streams: usize,
+    /// Handlers that are still running, and the broadcasts and messages queued for them. Counted
+    /// only by the `Client`.
+    pub handlers: usize,
+}
+
+impl Unfinished {
+    /// Returns `true` if all work is complete.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl fmt::Display for Unfinished {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let counts = [
+            ("unconfirmed broadcasts", self.broadcasts),
+            ("unconfirmed messages", self.messages),
+            ("unanswered requests", self.requests),
+            ("unfinished streams", self.streams),
+            ("unfinished handlers", self.handlers),
+        ];
+        let counts = counts.into_iter().filter(|(_, count)| *count > 0);
+        let parts: Vec<_> = counts.map(|(what, count)| format!("{what}: {count}")).collect();
+        f.write_str(&parts.join(", "))
     }
 }
 

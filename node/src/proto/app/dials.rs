@@ -151,6 +151,11 @@ impl Dials {
         self.waiting.remove(&to)
     }
 
+    /// Removes and returns everything that is waiting for `to`.
+    pub(super) fn take_waiters(&mut self, to: &MemberId) -> Waiters {
+        self.waiting.remove(to).unwrap_or_default()
+    }
+
     pub(super) fn remove_waiter(&mut self, to: &MemberId, waiter: Waiter) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
         match waiter {

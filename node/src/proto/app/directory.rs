@@ -8,6 +8,8 @@ pub(crate) trait Directory {
     /// Returns `true` if requests and streams from `member` are accepted, which requires it to be
     /// live.
     fn admits(&self, member: &MemberId) -> bool;
+    /// Returns `true` if the member is known to be down or to have left.
+    fn is_gone(&self, member: &MemberId) -> bool;
     /// Returns the member's addresses, or `None` if the member is unknown.
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;
     /// Returns the member's public key, or `None` if the member is unknown.
@@ -27,6 +29,10 @@ pub(crate) trait Directory {
 impl Directory for Protocol {
     fn admits(&self, member: &MemberId) -> bool {
         self.view().accepts_messages_from(member)
+    }
+
+    fn is_gone(&self, member: &MemberId) -> bool {
+        matches!(self.view().state_of(member), Some(State::Down | State::Left))
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {

@@ -1,8 +1,9 @@
 //! Events for the application.
 
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
+use crate::types::name::Name;
 use bytes::Bytes;
-use ifrit_core::{MemberId, Notification};
+use ifrit_core::{MemberId, Notification, SendError};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +26,36 @@ pub enum NodeEvent {
         token: RequestToken,
         /// The authenticated requester.
         from: MemberId,
+        /// The name to which the request is addressed.
+        name: Name,
         /// The request body.
         body: Bytes,
     },
+    /// The requester no longer waits for the response, so the work can be abandoned.
+    Cancelled {
+        /// Token of the request.
+        token: RequestToken,
+    },
+    /// A one-way message from a live member.
+    Message {
+        /// The authenticated sender.
+        from: MemberId,
+        /// The message.
+        body: Bytes,
+    },
+    /// The outcome of [`Node::send`](crate::Node::send). Emitted exactly once per message.
+    Sent {
+        /// The recipient.
+        to: MemberId,
+        /// The token that `send` returned.
+        token: u64,
+        /// `Ok` if the recipient's node has accepted the message.
+        result: Result<(), SendError>,
+    },
+    /// The result of an output has not been reported within
+    /// [`RESULT_TIMEOUT`](crate::limits::RESULT_TIMEOUT). The text names the output and the
+    /// consequence, and is also logged as a warning. Emitted once per kind of output.
+    Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
     /// [`Requests::respond`](crate::Requests::respond).
     Gossip {
@@ -68,6 +96,8 @@ pub enum StreamEvent {
         id: StreamId,
         /// The authenticated peer.
         from: MemberId,
+        /// The name to which the stream is addressed.
+        name: Name,
     },
     /// [`Stream::recv`](crate::Stream::recv) may make progress again.
     Readable {
@@ -115,6 +145,8 @@ pub enum Broadcast {
         run: u64,
         /// The sequence number within the run, starting at 0.
         sequence: u64,
+        /// The name to which the message is addressed. All names share one sequence.
+        name: Name,
         /// The message body.
         body: Bytes,
     },

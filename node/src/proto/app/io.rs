@@ -33,10 +33,10 @@ impl Io<'_> {
     pub(super) fn open_stream(
         &mut self,
         to: MemberId,
-        stream_type: u8,
+        header: Vec<u8>,
         owner: Owner,
     ) -> Option<StreamKey> {
-        let key = self.transport.open_stream(&to, stream_type)?;
+        let key = self.transport.open_stream(&to, header)?;
         self.streams.insert(key, owner);
         Some(key)
     }
@@ -45,7 +45,7 @@ impl Io<'_> {
 /// The component that handles the events of a QUIC stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// A stream opened by the given peer whose type byte has not yet arrived.
+    /// A stream opened by the given peer whose header has not yet arrived.
     Unidentified(MemberId),
     Out(RequestId),
     In(RequestToken),
@@ -60,6 +60,8 @@ pub(crate) enum Owner {
 struct Entry {
     owner: Owner,
     is_queued: bool,
+    /// The incomplete header of an unidentified stream.
+    header: Vec<u8>,
 }
 
 /// The owners of all open QUIC streams.
@@ -72,7 +74,7 @@ pub(crate) struct StreamTable {
 
 impl StreamTable {
     pub(super) fn insert(&mut self, key: StreamKey, owner: Owner) {
-        self.entries.insert(key, Entry { owner, is_queued: false });
+        self.entries.insert(key, Entry { owner, is_queued: false, header: Vec::new() });
     }
 
     pub(super) fn remove(&mut self, key: StreamKey) {
@@ -81,6 +83,18 @@ impl StreamTable {
 
     pub(super) fn owner(&self, key: StreamKey) -> Option<Owner> {
         Some(self.entries.get(&key)?.owner)
+    }
+
+    pub(super) fn header(&mut self, key: StreamKey) -> Option<&mut Vec<u8>> {
+        Some(&mut self.entries.get_mut(&key)?.header)
+    }
+
+    /// Returns the streams of a link and their owners.
+    pub(super) fn of_link(&self, link: LinkKey) -> Vec<(StreamKey, Owner)> {
+        self.entries
+            .range(StreamKey::all_of(link))
+            .map(|(key, entry)| (*key, entry.owner))
+            .collect()
     }
 
     pub(super) fn mark_readable(&mut self, key: StreamKey) {
@@ -102,13 +116,6 @@ impl StreamTable {
             entry.is_queued = false;
         }
         Some(key)
-    }
-
-    /// Removes the streams of a closed link and returns their owners.
-    pub(super) fn remove_link(&mut self, link: LinkKey) -> Vec<Owner> {
-        let keys: Vec<_> =
-            self.entries.range(StreamKey::all_of(link)).map(|(key, _)| *key).collect();
-        keys.iter().filter_map(|key| self.entries.remove(key)).map(|entry| entry.owner).collect()
     }
 
     #[cfg(test)]

@@ -30,7 +30,7 @@ pub use self::{
     api::{
         BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC,
         CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken, StreamError,
-        StreamId,
+        StreamId, Unfinished,
     },
     event::{Broadcast, NodeEvent, StreamEvent},
     requests::{Requests, Target},
@@ -41,17 +41,17 @@ pub(crate) use self::{directory::Directory, sign::AppSigner};
 
 use self::{
     broadcast::Relay,
-    dials::{Dials, LinkUse, LinkUses, Waiter},
+    dials::{Dials, LinkUse, LinkUses, Waiter, Waiters},
     io::{Io, Owner, StreamTable},
-    requests::{Gossip, IncomingRequests, OutgoingRequests, Purpose},
-    streams::{Framing, Messages},
+    requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests, Purpose},
+    streams::{Framing, LocalStreams, Messages},
 };
 use super::{
     offenders::{Offence, Offenders},
     stats::{AppCounters, Queue},
     transport::{LinkEvent, LinkKey, Read, Reset, StreamKey, Transport},
 };
-use crate::limits::*;
+use crate::{limits::*, types::name::Name};
 use bytes::Bytes;
 use ifrit_core::{MemberId, Mono, Now};
 use std::{collections::VecDeque, fmt, time::Duration};
@@ -72,24 +72,46 @@ pub(crate) struct App {
 struct Parts {
     outgoing: OutgoingRequests,
     incoming: IncomingRequests,
+    local_requests: LocalRequests,
+    local_streams: LocalStreams,
     gossip: Gossip,
     messages: Messages,
     framing: Framing,
     relay: Relay,
     /// Whether the node has stopped, in which case new operations fail.
     is_closed: bool,
+    /// Whether the node is about to stop, in which case it refuses new work from peers.
+    is_draining: bool,
+}
+
+impl Parts {
+    fn fail_waiters(&mut self, waiters: Waiters, io: &mut Io<'_>) {
+        for id in waiters.requests {
+            self.outgoing.end(id, Err(RequestError::Unreachable), io);
+        }
+        for id in waiters.streams {
+            self.messages.fail(id, StreamError::Unreachable, io);
+        }
+    }
 }
 
 impl App {
-    pub(crate) fn new(signer: AppSigner, limits: &Limits) -> Self {
+    pub(crate) fn new(
+        signer: AppSigner,
+        limits: &Limits,
+        gossip_interval: Option<Duration>,
+    ) -> Self {
         let parts = Parts {
             outgoing: OutgoingRequests::new(limits.requests),
             incoming: IncomingRequests::default(),
-            gossip: Gossip::new(signer.network()),
+            local_requests: LocalRequests::default(),
+            local_streams: LocalStreams::default(),
+            gossip: Gossip::new(signer.network(), gossip_interval),
             messages: Messages::default(),
             framing: Framing::default(),
             relay: Relay::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
+            is_draining: false,
         };
         Self {
             signer,
@@ -131,11 +153,17 @@ impl App {
 
     /// Returns the time at which [`Session::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let Parts { outgoing, messages, relay, gossip, .. } = &self.parts;
-        [outgoing.deadline(), messages.deadline(), relay.deadline(), gossip.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        let Parts { outgoing, local_requests, messages, relay, gossip, .. } = &self.parts;
+        [
+            outgoing.deadline(),
+            local_requests.deadline(),
+            messages.deadline(),
+            relay.deadline(),
+            gossip.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Returns `true` if a stream has data that was not read in this turn.
@@ -144,8 +172,8 @@ impl App {
     }
 
     /// Returns `true` if any request or message stream uses this link.
-    pub(crate) fn uses(&self, link: LinkKey) -> bool {
-        self.uses.contains(link)
+    pub(crate) fn uses(&self, peer: &MemberId, link: LinkKey) -> bool {
+        self.uses.contains(link) || self.parts.incoming.is_serving(peer, link)
     }
 
     /// Handles a view change, which may affect the ring neighbours.
@@ -157,6 +185,27 @@ impl App {
     /// large.
     pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {
         self.parts.gossip.set(content)
+    }
+
+    /// Returns the accepted work that is not complete yet. Takes O(streams) time.
+    pub(crate) fn unfinished(&self, neighbours: usize) -> Unfinished {
+        let Parts { incoming, local_requests, messages, relay, .. } = &self.parts;
+        Unfinished {
+            broadcasts: relay.unconfirmed(neighbours),
+            requests: incoming.unfinished() + local_requests.len(),
+            streams: messages.unfinished(),
+            ..Unfinished::default()
+        }
+    }
+
+    /// Resumes broadcast delivery from the positions that an earlier run has saved.
+    pub(crate) fn restore_broadcasts(&mut self, now: Mono, saved: &[u8]) {
+        self.parts.relay.broadcasts.restore(now, saved);
+    }
+
+    /// Returns the position up to which each author's broadcasts have been delivered.
+    pub(crate) fn delivered_broadcasts(&self) -> Vec<u8> {
+        self.parts.relay.delivered()
     }
 
     pub(crate) fn counters(&self) -> AppCounters {
@@ -215,23 +264,27 @@ impl<'a> Session<'a> {
     }
 
     /// Opens a message stream. Exactly one [`StreamEvent::Connected`] follows.
-    pub(crate) fn open_stream(&mut self, to: MemberId, timeout: Duration) -> StreamId {
-        let id = self.parts.messages.open(to, timeout, self.parts.is_closed, &mut self.io);
+    pub(crate) fn open_stream(&mut self, to: MemberId, name: Name, timeout: Duration) -> StreamId {
+        if to == self.io.transport.me() && !self.parts.is_closed {
+            return self.parts.local_streams.open(to, name, self.io.events);
+        }
+        let id = self.parts.messages.open(to, name, timeout, self.parts.is_closed, &mut self.io);
         self.open_ready();
         id
     }
 
-    pub(crate) fn broadcast(&mut self, body: &[u8]) -> Result<u64, BroadcastError> {
+    pub(crate) fn broadcast(&mut self, name: &Name, body: &[u8]) -> Result<u64, BroadcastError> {
         if self.parts.is_closed {
             return Err(BroadcastError::Stopped);
         }
-        self.parts.relay.publish(&mut self.io, body)
+        self.parts.relay.publish(&mut self.io, name, body)
     }
 
     /// Starts a turn: handles expired timers and resumes the streams deferred when the previous
     /// turn's budget ran out.
     pub(crate) fn wake(&mut self) {
         self.parts.outgoing.wake(&mut self.io);
+        self.parts.local_requests.wake(&mut self.io);
         self.open_ready();
         self.parts.messages.wake(&mut self.io);
         self.parts.relay.wake(&mut self.io);
@@ -246,18 +299,53 @@ impl<'a> Session<'a> {
         self.parts.relay.on_ping(to, &mut self.io);
     }
 
+    /// Refuses new work from peers, and asks neighbours to confirm the local member's broadcasts.
+    pub(crate) fn drain(&mut self) {
+        self.parts.is_draining = true;
+        self.parts.gossip.set(None);
+        self.parts.relay.drain(&mut self.io);
+    }
+
+    /// Fails the requests and streams of a member that is down. Its link may take a minute to time
+    /// out, and is kept in case a partition heals.
+    pub(crate) fn on_member_down(&mut self, member: MemberId) {
+        let Self { parts, io } = self;
+        parts.fail_waiters(io.dials.take_waiters(&member), io);
+        let Some(link) = io.transport.link_to(&member) else { return };
+        for (key, owner) in io.streams.of_link(link) {
+            match owner {
+                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::In(token) => {
+                    io.transport.stream(key).abandon(Reset::Dropped);
+                    parts.incoming.release(token, io);
+                }
+                Owner::Messages(id) => {
+                    parts.framing.drop_outgoing(id);
+                    parts.framing.drop_incoming(id);
+                    parts.messages.abort(id, io);
+                }
+            }
+        }
+        parts.incoming.on_link_lost(link);
+        self.open_ready();
+    }
+
     /// Fails all current and future outgoing requests and message streams.
     pub(crate) fn close(&mut self) {
         self.parts.is_closed = true;
         self.parts.outgoing.end_all(&mut self.io);
+        self.parts.local_requests.end_all(&mut self.io);
         self.parts.messages.end_all(&mut self.io);
+        self.parts.local_streams.end_all(self.io.events);
         self.parts.framing = Framing::default();
     }
 
     /// Opens QUIC streams for pending requests and message streams whose target has a link with
-    /// stream credit.
+    /// stream credit, and resumes queued responses.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
+        parts.incoming.advance_queues(io);
         while let Some(to) = io.dials.next_ready() {
             while let Some(link) = io.transport.link_to(&to) {
                 // Once the per-peer limit is reached, further requests wait until an earlier one
@@ -298,12 +386,7 @@ impl<'a> Session<'a> {
             LinkEvent::Down { member } => {
                 let waiters =
                     io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
-                for id in waiters.requests {
-                    parts.outgoing.end(id, Err(RequestError::Unreachable), io);
-                }
-                for id in waiters.streams {
-                    parts.messages.fail(id, StreamError::Unreachable, io);
-                }
+                parts.fail_waiters(waiters, io);
             }
             LinkEvent::AddrUp { token, member } => {
                 for id in io.dials.end_dial(token) {
@@ -325,7 +408,8 @@ impl<'a> Session<'a> {
             LinkEvent::Writable { stream } => self.on_writable(stream),
             LinkEvent::Finished { stream } => match io.streams.owner(stream) {
                 Some(Owner::Messages(id)) => parts.messages.on_delivered(id, io),
-                _ => self.on_writable(stream),
+                None => parts.incoming.on_delivered(stream),
+                Some(_) => self.on_writable(stream),
             },
             LinkEvent::Gone { link } => self.on_link_lost(link),
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
@@ -361,39 +445,43 @@ impl<'a> Session<'a> {
         Some(read)
     }
 
-    /// Reads an incoming stream's type and assigns the stream to its owner. Returns the number of
+    /// Reads an incoming stream's header and assigns the stream to its owner. Returns the number of
     /// bytes read.
     fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
         let Self { parts, io } = self;
-        let mut header = Vec::new();
-        let owner = match io.transport.stream(key).read(1, &mut header) {
-            Read::Blocked => return 0,
-            Read::Reset(reason) => {
-                io.streams.remove(key);
-                io.transport.stream(key).abandon(reason);
-                return 0;
-            }
-            Read::Bytes(_) => match header[0] {
-                stream_type::REQUEST => parts.incoming.accept(key, from, Purpose::Request, io),
-                stream_type::GOSSIP => parts.incoming.accept(key, from, Purpose::Gossip, io),
-                stream_type::ECHO => parts.incoming.accept(key, from, Purpose::Echo, io),
-                stream_type::RELAY => parts.relay.accept(key, from, io),
-                stream_type::MESSAGES => parts.messages.accept(key, from, io),
-                stream_type::CREDIT => parts.messages.credit.accept(key, from),
-                _ => None,
-            },
-            Read::Finished => None,
-        };
+        let Some(header) = io.streams.header(key) else { return 0 };
+        let (read, header) =
+            match io.transport.stream(key).read(stream_type::missing(header), header) {
+                Read::Blocked => return 0,
+                Read::Reset(reason) => {
+                    io.streams.remove(key);
+                    io.transport.stream(key).abandon(reason);
+                    return 0;
+                }
+                Read::Bytes(read) if stream_type::missing(header) > 0 => return read,
+                Read::Bytes(read) => (read, stream_type::parse(header)),
+                Read::Finished => (0, None),
+            };
+        let owner = header.and_then(|(stream_type, name)| match stream_type {
+            stream_type::RELAY => parts.relay.accept(key, from, io),
+            stream_type::CREDIT => parts.messages.credit.accept(key, from),
+            stream_type::ECHO => parts.incoming.accept(key, from, (Purpose::Echo, name), io),
+            _ if parts.is_draining => None,
+            stream_type::REQUEST => parts.incoming.accept(key, from, (Purpose::Request, name), io),
+            stream_type::GOSSIP => parts.incoming.accept(key, from, (Purpose::Gossip, name), io),
+            stream_type::MESSAGES => parts.messages.accept(key, from, name, io),
+            _ => None,
+        });
         if let Some(owner) = owner {
             io.transport.flow_control(key.link).on_stream_accepted();
             io.streams.insert(key, owner);
         } else {
-            tracing::trace!(%from, stream_type = header.first(), "refusing stream");
+            tracing::trace!(%from, "refusing stream");
             io.counters.streams_refused += 1;
             io.streams.remove(key);
             io.transport.stream(key).abandon(Reset::Refused);
         }
-        header.len()
+        read
     }
 
     fn on_writable(&mut self, key: StreamKey) {
@@ -404,17 +492,21 @@ impl<'a> Session<'a> {
             Some(Owner::Out(id)) => parts.outgoing.write(id, io),
             Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
+            None if io.transport.stream(key).stopped().is_some() => {
+                parts.incoming.on_delivered(key)
+            }
             Some(Owner::Unidentified(_)) | None => {}
         }
     }
 
     fn on_link_lost(&mut self, link: LinkKey) {
         let Self { parts, io } = self;
-        for owner in io.streams.remove_link(link) {
+        for (key, owner) in io.streams.of_link(link) {
+            io.streams.remove(key);
             match owner {
                 Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
-                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Unreachable), io),
-                Owner::In(token) => parts.incoming.release(token, io.streams),
+                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::In(token) => parts.incoming.release(token, io),
                 Owner::Messages(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
@@ -423,6 +515,7 @@ impl<'a> Session<'a> {
             }
         }
         io.uses.remove(link);
+        parts.incoming.on_link_lost(link);
         parts.messages.credit.remove_link(link);
         parts.relay.on_link_lost(link, io);
     }

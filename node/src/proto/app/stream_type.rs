@@ -1,5 +1,7 @@
 //! Stream types, which are identified by the first byte of a stream.
 
+use crate::types::name::Name;
+
 /// A request and its response.
 pub(super) const REQUEST: u8 = 1;
 /// A message stream.
@@ -19,3 +21,29 @@ pub(super) const REPLY_BODY: u8 = 0;
 pub(super) const REPLY_FAILURE: u8 = 1;
 /// Response status byte: the body would exceed [`REQUEST_MAX`](crate::limits::REQUEST_MAX).
 pub(super) const REPLY_TOO_LARGE: u8 = 2;
+
+/// Flag in a stream type. The type is followed by a length (u8) and a name.
+const FLAG_NAMED: u8 = 0x80;
+
+/// Encodes the header of a stream.
+pub(super) fn header(stream_type: u8, name: &Name) -> Vec<u8> {
+    if name.is_default() {
+        return vec![stream_type];
+    }
+    [&[stream_type | FLAG_NAMED, name.as_str().len() as u8], name.as_str().as_bytes()].concat()
+}
+
+/// Returns the number of bytes to read next to complete `header`.
+pub(super) fn missing(header: &[u8]) -> usize {
+    match header {
+        [first] if first & FLAG_NAMED == 0 => 0,
+        [] | [_] => 1,
+        [_, len, name @ ..] => usize::from(*len) - name.len(),
+    }
+}
+
+/// Decodes a complete header. Returns `None` if the name is invalid.
+pub(super) fn parse(header: &[u8]) -> Option<(u8, Name)> {
+    let name = str::from_utf8(header.get(2..).unwrap_or_default()).ok()?;
+    Some((header.first()? & !FLAG_NAMED, Name::new(name).ok()?))
+}

@@ -4,7 +4,7 @@ use super::{
     Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response,
     stream_type, streams::encode_grant,
 };
-use crate::{limits::REQUEST_MAX, proto::transport::tests::wire::assert_wire_vector};
+use crate::{Name, limits::REQUEST_MAX, proto::transport::tests::wire::assert_wire_vector};
 use bytes::Bytes;
 use ifrit_core::{MemberId, records::RunId};
 
@@ -20,6 +20,9 @@ fn stream_encodings_match_wire_md() {
     let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015 };
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
     assert_wire_vector("stream request", &tagged(Purpose::Request.stream_type(), b"hello"));
+    let name = Name::new("stock").expect("name is valid");
+    let named = [stream_type::header(stream_type::REQUEST, &name), b"hello".to_vec()].concat();
+    assert_wire_vector("stream named-request", &named);
     assert_wire_vector("stream gossip", &tagged(Purpose::Gossip.stream_type(), b"hello"));
     assert_wire_vector("stream echo", &tagged(Purpose::Echo.stream_type(), b"hello"));
     assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
@@ -43,6 +46,8 @@ fn stream_encodings_match_wire_md() {
     );
     assert_wire_vector("relay body", &RelayFrame::Body(b"a broadcast".to_vec()).encode());
     assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, from: 3, count: 2 }.encode());
+    assert_wire_vector("relay confirm", &RelayFrame::Confirm { run: of.run }.encode());
+    assert_wire_vector("relay delivered", &RelayFrame::Delivered { next: 5 }.encode());
     assert_wire_vector("relay again", &RelayFrame::Again.encode());
     assert_wire_vector("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
     assert_wire_vector("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());

@@ -5,11 +5,8 @@ mod succession;
 
 use self::network::*;
 use super::*;
-use crate::{
-    limits::Limits,
-    pki::{Authority, Identity},
-};
-use ifrit_core::{Command, Lane, Notification, RecoveryPolicy, limits::FRAME_WORK, view::State};
+use crate::pki::{Authority, Identity};
+use ifrit_core::{Command, Lane, Notification, limits::FRAME_WORK, view::State};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -82,7 +79,7 @@ impl Host for NodeHost {
                         .cloned()
                         .unwrap_or_else(|| name.parse().into_iter().collect());
                     self.node
-                        .handle(now, Input::Resolved { seed, addrs: &addrs })
+                        .handle(now, Input::Resolved { seed, addrs })
                         .expect("only commands can be rejected");
                 }
                 Output::Persist { seq, what } => {
@@ -90,7 +87,7 @@ impl Host for NodeHost {
                     match what {
                         Save::EpochCeiling(ceiling) => disk.epoch_ceiling = ceiling,
                         Save::Records(records) => disk.records = records,
-                        Save::Certificate(_) | Save::Wills(_) => {}
+                        Save::Certificate(_) | Save::Wills(_) | Save::Delivered(_) => {}
                         Save::Root(bundle) => _ = env.roots.insert(self.n, bundle),
                     }
                     if let Some(seq) = seq {
@@ -99,6 +96,7 @@ impl Host for NodeHost {
                             .expect("only commands can be rejected");
                     }
                 }
+                Output::Ca(_) => {} // this loop deliberately reports no result
                 Output::Notify(event) => self.events.push(event),
                 Output::Wait { until, .. } => {
                     self.deadline = until;
@@ -150,15 +148,12 @@ impl World {
 
     fn config(&self, identity: Identity, n: u8, seeds: &[u8]) -> NodeConfig {
         NodeConfig {
-            identity,
             addrs: vec![addr(n)],
             tags: vec![n],
             seeds: seeds.iter().map(|&seed| seed_name(seed)).collect(),
-            contacts: None,
             stored: self.shared.disks.get(&n).cloned().unwrap_or_default(),
             seed: self.seed(n),
-            limits: Limits::default(),
-            recovery: RecoveryPolicy::default(),
+            ..NodeConfig::new(identity)
         }
     }
 
@@ -205,7 +200,7 @@ impl World {
 
     fn first_request(&self, n: u8) -> Option<(RequestToken, MemberId, Vec<u8>)> {
         self.ends[&n].events.iter().find_map(|event| match event {
-            NodeEvent::Request { token, from, body } => Some((*token, *from, body.to_vec())),
+            NodeEvent::Request { token, from, body, .. } => Some((*token, *from, body.to_vec())),
             _ => None,
         })
     }
@@ -474,4 +469,22 @@ fn queues_report_configured_limits() {
     let limit = |name| queues.iter().find(|queue| queue.name == name).map(|queue| queue.limit);
     assert_eq!(limit("outgoing requests"), Some(7));
     assert_eq!(limit("stored broadcast bytes"), Some(5 << 20));
+}
+
+#[test]
+fn unreported_ca_request_causes_one_warning() {
+    let mut world = World::new();
+    let config = world.config(identity(&world.authority, 1), 1, &[]);
+    let config = NodeConfig { ca: Some("192.0.2.1:8400".into()), ..config };
+    let node = Node::new(config, world.origin, world.at()).expect("the configuration is valid");
+    world.ends.insert(1, NodeHost { n: 1, node, events: Vec::new(), deadline: None });
+    world.settle();
+    world.run(LONG * 40);
+    let warnings = world.ends[&1].events.iter().filter_map(|event| match event {
+        NodeEvent::Unreported(warning) => Some(*warning),
+        _ => None,
+    });
+    assert!(
+        matches!(warnings.collect::<Vec<_>>()[..], [warning] if warning.contains("Output::Ca"))
+    );
 }

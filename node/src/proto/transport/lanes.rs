@@ -23,7 +23,7 @@ pub(super) enum LaneRead {
 #[derive(Default)]
 pub(crate) struct Lanes {
     /// For each lane, the links that may have a frame to read. Each is listed once.
-    readable: [VecDeque<LinkKey>; 3],
+    readable: [VecDeque<LinkKey>; Lane::ALL.len()],
     /// Number of lanes with an extra receive window.
     wide: usize,
     /// Lanes whose last frame the core rejected.

@@ -74,12 +74,12 @@ pub(super) struct Link {
     pings: TokenBucket,
     /// Time of the next QUIC ping, while requests or streams are open.
     keep_alive: Option<Instant>,
-    lanes_out: [LaneOut; 3],
-    lanes_in: [Option<LaneIn>; 3],
+    lanes_out: [LaneOut; Lane::ALL.len()],
+    lanes_in: [Option<LaneIn>; Lane::ALL.len()],
     /// Unidirectional streams whose first byte has not arrived. QUIC limits their number.
     unidentified: Vec<StreamId>,
     /// First bytes of bidirectional streams that have not been written yet.
-    headers: BTreeMap<StreamId, u8>,
+    headers: BTreeMap<StreamId, Vec<u8>>,
     /// Total number of streams accepted from the peer.
     accepted_streams: u64,
     send_window: u64,
@@ -378,7 +378,7 @@ impl Link {
             if out.is_idle() {
                 continue;
             }
-            let rank = Lane::ALL.len() as u64 - lane as u64;
+            let rank = Lane::App as u64 - lane as u64;
             self.conn.set_send_window(self.send_window + rank * LANE_RESERVE);
             let bytes = out.flush(lane, &mut self.conn)?;
             if bytes > 0 {
@@ -450,7 +450,7 @@ impl Link {
         self.lanes_in[lane as usize] = None;
     }
 
-    pub(super) fn stream_headers(&mut self) -> &mut BTreeMap<StreamId, u8> {
+    pub(super) fn stream_headers(&mut self) -> &mut BTreeMap<StreamId, Vec<u8>> {
         &mut self.headers
     }
 

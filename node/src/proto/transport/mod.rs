@@ -156,12 +156,12 @@ impl Transport {
     /// Opens a stream to a member and sends `stream_type` as its first byte. Returns `None` if
     /// there is no link or no stream credit: try again after [`LinkEvent::Up`] or
     /// [`LinkEvent::Available`].
-    pub(crate) fn open_stream(&mut self, to: &MemberId, stream_type: u8) -> Option<StreamKey> {
+    pub(crate) fn open_stream(&mut self, to: &MemberId, header: Vec<u8>) -> Option<StreamKey> {
         let link = self.link_to(to)?;
         let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
         let key = StreamKey::new(link, id);
         let mut stream = self.stream(key);
-        stream.set_header(stream_type);
+        stream.set_header(header);
         // Any error is reported again by the next write.
         let _ = stream.write(&[]);
         Some(key)

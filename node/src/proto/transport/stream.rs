@@ -103,8 +103,9 @@ impl<'a> Stream<'a> {
         read.flatten().unwrap_or(Read::Reset(Reset::Dropped))
     }
 
-    /// Sets a byte to send before the next write: the stream's type, or the status of a response.
-    pub(crate) fn set_header(&mut self, header: u8) {
+    /// Sets the bytes to send before the next write: the stream's type and name, or the status of a
+    /// response.
+    pub(crate) fn set_header(&mut self, header: Vec<u8>) {
         if let Some(link) = self.connections.by_key(self.key.link) {
             link.stream_headers().insert(self.key.id, header);
         }
@@ -157,11 +158,16 @@ impl<'a> Stream<'a> {
     ) -> Result<usize, Reset> {
         let id = self.key.id;
         let written = self.connections.update(self.key.link, |link| {
-            if let Some(&header) = link.stream_headers().get(&id) {
-                if link.quic().send_stream(id).write(&[header])? == 0 {
-                    return Ok(0);
-                }
-                link.stream_headers().remove(&id);
+            while let Some(header) = link.stream_headers().get(&id).cloned() {
+                match link.quic().send_stream(id).write(&header)? {
+                    0 => return Ok(0),
+                    len if len == header.len() => link.stream_headers().remove(&id),
+                    len => link.stream_headers().insert(id, header[len..].to_vec()),
+                };
+            }
+            // quinn checks for a full send window first, which would hide a cancellation.
+            if let Ok(Some(code)) = link.quic().send_stream(id).stopped() {
+                return Err(WriteError::Stopped(code));
             }
             write(link.quic().send_stream(id))
         });

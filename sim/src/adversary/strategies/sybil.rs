@@ -70,6 +70,8 @@ impl Sybil {
                 mask: Mask::all(ctx.params.rings),
                 addrs: Vec::new(),
                 tags: Vec::new(),
+                run: None,
+                values: None,
             };
             Some(Bundle::of(id).certificate(&certificate).note(&fields.sign(ctx.params, &mut key)))
         };

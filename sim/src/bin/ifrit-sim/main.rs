@@ -10,14 +10,15 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  ifrit-sim run sim/scenarios/liar.toml
-  ifrit-sim run sim/scenarios/crash.toml --members 100 --seed 7 --json
-  ifrit-sim run sim/scenarios/liar.toml --seed 1 --report liar.html
+  ifrit-sim list
+  ifrit-sim run liar
+  ifrit-sim run my-scenario.toml --members 100 --seed 7 --json
+  ifrit-sim run liar --seed 1 --report liar.html
   ifrit-sim sweep sim/scenarios/*.toml --seeds 256 --members 20
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl
   ifrit-sim search --for 5m --seed 1
   ifrit-sim replay member.trace
-  ifrit-sim shrink sim/scenarios/liar.toml --seed 7 --out small.toml
+  ifrit-sim shrink my-scenario.toml --seed 7 --out small.toml
   ifrit-sim compare before.jsonl after.jsonl
 
 Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
@@ -33,13 +34,15 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List the bundled scenarios and the adversary strategies
+    List(commands::list::Args),
     /// Run one scenario with each of its seeds
     Run(commands::run::Args),
     /// Run scenarios with many seeds, and print the worst results
     Sweep(commands::sweep::Args),
     /// Search for attacks that remove a correct member
     Search(commands::search::Args),
-    /// Replay a recorded run and report the first divergence
+    /// Replay a recorded run and report the first divergence, or run a scenario
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),
@@ -51,6 +54,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Cli::parse().command {
+        Command::List(args) => commands::list::run(&args),
         Command::Run(args) => commands::run::run(&args),
         Command::Sweep(args) => commands::sweep::run(&args),
         Command::Search(args) => commands::search::run(&args),

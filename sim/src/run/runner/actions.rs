@@ -147,6 +147,17 @@ impl Runner<'_> {
                 }
                 members
             }
+            Action::Send { members, to, bytes, count } => {
+                // Sending is not a disturbance, so both sides stay eligible for other actions.
+                let chooser = self.chooser.clone();
+                let (members, to) =
+                    (self.choose(members, occurrence, 0)?, self.choose(to, occurrence, 1)?);
+                self.chooser = chooser;
+                for pair in members.iter().flat_map(|from| to.iter().map(|to| (*from, *to))) {
+                    self.messages.send(&mut self.state.world, pair, *bytes, *count);
+                }
+                members
+            }
             Action::Publish { members, bytes } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let value = vec![occurrence.nth as u8; *bytes as usize];

@@ -9,6 +9,7 @@ use super::{
     expectations::{Extra, evaluate},
     expected_views::Expected,
     held_out::HeldOutCounter,
+    messages::Messages,
     meter::{Meter, peak_rss_bytes},
     outcome::round,
     selector::Chooser,
@@ -84,6 +85,7 @@ pub(super) struct Runner<'a> {
     origin: Mono,
     scheduled: Queue<Scheduled>,
     chooser: Chooser,
+    messages: Messages,
     disturbances: Disturbances,
     expected: Expected,
     stats: Stats,
@@ -112,7 +114,7 @@ impl<'a> Runner<'a> {
         let rng = CounterRng::new(seed);
         let occurrences = timeline::occurrences(scenario, rng);
         let newcomers = timeline::newcomers(scenario, &occurrences);
-        let world = scenario.world(seed, newcomers);
+        let world = scenario.world(seed, newcomers)?;
         let (members, origin, params) = (world.len(), world.now(), world.params());
         let mut scheduled = Queue::default();
         for occurrence in &occurrences {
@@ -127,7 +129,8 @@ impl<'a> Runner<'a> {
             seed,
             origin,
             scheduled,
-            chooser: Chooser::new(rng, members),
+            chooser: Chooser::new(rng, members).reserving(scenario),
+            messages: Messages::default(),
             disturbances: Disturbances::new(
                 scenario.links.latency,
                 scenario.links.loss,
@@ -283,6 +286,14 @@ impl<'a> Runner<'a> {
             | Notification::Left { .. }
             | Notification::Expired { .. }
             | Notification::Revoked { .. } => false,
+            Notification::Message { from, bytes } => {
+                let from = self.state.world.index(from);
+                return self.messages.on_delivered((from, observed.observer), bytes);
+            }
+            Notification::Sent { to, .. } => {
+                let pair = (observed.observer, self.state.world.index(to));
+                return self.messages.resume(&mut self.state.world, pair);
+            }
             Notification::Joined { .. } => {
                 return self.stats.on_join(observed.observer, observed.at);
             }
@@ -309,6 +320,7 @@ impl<'a> Runner<'a> {
     }
 
     fn every_second(&mut self) {
+        self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
         self.held_out.sample(&self.state.snapshot());
         self.check_invariants(|invariant, snapshot, findings| {
@@ -426,6 +438,7 @@ impl<'a> Runner<'a> {
         let extra = Extra {
             until: self.scenario.until,
             calm: truth.last_disturbance.since(self.origin),
+            messages: self.messages.totals,
             unnoticed: self.stats.unnoticed(truth, now),
             bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
         };

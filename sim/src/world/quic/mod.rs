@@ -8,7 +8,7 @@ use super::{
     disk::{DiskWrite, Records},
 };
 use core::net::SocketAddr;
-use ifrit_core::{ConfigError, Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
+use ifrit_core::{Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
@@ -92,9 +92,9 @@ impl QuicNode {
     ) -> Option<Self> {
         let provider = Arc::new(tls::provider());
         match tls_rng.scope(|| Node::with_provider(config, origin, now, provider)) {
-            Err(NodeError::Config(ConfigError::Revoked(_))) => None,
+            Err(NodeError::Config(error)) if super::state_machine::is_refusal(&error) => None,
             node => {
-                let node = node.expect("simulated identities and clocks are valid");
+                let node = node.expect("simulated configuration is valid");
                 Some(Self { node, tls_rng, sent: BTreeMap::new(), events: Vec::new() })
             }
         }
@@ -159,13 +159,20 @@ impl QuicNode {
                 // The world supplies each incarnation with the most recently renewed certificate.
                 Output::Persist { .. } => continue,
                 Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
+                Output::Notify(NodeEvent::Message { from, body }) => {
+                    return Step::Notify(Notification::Message { from, bytes: body[..].into() });
+                }
+                Output::Notify(NodeEvent::Sent { to, token, result }) => {
+                    return Step::Notify(Notification::Sent { to, token, result });
+                }
+                Output::Ca(_) => unreachable!("simulated nodes are configured without a CA"),
                 Output::Notify(event) => {
                     self.events.push(event);
                     continue;
                 }
                 Output::Wait { until, .. } => return Step::Wait { until },
             };
-            self.node.handle(now, Input::Resolved { seed, addrs: addr.as_slice() }).ok();
+            self.node.handle(now, Input::Resolved { seed, addrs: Vec::from_iter(addr) }).ok();
         }
     }
 }

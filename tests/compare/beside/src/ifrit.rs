@@ -53,7 +53,7 @@ pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
                 }
             }
             Some(command) = commands.recv() => match command.split_once(' ') {
-                Some((key, value)) => client.values().set(key, value).await?,
+                Some((key, value)) => _ = client.values().set(key, value).await?,
                 None => lie(&client, &dir).await?,
             }
         }

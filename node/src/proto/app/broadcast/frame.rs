@@ -15,6 +15,8 @@ const TAG_PULL: u8 = 3;
 const TAG_AGAIN: u8 = 4;
 const TAG_TIPS: u8 = 5;
 const TAG_UNKNOWN: u8 = 6;
+const TAG_CONFIRM: u8 = 7;
+const TAG_DELIVERED: u8 = 8;
 
 const HEADER_LEN: usize = 5;
 
@@ -35,6 +37,10 @@ pub(crate) enum RelayFrame {
     Tips(Vec<Tip>),
     /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
+    /// Asks how far the receiver has delivered a run of the sender, which is about to stop.
+    Confirm { run: u64 },
+    /// Responds to [`RelayFrame::Confirm`] with the next sequence number to be delivered.
+    Delivered { next: u64 },
 }
 
 /// Maximum number of tips per frame, chosen so that the frame fits in the same packet as a ping.
@@ -63,6 +69,8 @@ impl RelayFrame {
                 let numbers = [run_id.run, *from].map(u64::to_be_bytes).concat();
                 join(TAG_PULL, &[&run_id.author.0, &numbers, &count.to_be_bytes()])
             }
+            Self::Confirm { run } => join(TAG_CONFIRM, &[&run.to_be_bytes()]),
+            Self::Delivered { next } => join(TAG_DELIVERED, &[&next.to_be_bytes()]),
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
             Self::Unknown(tips) => join(TAG_UNKNOWN, &[tips.as_flattened()]),
@@ -78,6 +86,8 @@ impl RelayFrame {
             TAG_AGAIN => content.is_empty().then_some(Self::Again),
             TAG_TIPS => parse_tips(content).map(Self::Tips),
             TAG_UNKNOWN => parse_tips(content).map(Self::Unknown),
+            TAG_CONFIRM => parse_number(content).map(|run| Self::Confirm { run }),
+            TAG_DELIVERED => parse_number(content).map(|next| Self::Delivered { next }),
             _ => return Ok(None),
         };
         parsed.map(Some).ok_or(Malformed)
@@ -146,6 +156,10 @@ fn parse_pull(content: &[u8]) -> Option<RelayFrame> {
     let (from, rest) = rest.split_first_chunk()?;
     let count = u32::from_be_bytes(rest.try_into().ok()?);
     Some(RelayFrame::Pull { run_id, from: u64::from_be_bytes(*from), count })
+}
+
+fn parse_number(content: &[u8]) -> Option<u64> {
+    content.try_into().ok().map(u64::from_be_bytes)
 }
 
 fn parse_tips(content: &[u8]) -> Option<Vec<Tip>> {

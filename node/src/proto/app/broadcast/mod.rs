@@ -34,6 +34,7 @@
 //!
 //! This module is a sans-IO state machine that consumes and produces [`RelayFrame`]s.
 
+mod drain;
 mod fetch;
 mod frame;
 mod peer;
@@ -131,6 +132,11 @@ pub(crate) struct BroadcastState {
     delta: Duration,
     /// The local member's current run.
     local_run: Option<RunId>,
+    /// The position in the local run that each neighbour has confirmed, among those that were
+    /// asked.
+    confirmed: BTreeMap<MemberId, u64>,
+    /// The end of the range of local broadcasts sent to any neighbour, and when it was sent.
+    uploaded: (u64, Mono),
     store: MessageStore,
     fetches: BTreeMap<RunId, Fetch>,
     peers: BTreeMap<MemberId, PeerState>,
@@ -157,6 +163,8 @@ impl BroadcastState {
             me,
             delta: network.delta(),
             local_run: None,
+            confirmed: BTreeMap::new(),
+            uploaded: (0, Mono::default()),
             store: MessageStore::new(capacity),
             fetches: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -187,7 +195,7 @@ impl BroadcastState {
         &mut self,
         Now { mono: now, wall }: Now,
         run: u64,
-        bytes: &[u8],
+        (name, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
         validator: &impl Validator,
     ) -> Result<u64, Mono> {
@@ -200,8 +208,10 @@ impl BroadcastState {
         // Opening the run may end an earlier local run, but no broadcasts are lost.
         self.open(now, run_id);
         let sequence = self.store.range(run_id).0.end;
-        self.store
-            .append(now, BroadcastMessage::new(&self.network, run_id, sequence, wall, bytes, sign));
+        self.store.append(
+            now,
+            BroadcastMessage::new(&self.network, run_id, sequence, wall, (name, bytes), sign),
+        );
         self.announce(run_id, &Fetch::default(), validator);
         Ok(sequence)
     }
@@ -277,7 +287,12 @@ impl BroadcastState {
                 }
                 self.active.insert(from);
             }
+            RelayFrame::Confirm { run } => {
+                peer.run_to_confirm = Some(run);
+                self.active.insert(from);
+            }
             _ if peer.ignored_until.is_some() => {}
+            RelayFrame::Delivered { next } => self.on_confirmation(from, next),
             RelayFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.run_of(tip).is_none());
                 // On overflow, fall back to requesting all announcements.
@@ -360,6 +375,9 @@ impl BroadcastState {
                     tip,
                 });
             }
+            if peer.uploads.is_empty() && std::mem::take(&mut peer.needs_confirmation) {
+                return self.local_run.map(|RunId { run, .. }| RelayFrame::Confirm { run });
+            }
             let (run_id, sequence) = match peer.uploads.pop_front()? {
                 Upload::Body(run_id, sequence) => (run_id, sequence),
                 Upload::Range(run_id) => {
@@ -375,6 +393,9 @@ impl BroadcastState {
             };
             match self.store.get(run_id, sequence) {
                 Some(message) => {
+                    if self.local_run == Some(run_id) && sequence >= self.uploaded.0 {
+                        self.uploaded = (sequence + 1, now);
+                    }
                     peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
                     return Some(RelayFrame::Body(message.signed().bytes().to_vec()));
                 }
@@ -395,6 +416,10 @@ impl BroadcastState {
         let peer = self.peers.get_mut(to)?;
         if std::mem::take(&mut peer.needs_resync) {
             return Some(RelayFrame::Again);
+        }
+        if let Some(run) = peer.run_to_confirm.take() {
+            let next = self.store.next(RunId { author: *to, run }).unwrap_or(0);
+            return Some(RelayFrame::Delivered { next });
         }
         if !peer.unknown.is_empty() {
             return Some(RelayFrame::Unknown(std::mem::take(&mut peer.unknown)));

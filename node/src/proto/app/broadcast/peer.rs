@@ -82,6 +82,10 @@ pub(super) struct PeerState {
     /// Earliest time at which all announcements may be resent to the peer.
     pub(super) resend_at: Mono,
     pub(super) is_resend_pending: bool,
+    /// Whether to ask the peer how far it has delivered the local member's run.
+    pub(super) needs_confirmation: bool,
+    /// The peer's run whose delivery position it has asked for.
+    pub(super) run_to_confirm: Option<u64>,
 }
 
 impl PeerState {
@@ -105,6 +109,8 @@ impl PeerState {
             ignore_backoff: BROADCAST_PENALTY,
             resend_at: Mono::default(),
             is_resend_pending: false,
+            needs_confirmation: false,
+            run_to_confirm: None,
         }
     }
 

@@ -20,6 +20,7 @@ use crate::{
         offenders::Offence,
         transport::{LinkKey, Read, Reset, StreamKey},
     },
+    types::name::Name,
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -29,6 +30,20 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+
+/// Interval at which a draining node asks its neighbours to confirm its broadcasts.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The state of a relay whose node is about to stop.
+#[derive(Debug)]
+struct Draining {
+    /// Delivery positions when draining began. Later broadcasts are relayed but not delivered, so
+    /// that the next run delivers them instead.
+    delivered: Vec<u8>,
+    /// Number of local broadcasts that need no confirmation.
+    settled: u64,
+    confirm_at: Mono,
+}
 
 /// One direction of a relay stream.
 #[derive(Debug, Default)]
@@ -61,6 +76,7 @@ pub(crate) struct Relay {
     /// Ring neighbours as of the last refresh.
     ring_neighbours: BTreeSet<MemberId>,
     refresh_at: Mono,
+    draining: Option<Draining>,
     signer: AppSigner,
     delta: Duration,
 }
@@ -74,6 +90,7 @@ impl Relay {
             banned: BTreeMap::new(),
             ring_neighbours: BTreeSet::new(),
             refresh_at: Mono::default(),
+            draining: None,
             delta: signer.network().delta(),
             signer,
         }
@@ -119,11 +136,39 @@ impl Relay {
 
     /// Returns the time at which [`Relay::wake`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.broadcasts.deadline()
+        let confirm_at = self.draining.as_ref().map(|draining| draining.confirm_at);
+        self.broadcasts.deadline().into_iter().chain(confirm_at).min()
+    }
+
+    /// Stops delivering broadcasts, and starts asking neighbours to confirm the local ones.
+    pub(crate) fn drain(&mut self, io: &mut Io<'_>) {
+        self.draining = Some(Draining {
+            delivered: self.delivered(),
+            settled: self.broadcasts.settled(io.now.mono),
+            confirm_at: io.now.mono,
+        });
+        self.wake(io);
+    }
+
+    /// Returns the encoded positions up to which broadcasts have been delivered.
+    pub(crate) fn delivered(&self) -> Vec<u8> {
+        self.draining
+            .as_ref()
+            .map_or_else(|| self.broadcasts.positions(), |draining| draining.delivered.clone())
+    }
+
+    pub(crate) fn unconfirmed(&self, neighbours: usize) -> usize {
+        let settled = self.draining.as_ref().map_or(0, |draining| draining.settled);
+        self.broadcasts.unconfirmed(settled, neighbours)
     }
 
     /// Broadcasts `bytes` to all members.
-    pub(crate) fn publish(&mut self, io: &mut Io<'_>, bytes: &[u8]) -> Result<u64, BroadcastError> {
+    pub(crate) fn publish(
+        &mut self,
+        io: &mut Io<'_>,
+        name: &Name,
+        bytes: &[u8],
+    ) -> Result<u64, BroadcastError> {
         if bytes.len() > BROADCAST_MAX {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
@@ -133,7 +178,7 @@ impl Relay {
         let published = self.broadcasts.publish(
             io.now,
             io.view.epoch().saturating_add(1),
-            bytes,
+            (name.as_str(), bytes),
             sign,
             &validator,
         );
@@ -146,6 +191,12 @@ impl Relay {
             self.refresh_neighbours(io);
         }
         self.broadcasts.wake(io.now.mono, &self.validator(io));
+        if let Some(draining) =
+            self.draining.as_mut().filter(|draining| draining.confirm_at <= io.now.mono)
+        {
+            draining.confirm_at = io.now.mono + CONFIRM_INTERVAL;
+            self.broadcasts.request_confirmations();
+        }
         self.flush(io);
     }
 
@@ -269,8 +320,9 @@ impl Relay {
         };
         let now = io.now.mono;
         let content = || broadcasts.next_content(now, &to);
-        let content_result =
-            write(own, io, content, |io| io.open_stream(to, stream_type::RELAY, Owner::Relay(to)));
+        let content_result = write(own, io, content, |io| {
+            io.open_stream(to, vec![stream_type::RELAY], Owner::Relay(to))
+        });
         // Requests refer to announcements on the neighbour's stream, so there are none until that
         // stream exists.
         let request_result = write(theirs, io, || broadcasts.next_pull(&to), |_| None);
@@ -285,7 +337,9 @@ impl Relay {
             self.flush_to(to, io);
         }
         while let Some(event) = self.broadcasts.next_event() {
-            emit_event(event, io);
+            if self.draining.is_none() {
+                emit_event(event, io);
+            }
         }
     }
 
@@ -338,6 +392,7 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
                 author: run_id.author,
                 run: run_id.run,
                 sequence,
+                name: Name::new(message.name()).unwrap_or_default(),
                 body,
             })
         }

@@ -175,6 +175,31 @@ impl MessageStore {
         self.author(now, run_id.author).runs.entry(run_id.run).or_default().next = next;
     }
 
+    /// Encodes each run as its author, then the author's floor, the run number and the next
+    /// sequence number (u64, big-endian).
+    pub(super) fn positions(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for (id, author) in &self.authors {
+            for (number, run) in &author.runs {
+                out.extend(id.0);
+                out.extend([author.floor, *number, run.next].map(u64::to_be_bytes).as_flattened());
+            }
+        }
+        out
+    }
+
+    pub(super) fn restore(&mut self, now: Mono, mut positions: &[u8]) {
+        while let Some((id, rest)) = positions.split_first_chunk()
+            && let ([floor, run, next, ..], _) = rest.as_chunks()
+        {
+            let [floor, run, next] = [*floor, *run, *next].map(u64::from_be_bytes);
+            let author = MemberId(*id);
+            self.skip(now, RunId { author, run }, next);
+            self.author(now, author).floor = floor;
+            positions = &rest[3 * size_of::<u64>()..];
+        }
+    }
+
     pub(super) fn is_equivocated(&self, run_id: RunId) -> bool {
         self.run(run_id).is_some_and(|run| run.equivocated)
     }

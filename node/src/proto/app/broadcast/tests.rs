@@ -219,7 +219,7 @@ fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
     let run_id = RunId { author: id(7), run: 1 };
     let signed_message = |text: &[u8]| {
-        BroadcastMessage::new(&network(), run_id, 0, Wall(0), text, |body| sign(id(7), body))
+        BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", text), |body| sign(id(7), body))
     };
     // The author sends different bodies to the two ends of the line.
     for (n, text) in [(0, b"one"), (2, b"two")] {
@@ -257,7 +257,7 @@ fn store_respects_configured_capacity() {
                 let body = |body: &[u8]| sign(id(author), body);
                 state.store.append(
                     Mono(0),
-                    BroadcastMessage::new(&network(), run_id, n, Wall(0), &[7; 1000], body),
+                    BroadcastMessage::new(&network(), run_id, n, Wall(0), ("", &[7; 1000]), body),
                 );
             }
         }
@@ -275,9 +275,10 @@ fn offer_overflow_triggers_resync() {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
             let run_id = RunId { author: id(author), run };
             state.open(net.now, run_id);
-            let message = BroadcastMessage::new(&network(), run_id, 0, Wall(0), b"x", |body| {
-                sign(id(author), body)
-            });
+            let message =
+                BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", b"x"), |body| {
+                    sign(id(author), body)
+                });
             state.store.append(net.now, message);
         }
     }
@@ -305,7 +306,7 @@ fn hostile() -> impl Strategy<Value = RelayFrame> {
         .prop_map(|(run_id, from, count)| RelayFrame::Pull { run_id, from, count });
     let body = (run_id, 0..100u64, any::<bool>()).prop_map(|(run_id, sequence, is_valid)| {
         let message =
-            BroadcastMessage::new(&network(), run_id, sequence, Wall(0), b"text", |body| {
+            BroadcastMessage::new(&network(), run_id, sequence, Wall(0), ("", b"text"), |body| {
                 if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
             });
         RelayFrame::Body(message.signed().bytes().to_vec())

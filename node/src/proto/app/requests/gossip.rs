@@ -1,10 +1,13 @@
 //! Application gossip: periodically sends a payload to two neighbours and collects their replies.
 //!
 //! Each exchange is a request with a dedicated stream type and counts towards the request quotas.
-//! An exchange is dropped if no reply arrives within one period.
+//! An exchange is dropped if no reply arrives within one period, or Δ if that is longer.
 
 use super::outgoing::OutgoingRequests;
-use crate::{limits::GOSSIP_MAX, proto::app::io::Io};
+use crate::{
+    limits::{GOSSIP_INTERVAL_MIN, GOSSIP_MAX},
+    proto::app::io::Io,
+};
 use bytes::Bytes;
 use ifrit_core::{Mono, params::NetworkParams};
 use std::time::Duration;
@@ -12,10 +15,10 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Gossip {
     content: Option<Bytes>,
-    /// Interval between rounds. Equal to Δ, the time a note update takes to propagate. A shorter
-    /// period would cost more than the membership protocol itself; a longer one would slow down
-    /// applications that rely on gossip.
+    /// Interval between rounds.
     period: Duration,
+    /// Time to wait for a reply: one period, but at least Δ.
+    timeout: Duration,
     due: Mono,
     /// Ring to use in the next round.
     ring: u8,
@@ -23,9 +26,12 @@ pub(crate) struct Gossip {
 }
 
 impl Gossip {
-    pub(crate) fn new(network: &NetworkParams) -> Self {
-        let period = network.delta();
-        Self { content: None, period, due: Mono::default(), ring: 0, rings: network.rings }
+    /// The interval defaults to Δ, the time a note update takes to propagate. A shorter one costs
+    /// more than the membership protocol itself.
+    pub(crate) fn new(network: &NetworkParams, interval: Option<Duration>) -> Self {
+        let period = interval.unwrap_or_else(|| network.delta()).max(GOSSIP_INTERVAL_MIN);
+        let timeout = period.max(network.delta());
+        Self { content: None, period, timeout, due: Mono::default(), ring: 0, rings: network.rings }
     }
 
     /// Sets the content; `None` stops gossiping. Returns `false` if the content is too large.
@@ -50,7 +56,7 @@ impl Gossip {
         }
         for neighbour in io.view.ring_neighbours(self.ring) {
             if io.transport.is_up(&neighbour) {
-                outgoing.gossip(neighbour, content.clone(), self.period, io);
+                outgoing.gossip(neighbour, content.clone(), self.timeout, io);
             }
         }
         self.due = io.now.mono + self.period;

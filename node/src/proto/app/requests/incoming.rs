@@ -1,4 +1,7 @@
 //! Incoming requests.
+//!
+//! A peer that reads its responses slowly gets back-pressure. Beyond [`RESPONSE_BYTES_PER_PEER`],
+//! its responses are queued, and its new requests are deferred until that queue is empty.
 
 use super::{Purpose, ledger::Ledger};
 use crate::{
@@ -7,22 +10,27 @@ use crate::{
         app::{
             api::{Failure, RequestToken},
             event::NodeEvent,
-            io::{Io, Owner, StreamTable},
+            io::{Io, Owner},
             stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
         },
-        transport::{Read, Reset, StreamKey},
+        transport::{LinkKey, Read, Reset, StreamKey},
     },
+    types::name::Name,
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 enum State {
     /// The body is being received. Holds the bytes read so far.
     Receiving(Vec<u8>),
+    /// The body is complete, but the peer's earlier responses are still queued.
+    Deferred(Bytes),
     /// The application is preparing the response.
     Handling,
+    /// The response, a header byte followed by `rest`, is waiting for earlier ones to be sent.
+    Queued { status: u8, rest: Bytes },
     /// The response is being sent: a header byte followed by `rest`.
     Responding { rest: Bytes, written: usize },
 }
@@ -31,12 +39,11 @@ enum State {
 struct IncomingRequest {
     from: MemberId,
     purpose: Purpose,
+    name: Name,
     stream: StreamKey,
     state: State,
-    /// Request bytes charged to the peer. Once a response is queued, the peer is charged
-    /// `response_bytes` instead.
+    /// Request bytes charged to the peer, until the response is being sent.
     bytes: usize,
-    response_bytes: usize,
 }
 
 /// Resources used by one peer's requests.
@@ -44,6 +51,8 @@ struct IncomingRequest {
 struct PeerUsage {
     requests: usize,
     bytes: usize,
+    deferred: BTreeSet<RequestToken>,
+    queued: BTreeSet<RequestToken>,
 }
 
 /// All incoming requests in progress.
@@ -58,6 +67,12 @@ pub(crate) struct IncomingRequests {
     receiving: Ledger<RequestToken>,
     /// Bytes of responses being sent.
     responses: Ledger<RequestToken>,
+    /// Bytes of queued responses.
+    queued: Ledger<RequestToken>,
+    /// Streams whose response is written but not yet acknowledged.
+    unacknowledged: BTreeSet<StreamKey>,
+    /// Peers whose queue may be able to advance.
+    unblocked: BTreeSet<MemberId>,
 }
 
 impl IncomingRequests {
@@ -93,32 +108,22 @@ impl IncomingRequests {
         }
     }
 
-    /// Releases the request's bytes and charges the peer for the response instead. Returns `false`
-    /// if the peer has too much unread response data.
-    fn charge_response(&mut self, token: RequestToken, bytes: usize) -> bool {
-        let Some(request) = self.requests.get_mut(&token) else { return false };
-        let (peer_bytes, total_bytes) =
-            (self.responses.usage(&request.from), self.responses.total());
-        if peer_bytes + bytes > RESPONSE_BYTES_PER_PEER || total_bytes + bytes > REQUEST_BYTES_TOTAL
-        {
-            return false;
-        }
-        let released = std::mem::take(&mut request.bytes);
-        self.usage.entry(request.from).or_default().bytes -= released;
-        self.bytes -= released;
-        self.responses.set(request.from, token, 0, bytes);
-        request.response_bytes = bytes;
-        true
-    }
-
     fn remove(&mut self, token: RequestToken) -> Option<IncomingRequest> {
         let request = self.requests.remove(&token)?;
         self.bytes -= request.bytes;
-        if let State::Receiving(_) = request.state {
-            self.receiving.set(request.from, token, request.bytes, 0);
+        let from = request.from;
+        match &request.state {
+            State::Receiving(_) => self.receiving.set(from, token, request.bytes, 0),
+            State::Queued { rest, .. } => self.queued.set(from, token, 1 + rest.len(), 0),
+            State::Responding { rest, .. } => self.responses.set(from, token, 1 + rest.len(), 0),
+            State::Deferred(_) | State::Handling => {}
         }
-        self.responses.set(request.from, token, request.response_bytes, 0);
-        if let Some(usage) = self.usage.get_mut(&request.from) {
+        if let Some(usage) = self.usage.get_mut(&from) {
+            if !usage.queued.is_empty() {
+                self.unblocked.insert(from);
+            }
+            usage.deferred.remove(&token);
+            usage.queued.remove(&token);
             usage.bytes -= request.bytes;
             usage.requests -= 1;
             if usage.requests == 0 {
@@ -133,7 +138,7 @@ impl IncomingRequests {
         &mut self,
         stream: StreamKey,
         from: MemberId,
-        purpose: Purpose,
+        (purpose, name): (Purpose, Name),
         io: &mut Io<'_>,
     ) -> Option<Owner> {
         let open = self.usage.get(&from).map_or(0, |usage| usage.requests);
@@ -147,10 +152,10 @@ impl IncomingRequests {
         let request = IncomingRequest {
             from,
             purpose,
+            name,
             stream,
             state: State::Receiving(Vec::new()),
             bytes: 0,
-            response_bytes: 0,
         };
         self.requests.insert(token, request);
         Some(Owner::In(token))
@@ -165,7 +170,7 @@ impl IncomingRequests {
         io: &mut Io<'_>,
     ) -> usize {
         let Some(from) = self.requests.get(&token).map(|request| request.from) else { return 0 };
-        self.evict_to_fit(&from, |incoming| (incoming.bytes, &incoming.receiving), budget, io);
+        self.evict_to_fit(&from, budget, io);
         // Read one byte past the limit to detect an oversized body.
         let capacity = self.capacity(&from);
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
@@ -179,23 +184,12 @@ impl IncomingRequests {
             }
             Read::Finished if io.view.admits(&from) => {
                 let body = Bytes::from(std::mem::take(body));
-                request.state = State::Handling;
-                let purpose = request.purpose;
+                request.state = State::Deferred(body);
                 self.mark_received(token);
-                tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
-                match purpose {
-                    Purpose::Request => {
-                        io.events.push_back(NodeEvent::Request { token, from, body })
-                    }
-                    Purpose::Gossip => {
-                        io.events.push_back(NodeEvent::Gossip { token, from, content: body });
-                    }
-                    Purpose::Echo => {
-                        self.respond(token, Ok(body), io);
-                        return 0;
-                    }
+                match self.usage.get_mut(&from).filter(|usage| !usage.queued.is_empty()) {
+                    Some(usage) => _ = usage.deferred.insert(token),
+                    None => self.dispatch(token, io),
                 }
-                io.counters.requests_in += 1;
             }
             Read::Bytes(_) | Read::Finished => self.refuse(token, io),
             Read::Reset(_) => self.abandon(token, Reset::Dropped, io),
@@ -204,62 +198,133 @@ impl IncomingRequests {
         0
     }
 
-    /// Sends the response to a request. Does nothing if the requester is gone or a response has
-    /// already been sent.
+    /// Passes a complete request to the application.
+    fn dispatch(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&token) else { return };
+        let State::Deferred(body) = std::mem::replace(&mut request.state, State::Handling) else {
+            return;
+        };
+        let (from, purpose, name) =
+            (request.from, request.purpose, std::mem::take(&mut request.name));
+        tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
+        io.events.push_back(match purpose {
+            Purpose::Request => NodeEvent::Request { token, from, name, body },
+            Purpose::Gossip => NodeEvent::Gossip { token, from, content: body },
+            Purpose::Echo => return self.respond(token, Ok(body), io),
+        });
+        io.counters.requests_in += 1;
+    }
+
+    /// Sends or queues the response to a request. Does nothing if the requester is gone or a
+    /// response has already been sent.
     pub(crate) fn respond(
         &mut self,
         token: RequestToken,
         response: Result<Bytes, Failure>,
         io: &mut Io<'_>,
     ) {
-        let Some(request) = self.requests.get(&token) else { return };
-        if !matches!(request.state, State::Handling) {
-            return;
-        }
-        let (from, (first, rest)) = (request.from, encode(response));
+        let is_handling = |request: &&mut IncomingRequest| matches!(request.state, State::Handling);
+        let Some(request) = self.requests.get_mut(&token).filter(is_handling) else { return };
+        let (from, (status, rest)) = (request.from, encode(response));
         let bytes = 1 + rest.len();
-        self.evict_to_fit(
-            &from,
-            |incoming| (incoming.responses.total(), &incoming.responses),
-            bytes,
-            io,
-        );
-        if !self.charge_response(token, bytes) {
-            return self.refuse(token, io);
+        let is_next = self.usage.get(&from).is_none_or(|usage| usage.queued.is_empty());
+        if is_next && self.responses.usage(&from) + bytes <= RESPONSE_BYTES_PER_PEER {
+            self.transmit(token, status, rest, io);
+        } else {
+            request.state = State::Queued { status, rest };
+            self.queued.set(from, token, 0, bytes);
+            self.usage.entry(from).or_default().queued.insert(token);
         }
-        if let Some(request) = self.requests.get_mut(&token) {
-            request.state = State::Responding { rest, written: 0 };
-            io.transport.stream(request.stream).set_header(first);
+        while self.queued.total() + self.responses.total() > RESPONSE_QUEUE_BYTES
+            && let Some((_, largest)) = self.queued.largest().or_else(|| self.responses.largest())
+        {
+            self.refuse(largest, io);
         }
+    }
+
+    /// Starts sending a response, and charges the peer for it instead of the request.
+    fn transmit(&mut self, token: RequestToken, status: u8, rest: Bytes, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&token) else { return };
+        let (from, bytes) = (request.from, 1 + rest.len());
+        let released = std::mem::take(&mut request.bytes);
+        request.state = State::Responding { rest, written: 0 };
+        io.transport.stream(request.stream).set_header(vec![status]);
+        self.usage.entry(from).or_default().bytes -= released;
+        self.bytes -= released;
+        self.responses.set(from, token, 0, bytes);
         self.flush(token, io);
     }
 
-    /// If memory is exhausted, evicts the largest request or response of the peer with the most
-    /// buffered data. This prevents a few peers that never finish a request or never read a
-    /// response from locking out all other peers.
-    fn evict_to_fit(
-        &mut self,
-        from: &MemberId,
-        usage: impl Fn(&Self) -> (usize, &Ledger<RequestToken>),
-        bytes: usize,
-        io: &mut Io<'_>,
-    ) {
-        loop {
-            let (used, ledger) = usage(self);
-            let largest = ledger
-                .largest()
-                .filter(|(peer, _)| peer != from && used + bytes > REQUEST_BYTES_TOTAL);
-            let Some((_, token)) = largest.filter(|(_, token)| self.requests.contains_key(token))
-            else {
-                return;
-            };
+    /// Sends the queued responses that now fit. Once a peer has none left, passes its deferred
+    /// requests to the application.
+    pub(crate) fn advance_queues(&mut self, io: &mut Io<'_>) {
+        while let Some(peer) = self.unblocked.pop_first() {
+            while let Some(usage) = self.usage.get_mut(&peer) {
+                let Some(&token) = usage.queued.first() else {
+                    let Some(token) = usage.deferred.pop_first() else { break };
+                    self.dispatch(token, io);
+                    continue;
+                };
+                let Some(State::Queued { status, rest }) =
+                    self.requests.get(&token).map(|request| &request.state)
+                else {
+                    break;
+                };
+                if self.responses.usage(&peer) + 1 + rest.len() > RESPONSE_BYTES_PER_PEER {
+                    break;
+                }
+                usage.queued.remove(&token);
+                self.queued.set(peer, token, 1 + rest.len(), 0);
+                self.transmit(token, *status, rest.clone(), io);
+            }
+        }
+    }
+
+    /// If memory is exhausted, evicts the largest partial request of the peer with the most
+    /// buffered data. This prevents a few peers that never finish a request from locking out all
+    /// other peers.
+    fn evict_to_fit(&mut self, from: &MemberId, bytes: usize, io: &mut Io<'_>) {
+        while self.bytes + bytes > REQUEST_BYTES_TOTAL
+            && let Some((_, token)) = self.receiving.largest().filter(|(peer, _)| peer != from)
+        {
             self.refuse(token, io);
+        }
+    }
+
+    /// Returns the number of complete requests whose response has not been acknowledged.
+    pub(crate) fn unfinished(&self) -> usize {
+        let is_complete =
+            |request: &&IncomingRequest| !matches!(request.state, State::Receiving { .. });
+        self.requests.values().filter(is_complete).count() + self.unacknowledged.len()
+    }
+
+    /// Returns `true` if a request from `peer`, or its response, is in progress on `link`.
+    pub(crate) fn is_serving(&self, peer: &MemberId, link: LinkKey) -> bool {
+        self.usage.contains_key(peer)
+            || self.unacknowledged.range(StreamKey::all_of(link)).next().is_some()
+    }
+
+    /// Records that the requester has acknowledged a response, or has stopped reading it.
+    pub(crate) fn on_delivered(&mut self, stream: StreamKey) {
+        self.unacknowledged.remove(&stream);
+    }
+
+    /// Stops waiting for acknowledgements on a link.
+    pub(crate) fn on_link_lost(&mut self, link: LinkKey) {
+        let lost: Vec<_> = self.unacknowledged.range(StreamKey::all_of(link)).copied().collect();
+        for stream in lost {
+            self.unacknowledged.remove(&stream);
         }
     }
 
     /// Returns the total size of the requests being received or handled.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    #[cfg(test)]
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queued.total()
     }
 
     #[cfg(test)]
@@ -289,27 +354,33 @@ impl IncomingRequests {
         }
         if *written == rest.len() && io.transport.stream(stream).is_header_sent() {
             io.transport.stream(stream).finish();
-            self.release(token, io.streams);
+            self.unacknowledged.insert(stream);
+            self.release(token, io);
         }
     }
 
+    /// Abandons a request because of a limit. `Refused` promises that no handler has run.
     fn refuse(&mut self, token: RequestToken, io: &mut Io<'_>) {
         tracing::debug!(?token, "refusing request: quota exceeded or requester not live");
         io.counters.requests_refused += 1;
-        self.abandon(token, Reset::Refused, io);
+        let state = self.requests.get(&token).map(|request| &request.state);
+        let has_run = !matches!(state, Some(State::Receiving(_) | State::Deferred(_)));
+        self.abandon(token, if has_run { Reset::Dropped } else { Reset::Refused }, io);
     }
 
     fn abandon(&mut self, token: RequestToken, reason: Reset, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get(&token) {
             io.transport.stream(request.stream).abandon(reason);
         }
-        self.release(token, io.streams);
+        self.release(token, io);
     }
 
     /// Removes a request and its stream table entry, regardless of how the request ended.
-    pub(crate) fn release(&mut self, token: RequestToken, streams: &mut StreamTable) {
-        if let Some(request) = self.remove(token) {
-            streams.remove(request.stream);
+    pub(crate) fn release(&mut self, token: RequestToken, io: &mut Io<'_>) {
+        let Some(request) = self.remove(token) else { return };
+        io.streams.remove(request.stream);
+        if let (State::Handling, Purpose::Request) = (request.state, request.purpose) {
+            io.events.push_back(NodeEvent::Cancelled { token });
         }
     }
 }

@@ -17,6 +17,7 @@
 mod gossip;
 mod incoming;
 mod ledger;
+mod local;
 mod outgoing;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,9 @@ mod tests;
 #[cfg(test)]
 pub(super) use self::incoming::encode as encode_response;
 pub use self::outgoing::{Requests, Target};
-pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
+pub(super) use self::{
+    gossip::Gossip, incoming::IncomingRequests, local::LocalRequests, outgoing::OutgoingRequests,
+};
 
 use super::stream_type;
 use crate::limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX};

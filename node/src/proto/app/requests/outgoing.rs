@@ -1,6 +1,6 @@
 //! Outgoing requests.
 
-use super::{Purpose, ledger::Ledger};
+use super::{LocalRequests, Purpose, ledger::Ledger};
 use crate::{
     limits::*,
     proto::{
@@ -10,10 +10,11 @@ use crate::{
             dials::{AddressError, LinkUse, Waiter},
             event::NodeEvent,
             io::{Io, Owner},
-            stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+            stream_type::{self, REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
         },
         transport::{Read, Reset, StreamKey},
     },
+    types::name::Name,
 };
 use bytes::{Buf, Bytes};
 use ifrit_core::{MemberId, Mono};
@@ -67,8 +68,20 @@ impl Requests<'_> {
     /// Sends a request, and dials the recipient if there is no link to it. Exactly one
     /// [`NodeEvent::Reply`] follows, within `timeout`.
     ///
-    /// `body` is limited to [`REQUEST_MAX`] bytes, or to [`ECHO_MAX`] for [`Target::Echo`].
+    /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
+    /// [`ECHO_MAX`] for [`Target::Echo`].
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
+        self.send_named(to, Name::default(), body, timeout)
+    }
+
+    /// Like [`Requests::send`], but addressed to a name on the recipient.
+    pub fn send_named(
+        &mut self,
+        to: impl Into<Target>,
+        name: Name,
+        body: Bytes,
+        timeout: Duration,
+    ) -> RequestId {
         let Session { parts, io } = &mut self.0;
         let to = match to.into() {
             Target::Addr(addr) => {
@@ -81,8 +94,12 @@ impl Requests<'_> {
         tracing::trace!(?id, ?to, len = body.len(), "sending request");
         let queued = if parts.is_closed {
             Err(RequestError::Cancelled)
+        } else if body.len() > purpose.max() {
+            Err(RequestError::TooLarge { limit: purpose.max() })
+        } else if to.member() == Some(io.transport.me()) {
+            parts.local_requests.send(id, (purpose, name), body, timeout, io)
         } else {
-            parts.outgoing.enqueue(id, to, purpose, body, timeout, io)
+            parts.outgoing.enqueue(id, to, (purpose, name), body, timeout, io)
         };
         if let Err(error) = queued {
             io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
@@ -94,6 +111,7 @@ impl Requests<'_> {
 
     /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
     pub fn cancel(&mut self, id: RequestId) {
+        self.0.parts.local_requests.fail(id, RequestError::Cancelled, &mut self.0.io);
         self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
         self.0.open_ready();
     }
@@ -101,7 +119,11 @@ impl Requests<'_> {
     /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
     /// already sent.
     pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
-        self.0.parts.incoming.respond(token, response, &mut self.0.io);
+        let Session { parts, io } = &mut self.0;
+        match LocalRequests::request_of(token) {
+            Some(id) => parts.local_requests.respond(id, response, io),
+            None => parts.incoming.respond(token, response, io),
+        }
     }
 }
 
@@ -117,6 +139,7 @@ struct OutgoingRequest {
     /// Number of response bytes charged to the peer.
     charged: usize,
     purpose: Purpose,
+    name: Name,
     #[cfg(test)]
     is_last_byte_withheld: bool,
 }
@@ -178,18 +201,19 @@ impl OutgoingRequests {
         &mut self,
         id: RequestId,
         to: Target,
-        purpose: Purpose,
+        (purpose, name): (Purpose, Name),
         body: Bytes,
         timeout: Duration,
         io: &mut Io<'_>,
     ) -> Result<(), RequestError> {
-        if body.len() > purpose.max() {
-            return Err(RequestError::TooLarge { limit: purpose.max() });
-        }
         if self.requests.len() >= self.capacity || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
             return Err(RequestError::Busy);
         }
         match to {
+            // A ping is still sent, because it serves to check the membership verdict.
+            Target::Member(member) if io.view.is_gone(&member) => {
+                return Err(RequestError::Unreachable);
+            }
             Target::Member(member) | Target::Echo(member) => {
                 let addrs =
                     io.dials.admit(io.now, member, io.transport, io.view).map_err(|error| {
@@ -215,6 +239,7 @@ impl OutgoingRequests {
             response: Vec::new(),
             charged: 0,
             purpose,
+            name,
             #[cfg(test)]
             is_last_byte_withheld: false,
         };
@@ -231,15 +256,20 @@ impl OutgoingRequests {
         io: &mut Io<'_>,
     ) {
         let id = self.next_id();
-        if let Err(error) =
-            self.enqueue(id, Target::Member(to), Purpose::Gossip, content, timeout, io)
-        {
+        if let Err(error) = self.enqueue(
+            id,
+            Target::Member(to),
+            (Purpose::Gossip, Name::default()),
+            content,
+            timeout,
+            io,
+        ) {
             tracing::debug!(%to, %error, "skipping gossip");
         }
     }
 
     /// Sets the recipient of a request sent by address, once the member at that address is known
-    /// and connected. The recipient may be the local member.
+    /// and connected.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
@@ -254,8 +284,10 @@ impl OutgoingRequests {
 
     /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
-        let purpose = self.requests.get(&id).map_or(Purpose::Request, |request| request.purpose);
-        let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else {
+        let Some(request) = self.requests.get(&id) else { return false };
+        let (purpose, name) = (request.purpose, &request.name);
+        let header = stream_type::header(purpose.stream_type(), name);
+        let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else {
             return false;
         };
         io.dials.remove_waiter(&to, Waiter::Request(id));
@@ -319,13 +351,13 @@ impl OutgoingRequests {
                 self.charge_response(id, io);
                 return read;
             }
-            Read::Bytes(_) => self.end(id, Err(RequestError::too_large()), io),
+            Read::Bytes(_) => self.end(id, Err(RequestError::ResponseTooLarge), io),
             Read::Finished => {
                 let response = std::mem::take(&mut request.response);
                 self.end(id, parse(response.into()), io);
             }
             Read::Reset(Reset::Refused) => self.end(id, Err(RequestError::Refused), io),
-            Read::Reset(_) => self.end(id, Err(RequestError::Unreachable), io),
+            Read::Reset(_) => self.end(id, Err(RequestError::Lost), io),
             Read::Blocked => {}
         }
         0
@@ -341,11 +373,11 @@ impl OutgoingRequests {
         let before = std::mem::replace(&mut request.charged, request.response.len());
         self.responses.set(from, id, before, request.charged);
         if self.responses.usage(&from) > RESPONSE_BYTES_FROM_PEER {
-            self.end(id, Err(RequestError::Busy), io);
+            self.end(id, Err(RequestError::Lost), io);
         }
         while self.responses.total() > RESPONSE_BYTES_TOTAL {
             let Some((_, largest)) = self.responses.largest() else { return };
-            self.end(largest, Err(RequestError::Busy), io);
+            self.end(largest, Err(RequestError::Lost), io);
         }
     }
 
@@ -408,8 +440,8 @@ impl OutgoingRequests {
     }
 }
 
-/// Decodes a response. A malformed response is reported as [`RequestError::Unreachable`].
-fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
+/// Decodes a response. A malformed response is reported as [`RequestError::Lost`].
+pub(super) fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
     match response.first() {
         Some(&REPLY_BODY) => {
             response.advance(1);
@@ -421,9 +453,9 @@ fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
                 let text = String::from_utf8_lossy(text).into_owned();
                 Err(RequestError::Remote(Failure { code: u32::from_be_bytes(*code), text }))
             }
-            None => Err(RequestError::Unreachable),
+            None => Err(RequestError::Lost),
         },
-        Some(&REPLY_TOO_LARGE) => Err(RequestError::too_large()),
-        _ => Err(RequestError::Unreachable),
+        Some(&REPLY_TOO_LARGE) => Err(RequestError::ResponseTooLarge),
+        _ => Err(RequestError::Lost),
     }
 }

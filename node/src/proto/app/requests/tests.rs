@@ -24,7 +24,7 @@ fn respond(world: &mut World, n: u8, token: RequestToken, response: Result<Vec<u
 /// Returns the requests that member `n` has received.
 fn received(world: &mut World, n: u8) -> Vec<(RequestToken, MemberId, Vec<u8>)> {
     let request = |event: &NodeEvent| match event {
-        NodeEvent::Request { token, from, body } => Some((*token, *from, body.to_vec())),
+        NodeEvent::Request { token, from, body, .. } => Some((*token, *from, body.to_vec())),
         _ => None,
     };
     world.end(n).app_events.iter().filter_map(request).collect()
@@ -186,12 +186,15 @@ fn cancelled_request_is_dropped_on_both_sides() {
 fn oversized_bodies_are_never_sent() {
     let mut world = World::pair();
     let request = send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX + 1], LONG);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::too_large()));
+    assert_eq!(
+        wait_for_result(&mut world, 1, request),
+        Err(RequestError::TooLarge { limit: REQUEST_MAX })
+    );
     assert!(received(&mut world, 2).is_empty());
     let request = send_request(&mut world, 1, 2, b"?", LONG);
     let token = wait_for_request(&mut world, 2);
     respond(&mut world, 2, token, Ok(vec![0; REQUEST_MAX + 1]));
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::too_large()));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::ResponseTooLarge));
 }
 
 #[test]
@@ -245,7 +248,7 @@ fn lost_link_fails_pending_requests() {
     let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(300));
     wait_for_request(&mut world, 2);
     world.blackholed.insert(2);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Unreachable));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Lost));
 }
 
 #[test]
@@ -367,15 +370,15 @@ fn urgent_frames_overtake_requests() {
     assert!(received(&mut world, 2).len() < 8, "bulk data should still be in flight");
 }
 
-/// Makes members `first` to `last` send 20 requests each to member 2, then blackholes them so that
-/// the responses are never read.
-fn fill_with_unread_responses(world: &mut World, first: u8, last: u8) {
+/// Makes members `first` to `last` send `count` requests each to member 2, then blackholes them so
+/// that the responses are never read.
+fn fill_with_unread_responses(world: &mut World, first: u8, last: u8, count: usize) {
     for n in first..=last {
-        for _ in 0..20 {
+        for _ in 0..count {
             send_request(world, n, 2, b"much", LONG);
         }
     }
-    let expected = usize::from(last - first + 1) * 20;
+    let expected = usize::from(last - first + 1) * count;
     world.until(|world| received(world, 2).len() == expected);
     for n in first..=last {
         world.blackholed.insert(n);
@@ -388,7 +391,7 @@ fn fill_with_unread_responses(world: &mut World, first: u8, last: u8) {
 #[test]
 fn unread_responses_are_bounded_per_peer() {
     let mut world = World::new(3);
-    fill_with_unread_responses(&mut world, 3, 3);
+    fill_with_unread_responses(&mut world, 3, 3, 20);
     let (_, responses) = world.end(2).app.buffered_bytes();
     assert!(
         responses <= RESPONSE_BYTES_PER_PEER && responses > RESPONSE_BYTES_PER_PEER / 2,
@@ -399,10 +402,11 @@ fn unread_responses_are_bounded_per_peer() {
 #[test]
 fn unread_responses_do_not_starve_other_peers() {
     let mut world = World::new(8);
-    fill_with_unread_responses(&mut world, 3, 8);
-    let (_, responses) = world.end(2).app.buffered_bytes();
+    fill_with_unread_responses(&mut world, 3, 8, RESPONSE_QUEUE_BYTES / REQUEST_MAX / 5);
+    let incoming = &world.end(2).app.parts.incoming;
+    let responses = incoming.response_bytes() + incoming.queued_bytes();
     assert!(
-        responses <= REQUEST_BYTES_TOTAL && responses > REQUEST_BYTES_TOTAL - 2 * REQUEST_MAX,
+        responses <= RESPONSE_QUEUE_BYTES && responses > RESPONSE_QUEUE_BYTES - 2 * REQUEST_MAX,
         "{responses}"
     );
     world.end(2).app_events.clear();
@@ -460,7 +464,7 @@ fn incomplete_responses_are_bounded() {
     world.run(Duration::from_secs(1));
     let ended = requests
         .iter()
-        .filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Busy)]);
+        .filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Lost)]);
     assert!(ended.count() >= 3);
     let request = send_request(&mut world, 1, 3, b"one", LONG);
     let token = wait_for_request(&mut world, 3);

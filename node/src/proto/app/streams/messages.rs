@@ -20,6 +20,7 @@ use crate::{
         },
         transport::{Read, Reset, StreamKey},
     },
+    types::name::Name,
 };
 use bytes::Bytes;
 use ifrit_core::{MemberId, Mono};
@@ -50,6 +51,7 @@ enum HalfState {
 #[derive(Debug)]
 struct AppStream {
     peer: MemberId,
+    name: Name,
     /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
     initiator: LinkUse,
     /// The QUIC stream, or `None` while waiting for a link.
@@ -113,6 +115,7 @@ impl Messages {
         self.next += 1;
         let stream = AppStream {
             peer,
+            name: Name::default(),
             initiator,
             key,
             sending: HalfState::Open,
@@ -148,6 +151,7 @@ impl Messages {
     pub(crate) fn open(
         &mut self,
         to: MemberId,
+        name: Name,
         timeout: Duration,
         is_closed: bool,
         io: &mut Io<'_>,
@@ -167,7 +171,10 @@ impl Messages {
                 let id = self.add(to, LinkUse::LocalStream, None);
                 let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
                 self.deadlines.insert((deadline, id));
-                self.streams.entry(id).and_modify(|stream| stream.deadline = Some(deadline));
+                self.streams.entry(id).and_modify(|stream| {
+                    stream.deadline = Some(deadline);
+                    stream.name = name;
+                });
                 io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
                 id
             }
@@ -186,8 +193,9 @@ impl Messages {
     /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if
     /// there is no stream credit.
     pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
-        let owner = Owner::Messages(id);
-        let Some(key) = io.open_stream(to, stream_type::MESSAGES, owner) else { return false };
+        let Some(stream) = self.streams.get(&id) else { return false };
+        let header = stream_type::header(stream_type::MESSAGES, &stream.name);
+        let Some(key) = io.open_stream(to, header, Owner::Messages(id)) else { return false };
         io.dials.remove_waiter(&to, Waiter::Stream(id));
         io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
         if let Some(stream) = self.streams.get_mut(&id) {
@@ -216,6 +224,7 @@ impl Messages {
         &mut self,
         key: StreamKey,
         from: MemberId,
+        name: Name,
         io: &mut Io<'_>,
     ) -> Option<Owner> {
         if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
@@ -225,7 +234,7 @@ impl Messages {
         io.uses.begin(io.now, key.link, LinkUse::RemoteStream, io.transport);
         tracing::trace!(?id, %from, "accepted stream");
         io.counters.streams_in += 1;
-        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from }));
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, name }));
         Some(Owner::Messages(id))
     }
 
@@ -458,6 +467,32 @@ impl Messages {
         if self.remove(id).is_some() {
             io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
         }
+    }
+
+    /// Resets a stream whose peer is down, although its link is still open.
+    pub(crate) fn abort(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if let Some(key) = stream.key {
+            io.transport.stream(key).abandon(Reset::Dropped);
+        }
+        stream.sending = HalfState::Closed;
+        stream.receiving = HalfState::Closed;
+        self.remove_if_closed(id, io);
+        io.events
+            .push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Lost }));
+    }
+
+    /// Returns the number of incoming streams whose sending half is open, and of finished streams
+    /// whose data has not been acknowledged.
+    pub(crate) fn unfinished(&self) -> usize {
+        let is_unfinished = |stream: &&AppStream| match stream.sending {
+            HalfState::Open => {
+                stream.initiator == LinkUse::RemoteStream || stream.is_finish_pending
+            }
+            HalfState::Finishing => true,
+            HalfState::Closed => false,
+        };
+        self.streams.values().filter(is_unfinished).count()
     }
 
     /// Fails all streams that could not be opened before their deadline.

@@ -8,12 +8,13 @@
 
 mod credit;
 mod framing;
+mod local;
 mod messages;
 
 #[cfg(test)]
 pub(super) use self::credit::encode as encode_grant;
 pub use self::framing::{Received, Sent};
-pub(super) use self::{framing::Framing, messages::Messages};
+pub(super) use self::{framing::Framing, local::LocalStreams, messages::Messages};
 
 use super::{
     Session,
@@ -25,7 +26,8 @@ use bytes::Bytes;
 ///
 /// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving
 /// half ends when the peer finishes, or with [`stop`](Self::stop). The node drops the stream once
-/// both halves have ended. An open stream keeps its link alive, and ends if the link is lost.
+/// both halves have ended. An open stream keeps its link alive, and ends if the link is lost or
+/// the peer is down.
 #[derive(Debug)]
 pub struct Stream<'a> {
     pub(super) session: Session<'a>,
@@ -42,6 +44,9 @@ impl Stream<'_> {
     /// while the previous message is [pending](Sent::Pending). In both cases the stream remains
     /// usable. Any other error means that the sending half has ended.
     pub fn send(&mut self, message: Bytes) -> Result<Sent, StreamError> {
+        if LocalStreams::owns(self.id) {
+            return self.session.parts.local_streams.send(self.id, message, self.session.io.events);
+        }
         self.session.parts.framing.enqueue(self.id, message)?;
         self.flush()
     }
@@ -62,6 +67,9 @@ impl Stream<'_> {
     /// Fails if the peer has stopped reading or the sending half has ended.
     pub fn flush(&mut self) -> Result<Sent, StreamError> {
         let Session { parts, io } = &mut self.session;
+        if LocalStreams::owns(self.id) {
+            return parts.local_streams.flush(self.id);
+        }
         parts.framing.flush(self.id, &mut parts.messages, io)
     }
 
@@ -73,6 +81,9 @@ impl Stream<'_> {
     /// the message size limit, or if the receiving half has ended.
     pub fn recv(&mut self) -> Result<Received, StreamError> {
         let Session { parts, io } = &mut self.session;
+        if LocalStreams::owns(self.id) {
+            return parts.local_streams.recv(self.id, io.events);
+        }
         parts.framing.recv(self.id, self.budget, &mut parts.messages, io)
     }
 
@@ -84,6 +95,9 @@ impl Stream<'_> {
     /// peer has stopped reading or the sending half has ended.
     pub fn finish(&mut self) -> Result<(), StreamError> {
         let Session { parts, io } = &mut self.session;
+        if LocalStreams::owns(self.id) {
+            return parts.local_streams.finish(self.id, io.events);
+        }
         if parts.framing.is_sending(self.id) {
             return Err(StreamError::Busy);
         }
@@ -94,6 +108,9 @@ impl Stream<'_> {
     /// are lost.
     pub fn reset(&mut self, code: u32) {
         let Session { parts, io } = &mut self.session;
+        if LocalStreams::owns(self.id) {
+            return parts.local_streams.reset(self.id, code, io.events);
+        }
         parts.framing.drop_outgoing(self.id);
         parts.messages.reset(self.id, code, io);
     }
@@ -101,6 +118,9 @@ impl Stream<'_> {
     /// Aborts the receiving half with an error code for the peer.
     pub fn stop(&mut self, code: u32) {
         let Session { parts, io } = &mut self.session;
+        if LocalStreams::owns(self.id) {
+            return parts.local_streams.stop(self.id, code, io.events);
+        }
         parts.framing.drop_incoming(self.id);
         parts.messages.stop(self.id, code, io);
     }

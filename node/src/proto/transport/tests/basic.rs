@@ -32,7 +32,8 @@ fn frames_of_all_lanes_arrive_in_order() {
             world.frame(2, 1, lane, &[n; 3]);
         }
     }
-    world.until(|world| world.end(2).frames.len() == 150 && world.end(1).frames.len() == 150);
+    let count = 50 * Lane::ALL.len();
+    world.until(|world| world.end(2).frames.len() == count && world.end(1).frames.len() == count);
     for lane in Lane::ALL {
         let seen = world.end(2).frames.iter().filter(|frame| frame.lane == lane);
         let seen: Vec<_> = seen.map(|frame| (frame.from, frame.bytes.clone())).collect();

@@ -16,7 +16,7 @@ fn frames_arrive_in_order_under_loss() {
             world.frame(1, 2, lane, &[n; 500]);
         }
     }
-    world.until(|world| world.end(2).frames.len() == 600);
+    world.until(|world| world.end(2).frames.len() == 200 * Lane::ALL.len());
     for lane in Lane::ALL {
         let seen = world.end(2).frames.iter().filter(|frame| frame.lane == lane);
         assert!(seen.map(|frame| frame.bytes[0]).eq(0..200));

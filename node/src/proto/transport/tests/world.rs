@@ -44,6 +44,10 @@ impl Directory for FakeView {
         self.admits
     }
 
+    fn is_gone(&self, _: &MemberId) -> bool {
+        false
+    }
+
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
         let mut addrs = self.stale.clone();
         addrs.push(addr(member.0[0]));
@@ -180,7 +184,7 @@ impl World {
             offenders: Offenders::default(),
             events: Vec::new(),
             frames: Vec::new(),
-            app: App::new(AppSigner::new(identity), &Limits::default()),
+            app: App::new(AppSigner::new(identity), &Limits::default(), None),
             app_events: Vec::new(),
             view: FakeView {
                 limit: 50,

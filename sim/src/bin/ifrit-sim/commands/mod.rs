@@ -1,7 +1,9 @@
 //! Subcommands, one per file.
 
 pub(crate) mod compare;
+mod file;
 mod jobs;
+pub(crate) mod list;
 mod progress;
 pub(crate) mod replay;
 pub(crate) mod report;

@@ -8,15 +8,30 @@ use std::{path::PathBuf, sync::Arc};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Trace file written by `ifrit agent --record` or `ifrit-sim run --trace`
+    /// Trace file written by `ifrit agent --record` or `ifrit-sim run --trace`. A scenario is run
+    /// instead
     trace: PathBuf,
+    /// For a scenario, run only this seed
+    #[arg(long)]
+    seed: Option<u64>,
     /// Print the result as one JSON line
     #[arg(long)]
     json: bool,
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
+    if super::run::is_scenario(&args.trace) {
+        return super::run::run(&super::run::Args::new(
+            args.trace.clone(),
+            args.seed,
+            args.json,
+            None,
+        ));
+    }
     let file = args.trace.display();
+    if args.seed.is_some() {
+        return Err(format!("{file} is not a scenario, so --seed does not apply"));
+    }
     let bytes = std::fs::read(&args.trace).map_err(|error| format!("{file}: {error}"))?;
     if ifrit_sim::is_member_trace(&bytes) {
         let replayed = recorder::replay(&bytes, Arc::new(RingVerifier));

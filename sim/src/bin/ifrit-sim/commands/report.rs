@@ -1,18 +1,14 @@
 //! `report TRACE`: generates an HTML report for a simulation or a real member.
 
-use super::CommandResult;
+use super::{CommandResult, file::save};
 use ifrit_node::pki::RingVerifier;
-use ifrit_sim::trace::Trace;
-use std::{
-    fs,
-    io::{BufWriter, Write},
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use ifrit_sim::{scenario::Scenario, trace::Trace};
+use std::{fs, path::PathBuf, sync::Arc};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Trace file written by `ifrit-sim run --trace` or `ifrit agent --record`
+    /// Trace file written by `ifrit-sim run --trace` or `ifrit agent --record`. A scenario is run
+    /// with its first seed
     trace: PathBuf,
     /// The HTML file to write
     #[arg(long, value_name = "OUT.html")]
@@ -20,6 +16,19 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
+    if super::run::is_scenario(&args.trace) {
+        let seed = Scenario::read(&args.trace, None)
+            .map_err(|error| error.to_string())?
+            .seeds
+            .first()
+            .copied();
+        return super::run::run(&super::run::Args::new(
+            args.trace.clone(),
+            seed,
+            false,
+            Some(args.out.clone()),
+        ));
+    }
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", args.trace.display());
     let bytes = fs::read(&args.trace).map_err(|error| with_path(&error))?;
     let page = if ifrit_sim::is_member_trace(&bytes) {
@@ -30,17 +39,4 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     };
     save(&args.out, |out| out.write_all(page.as_bytes()))?;
     Ok(true)
-}
-
-/// Writes a file. Errors include its path.
-pub(super) fn save(
-    file: &Path,
-    write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
-) -> Result<(), String> {
-    let save = || {
-        let mut out = BufWriter::new(fs::File::create(file)?);
-        write(&mut out)?;
-        out.flush()
-    };
-    save().map_err(|error| format!("{}: {error}", file.display()))
 }

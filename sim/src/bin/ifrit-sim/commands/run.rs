@@ -2,15 +2,15 @@
 
 use super::{
     CommandResult,
+    file::save,
     jobs::{self, Job},
-    report::save,
 };
 use ifrit_sim::{Options, scenario::Scenario, trace::TraceRecorder};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The scenario file
+    /// A scenario file, or the name of a bundled scenario (see `list`)
     file: PathBuf,
     /// Run only this seed
     #[arg(long)]
@@ -30,6 +30,26 @@ pub(crate) struct Args {
     /// Write an HTML report for the run (one seed only)
     #[arg(long, value_name = "OUT.html")]
     report: Option<PathBuf>,
+}
+
+impl Args {
+    /// Returns the arguments for running `file`, for commands that were given a scenario.
+    pub(super) fn new(
+        file: PathBuf,
+        seed: Option<u64>,
+        json: bool,
+        report: Option<PathBuf>,
+    ) -> Self {
+        Self { file, seed, members: None, json, jobs: 1, trace: None, report }
+    }
+}
+
+/// Returns `true` if `path` names a scenario, valid or not, rather than a trace.
+pub(super) fn is_scenario(path: &Path) -> bool {
+    let is_toml = path.extension().is_some_and(|extension| extension == "toml");
+    // A simulation trace consists of JSON lines.
+    let has_format = |text: String| !text.starts_with('{') && text.contains("format");
+    is_toml || Scenario::text(path).is_ok_and(has_format)
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {

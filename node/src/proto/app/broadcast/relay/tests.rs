@@ -21,13 +21,16 @@ fn ring(members: u8) -> World {
 
 /// Opens a relay stream to member 1, bypassing the local relay.
 fn open_relay(end: &mut End) -> Option<StreamKey> {
-    let key = end.transport.open_stream(&id(1), stream_type::RELAY)?;
+    let key = end.transport.open_stream(&id(1), vec![stream_type::RELAY])?;
     end.app.streams.insert(key, Owner::Relay(id(1)));
     Some(key)
 }
 
 fn publish(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
-    world.session(n).broadcast(bytes).expect("broadcast should be within the rate limit")
+    world
+        .session(n)
+        .broadcast(&Name::default(), bytes)
+        .expect("broadcast should be within the rate limit")
 }
 
 /// Returns the sequence numbers and bodies of the broadcasts that member `n` has received from an
@@ -77,7 +80,7 @@ fn broadcast_size_limit_is_enforced() {
     assert_eq!(received(&mut world, 3, 1)[1].1, vec![7; BROADCAST_MAX]);
     let now = world.at();
     let end = world.end(1);
-    let result = end.session(now).broadcast(&vec![7; BROADCAST_MAX + 1]);
+    let result = end.session(now).broadcast(&Name::default(), &vec![7; BROADCAST_MAX + 1]);
     assert_eq!(result, Err(BroadcastError::TooLarge { limit: BROADCAST_MAX }));
 }
 

@@ -13,7 +13,7 @@ fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
 }
 
 fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), text, |body| {
+    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), ("", text), |body| {
         sign(run_id.author, body)
     })
 }

@@ -334,7 +334,8 @@ impl Net {
     pub(super) fn publish(&mut self, n: u8, bytes: &[u8]) -> u64 {
         let (now, validator) = (clocks(self.now), self.shared.validator(n));
         let end = self.end(n);
-        let sequence = end.state.publish(now, end.run, bytes, |body| sign(id(n), body), &validator);
+        let sequence =
+            end.state.publish(now, end.run, ("", bytes), |body| sign(id(n), body), &validator);
         self.settle();
         sequence.expect("broadcast should be within the rate limit")
     }

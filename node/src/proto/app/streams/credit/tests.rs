@@ -1,9 +1,12 @@
 //! Tests of message stream windows over high-latency links, in virtual time.
 
 use super::*;
-use crate::proto::{
-    app::{App, NodeEvent, Parts, StreamEvent, streams::messages::StreamRead},
-    transport::tests::world::{World, id},
+use crate::{
+    Name,
+    proto::{
+        app::{App, NodeEvent, Parts, StreamEvent, streams::messages::StreamRead},
+        transport::tests::world::{World, id},
+    },
 };
 use bytes::Bytes;
 use std::time::Duration;
@@ -22,7 +25,7 @@ fn open_and_accept(world: &mut World) -> (StreamId, StreamId) {
     };
     let (now, before) = (world.at(), incoming(world).len());
     let end = world.end(1);
-    let local = end.session(now).open_stream(id(2), LONG);
+    let local = end.session(now).open_stream(id(2), Name::default(), LONG);
     world.until(|world| incoming(world).len() > before);
     (local, incoming(world)[before])
 }

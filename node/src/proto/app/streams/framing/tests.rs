@@ -22,7 +22,7 @@ impl Reader {
     fn poll(&mut self, world: &mut World) {
         for event in std::mem::take(&mut world.end(1).events) {
             let id = match event {
-                NodeEvent::Stream(StreamEvent::Incoming { id, from }) => {
+                NodeEvent::Stream(StreamEvent::Incoming { id, from, .. }) => {
                     self.peers.insert(id, from);
                     id
                 }

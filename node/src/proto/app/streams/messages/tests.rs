@@ -7,7 +7,7 @@ use ifrit_core::Lane;
 const LONG: Duration = Duration::from_secs(30);
 
 fn open(world: &mut World, from: u8, to: u8) -> StreamId {
-    world.session(from).open_stream(id(to), LONG)
+    world.session(from).open_stream(id(to), Name::default(), LONG)
 }
 
 /// Opens a stream, waits until it is accepted, and returns the id on each side.
@@ -22,7 +22,7 @@ fn open_and_accept(world: &mut World, from: u8, to: u8) -> (StreamId, StreamId) 
 /// Returns the streams that peers have opened to member `n`.
 fn incoming(world: &mut World, n: u8) -> Vec<(StreamId, MemberId)> {
     let opened = |event: &NodeEvent| match event {
-        NodeEvent::Stream(StreamEvent::Incoming { id, from }) => Some((*id, *from)),
+        NodeEvent::Stream(StreamEvent::Incoming { id, from, .. }) => Some((*id, *from)),
         _ => None,
     };
     world.end(n).app_events.iter().filter_map(opened).collect()
@@ -212,7 +212,7 @@ fn stalled_reader_blocks_only_its_own_stream() {
     for lane in Lane::ALL {
         world.frame(1, 2, lane, &[9; 30_000]);
     }
-    world.until(|world| world.end(2).frames.len() == 3);
+    world.until(|world| world.end(2).frames.len() == Lane::ALL.len());
     assert!(world.now.since(before) <= RTT * 4, "{:?}", world.now.since(before));
 }
 
@@ -333,7 +333,7 @@ fn failure_to_open_is_reported_once() {
     let now = world.at();
     let end = world.end(1);
     let short = Duration::from_secs(2);
-    let silent = end.session(now).open_stream(id(3), short);
+    let silent = end.session(now).open_stream(id(3), Name::default(), short);
     world.until(|world| {
         connect_result(world, 1, unreachable).is_some()
             && connect_result(world, 1, silent).is_some()

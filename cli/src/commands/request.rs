@@ -1,4 +1,4 @@
-//! `ifrit send`: sends a message to a member.
+//! `ifrit request`: sends a request to a member and prints its response.
 
 use super::args::RunningAgent;
 use crate::{
@@ -14,22 +14,22 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit send --dir node1 m-kq5hzg3x hello
+  ifrit request --dir node1 m-kq5hzg3x hello
 
-An agent echoes the message. A program built on the library may reply differently.")]
-pub(crate) struct SendArgs {
+An agent echoes the request. A program built on the library may reply differently.")]
+pub(crate) struct RequestArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
     /// The member's name, id or id prefix.
     pub(crate) member: String,
-    /// Message to send.
+    /// The request body.
     pub(crate) text: String,
     /// Timeout for the reply.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) timeout: Duration,
 }
 
-pub(crate) fn run(args: &SendArgs, out: Out) -> anyhow::Result<()> {
+pub(crate) fn run(args: &RequestArgs, out: Out) -> anyhow::Result<()> {
     let request = Request::Send {
         member: args.member.clone(),
         text: args.text.clone(),

@@ -1,0 +1,105 @@
+//! Reassembles incoming messages, and buffers them while the inbox is paused.
+
+use super::{UNANSWERED_MAX, cost};
+use crate::{
+    api::{action::Misbehaviour, event::Inbox},
+    id::MemberId,
+    limits::MESSAGE_MAX,
+};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct IncomingMessages {
+    inbox: Inbox,
+    senders: BTreeMap<MemberId, Buffered>,
+}
+
+/// The unanswered messages of one sender.
+#[derive(Debug, Default)]
+struct Buffered {
+    partial: Vec<u8>,
+    complete: VecDeque<Vec<u8>>,
+    /// Total cost of `complete`.
+    cost: usize,
+}
+
+impl IncomingMessages {
+    pub(crate) fn inbox(&self) -> Inbox {
+        self.inbox
+    }
+
+    /// Sets the state of the inbox. Returns the senders that have buffered messages.
+    pub(crate) fn set_inbox(&mut self, inbox: Inbox) -> Vec<MemberId> {
+        self.inbox = inbox;
+        self.senders.keys().copied().collect()
+    }
+
+    /// Appends bytes to the sender's current message. Fails if the sender exceeds the message size
+    /// limit or its window.
+    pub(crate) fn push(
+        &mut self,
+        from: MemberId,
+        bytes: &[u8],
+        is_last: bool,
+    ) -> Result<(), Misbehaviour> {
+        let buffered = self.senders.entry(from).or_default();
+        let len = buffered.partial.len() + bytes.len();
+        if len > MESSAGE_MAX || buffered.cost + cost(len) > UNANSWERED_MAX {
+            return Err(Misbehaviour::TooLarge);
+        }
+        buffered.partial.extend_from_slice(bytes);
+        if is_last {
+            buffered.cost += cost(len);
+            buffered.complete.push_back(core::mem::take(&mut buffered.partial));
+        }
+        Ok(())
+    }
+
+    /// Returns the sender's next complete message, unless the inbox is paused.
+    pub(crate) fn pop(&mut self, from: &MemberId) -> Option<Vec<u8>> {
+        let buffered = self.senders.get_mut(from).filter(|_| self.inbox != Inbox::Paused)?;
+        let message = buffered.complete.pop_front()?;
+        buffered.cost -= cost(message.len());
+        if buffered.complete.is_empty() && buffered.partial.is_empty() {
+            self.senders.remove(from);
+        }
+        Some(message)
+    }
+
+    pub(crate) fn has_buffered(&self, peer: &MemberId) -> bool {
+        self.senders.contains_key(peer)
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
+        self.senders.remove(peer);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: MemberId = MemberId([1; 32]);
+
+    #[test]
+    fn r26_oversized_message_is_misbehaviour() {
+        let mut incoming = IncomingMessages::default();
+        assert_eq!(incoming.push(PEER, &[0; MESSAGE_MAX], false), Ok(()));
+        assert_eq!(incoming.push(PEER, &[0], true), Err(Misbehaviour::TooLarge));
+    }
+
+    #[test]
+    fn r26_paused_inbox_buffers_one_window_per_sender() {
+        let mut incoming = IncomingMessages::default();
+        incoming.set_inbox(Inbox::Paused);
+        let buffered = (0..).take_while(|_| incoming.push(PEER, &[], true).is_ok()).count();
+        assert_eq!(buffered, UNANSWERED_MAX / cost(0));
+        assert_eq!(incoming.pop(&PEER), None);
+        assert_eq!(incoming.set_inbox(Inbox::Open), [PEER]);
+        assert_eq!(core::iter::from_fn(|| incoming.pop(&PEER)).count(), buffered);
+        assert!(incoming.senders.is_empty());
+    }
+}

@@ -1,0 +1,86 @@
+//! Detects an event loop that never reports the outcome of a kind of action. Such a member appears
+//! to work, but fails later: without [`Event::Dialing`], for example, it never accuses a crashed
+//! member.
+
+use crate::{
+    api::{action::Unreported, event::Event},
+    limits::REPORT_TIMEOUT,
+    time::Mono,
+};
+
+/// For each kind of action, whether its outcome has ever been reported.
+#[derive(Debug, Default)]
+pub(crate) struct Outcomes([Outcome; Unreported::ALL.len()]);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Outcome {
+    #[default]
+    NotRequested,
+    /// The first action of this kind was taken, and its outcome is due at this time.
+    Due(Mono),
+    /// An outcome was reported, or the application was warned.
+    Settled,
+}
+
+impl Outcomes {
+    /// Records that the event loop has taken an action of the given kind.
+    pub(crate) fn on_action(&mut self, kind: Unreported, now: Mono) {
+        if self.0[kind as usize] == Outcome::NotRequested {
+            self.0[kind as usize] = Outcome::Due(now + REPORT_TIMEOUT);
+        }
+    }
+
+    pub(crate) fn on_event(&mut self, event: &Event<'_>) {
+        let kind = match event {
+            Event::Dialing { .. } => Unreported::Dial,
+            Event::SeedUp { .. } | Event::SeedDown { .. } => Unreported::DialSeed,
+            Event::Written { .. } => Unreported::Frame,
+            Event::Persisted { .. } => Unreported::Persist,
+            Event::Datagram { .. }
+            | Event::Frame { .. }
+            | Event::LinkUp { .. }
+            | Event::LinkDown { .. }
+            | Event::SendFailed { .. }
+            | Event::PeerAlive { .. }
+            | Event::Wake
+            | Event::Command(_)
+            | Event::Will { .. }
+            | Event::Send { .. }
+            | Event::SetInbox(_) => return,
+        };
+        self.0[kind as usize] = Outcome::Settled;
+    }
+
+    /// Returns the next kind of action whose outcome is overdue. Returns each kind at most once.
+    pub(crate) fn take_overdue(&mut self, now: Mono) -> Option<Unreported> {
+        let is_overdue =
+            |kind: &Unreported| matches!(self.0[*kind as usize], Outcome::Due(at) if at <= now);
+        let kind = Unreported::ALL.into_iter().find(is_overdue)?;
+        self.0[kind as usize] = Outcome::Settled;
+        Some(kind)
+    }
+
+    pub(crate) fn next(&self) -> Option<Mono> {
+        let due = |outcome: &Outcome| if let Outcome::Due(at) = outcome { Some(*at) } else { None };
+        self.0.iter().filter_map(due).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_unreported_kind_is_flagged_and_only_once() {
+        let mut outcomes = Outcomes::default();
+        for kind in [Unreported::Persist, Unreported::Dial] {
+            outcomes.on_action(kind, Mono(0));
+        }
+        outcomes.on_event(&Event::Persisted { seq: 0 });
+        let due = outcomes.next().expect("the dial is unreported");
+        assert_eq!(outcomes.take_overdue(Mono(due.0 - 1)), None);
+        assert_eq!(outcomes.take_overdue(due), Some(Unreported::Dial));
+        outcomes.on_action(Unreported::Dial, due);
+        assert_eq!(outcomes.next(), None);
+    }
+}

@@ -1,0 +1,345 @@
+//! Member configuration and startup.
+
+mod startup;
+
+use self::startup::{JoinMethod, StateSource};
+use super::{
+    Broadcast, Bytes, Client, Context, Handlers, MessageStream, Service, ValueUpdate, WeakClient,
+    error::StartError,
+};
+use crate::{
+    driver::Runtime, limits::Limits, pki::identity::Identity, proto::Failure, types::tags::Tags,
+};
+use ifrit_core::RecoveryPolicy;
+use std::{fmt, future::Future, net::SocketAddr, path::PathBuf, time::Duration};
+use tracing::{Instrument, field::Empty};
+
+/// A builder for configuring and starting a member. The driver crates supply the runtime.
+///
+/// An [`identity`](Self::identity) or a [`data_dir`](Self::data_dir) is required; everything else
+/// has a default.
+#[must_use = "a builder does nothing until `start()` is called"]
+pub struct Builder<R> {
+    runtime: R,
+    is_single_runtime: bool,
+    source: StateSource,
+    renew: bool,
+    bind: SocketAddr,
+    advertise: Vec<SocketAddr>,
+    host: Option<String>,
+    seeds: Vec<String>,
+    tags: Tags,
+    values: ValueUpdate,
+    handlers: Vec<Handlers>,
+    gossip_interval: Option<Duration>,
+    record: Option<PathBuf>,
+    #[cfg(feature = "fault-injection")]
+    minor: Option<u16>,
+    limits: Limits,
+    recovery: RecoveryPolicy,
+}
+
+impl<R: Runtime> Builder<R> {
+    /// Creates a builder for a member that runs on `runtime` and listens on an ephemeral port on
+    /// all interfaces.
+    pub fn new(runtime: R) -> Self {
+        Self {
+            runtime,
+            is_single_runtime: false,
+            source: StateSource::default(),
+            host: None,
+            renew: true,
+            bind: SocketAddr::from(([0, 0, 0, 0], 0)),
+            advertise: Vec::new(),
+            seeds: Vec::new(),
+            tags: Tags::new(),
+            values: ValueUpdate::default(),
+            handlers: Vec::new(),
+            gossip_interval: None,
+            record: None,
+            #[cfg(feature = "fault-injection")]
+            minor: None,
+            limits: Limits::default(),
+            recovery: RecoveryPolicy::default(),
+        }
+    }
+
+    /// Sets the member's identity. Defaults to the identity stored in [`Builder::data_dir`].
+    pub fn identity(mut self, identity: Identity) -> Self {
+        self.source.identity = Some(identity);
+        self
+    }
+
+    /// Sets the directory in which the identity, the epochs and the last view are persisted across
+    /// restarts. Only one process can use it at a time.
+    ///
+    /// Without a data directory nothing is persisted: after a restart, the member relies on its
+    /// clock to pick a higher epoch and on its seeds to rejoin.
+    pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.source.dir = Some(dir.into());
+        self
+    }
+
+    /// Sets the invite used to enrol with a CA if [`Builder::data_dir`] does not contain an
+    /// identity yet. Otherwise the invite is ignored, so it is safe to leave it in the
+    /// configuration.
+    pub fn invite(mut self, invite: impl Into<String>) -> Self {
+        self.source.entry = Some(JoinMethod::Invite(invite.into()));
+        self
+    }
+
+    /// Sets the address of the CA (`host:port`), which is used for renewals and stored in
+    /// [`Builder::data_dir`].
+    ///
+    /// Enrolment stores the address automatically. Set it explicitly if the identity was not issued
+    /// through the CA service, or if the CA has moved.
+    pub fn ca(mut self, addr: impl Into<String>) -> Self {
+        self.source.ca = Some(addr.into());
+        self
+    }
+
+    /// Sets whether the member automatically renews its certificate (after half to two thirds of
+    /// its lifetime) and polls the CA for revocations. Enabled by default if the CA's address is
+    /// known. To renew manually, see [`Client::set_certificate`].
+    pub fn renew(mut self, enabled: bool) -> Self {
+        self.renew = enabled;
+        self
+    }
+
+    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network
+    /// offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network).
+    /// With a [`Builder::data_dir`], the member keeps its identity across restarts.
+    pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
+        self.source.entry = Some(JoinMethod::Open(root.into()));
+        self
+    }
+
+    /// Sets the UDP address to listen on. Defaults to all interfaces. Port 0 picks a free port; see
+    /// [`Client::local_addr`]. With a [`Builder::data_dir`], the previous run's port is tried
+    /// first, so that peers find the member at the address they remember.
+    pub fn bind(mut self, addr: SocketAddr) -> Self {
+        self.bind = addr;
+        self
+    }
+
+    /// Adds an address at which peers can reach this member, for example through a NAT. Can be
+    /// called up to [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX) times. Port 0 is replaced with the
+    /// listening port.
+    ///
+    /// By default, a member that listens on all interfaces advertises the local address that routes
+    /// to the CA or a seed, and updates it when it changes.
+    pub fn advertise(mut self, addr: SocketAddr) -> Self {
+        self.advertise.push(addr);
+        self
+    }
+
+    /// Advertises the addresses of a host name, given as `host` or `host:port`, in addition to
+    /// those from [`Builder::advertise`]. The port defaults to the listening port.
+    ///
+    /// This member resolves the name itself, at startup and every 30 s, and publishes the
+    /// addresses. Its peers never query DNS. While the name does not resolve, the member logs a
+    /// warning and keeps its current addresses.
+    pub fn advertise_host(mut self, host: impl Into<String>) -> Self {
+        self.host = Some(host.into());
+        self
+    }
+
+    /// Adds the address (`host:port`) of a member to join through. It is resolved again on every
+    /// attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition
+    /// to those supplied by the CA.
+    ///
+    /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
+    /// its network.
+    pub fn seed_addr(mut self, addr: impl ToString) -> Self {
+        self.seeds.push(addr.to_string());
+        self
+    }
+
+    /// Sets the name and tags, replacing any that were set previously.
+    pub fn tags(mut self, tags: impl Into<Tags>) -> Self {
+        self.tags = tags.into();
+        self
+    }
+
+    /// Sets a human-readable name, such as `web-1`, that is visible to all members. See [`Tags`].
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.tags = self.tags.name(name);
+        self
+    }
+
+    /// Sets the initial values that this member publishes. Peers receive them as soon as the member
+    /// has joined. See [`Values`](super::Values).
+    ///
+    /// ```
+    /// # fn configure<R: ifrit_node::driver::Runtime>(builder: ifrit_node::client::Builder<R>) -> ifrit_node::client::Builder<R> {
+    /// builder.values(|own| own.set("web/port", "8080"))
+    /// # }
+    /// ```
+    pub fn values(mut self, change: impl FnOnce(&mut ValueUpdate)) -> Self {
+        change(&mut self.values);
+        self
+    }
+
+    /// Adds a tag, such as `role=db`, that is visible to all members. See [`Tags`]. Use
+    /// [`Client::set_tags`] to change tags later.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.tags = self.tags.tag(key, value);
+        self
+    }
+
+    /// Adds a handler for the default name; see [`Handlers::on_request`].
+    pub fn on_request<F, Fut, Reply>(self, handler: F) -> Self
+    where
+        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
+        Reply: Into<Bytes> + 'static,
+    {
+        self.handlers(Handlers::new().on_request(handler))
+    }
+
+    /// Adds a handler for the default name; see [`Handlers::on_gossip`].
+    pub fn on_gossip<F, Fut, Reply>(self, handler: F) -> Self
+    where
+        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
+        Reply: Into<Bytes> + 'static,
+    {
+        self.handlers(Handlers::new().on_gossip(handler))
+    }
+
+    /// Adds a handler for the default name; see [`Handlers::on_gossip_reply`].
+    pub fn on_gossip_reply<F, Fut>(self, handler: F) -> Self
+    where
+        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        self.handlers(Handlers::new().on_gossip_reply(handler))
+    }
+
+    /// Adds a handler for the default name; see [`Handlers::on_broadcast`].
+    pub fn on_broadcast<F, Fut>(self, handler: F) -> Self
+    where
+        F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        self.handlers(Handlers::new().on_broadcast(handler))
+    }
+
+    /// Adds a handler for the default name; see [`Handlers::on_stream`].
+    pub fn on_stream<F, Fut>(self, handler: F) -> Self
+    where
+        F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        self.handlers(Handlers::new().on_stream(handler))
+    }
+
+    /// Adds a handler for one-way messages; see [`Handlers::on_message`].
+    pub fn on_message<F, Fut>(self, handler: F) -> Self
+    where
+        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        self.handlers(Handlers::new().on_message(handler))
+    }
+
+    /// Adds a [`Service`] for the default name; see [`Handlers::service`].
+    pub fn service(self, service: impl Service) -> Self {
+        self.handlers(Handlers::new().service(service))
+    }
+
+    /// Adds handlers, which are in place before the member accepts any traffic. Starting fails if
+    /// two handlers have the same kind and name. To add handlers later, use [`Client::register`].
+    pub fn handlers(mut self, handlers: Handlers) -> Self {
+        self.handlers.push(handlers);
+        self
+    }
+
+    /// Sets the interval between rounds of [gossip](Client::set_gossip). Defaults to the network's
+    /// Δ (0.9 s on a LAN), and is at least
+    /// [`GOSSIP_INTERVAL_MIN`](crate::limits::GOSSIP_INTERVAL_MIN). It does not affect the
+    /// membership protocol.
+    pub fn gossip_interval(mut self, interval: Duration) -> Self {
+        self.gossip_interval = Some(interval);
+        self
+    }
+
+    /// Sets whether the member's event loop runs on the caller's runtime. Disabled by default.
+    ///
+    /// **By default the loop has its own thread**, and only handlers run on the caller's runtime.
+    /// The member then stays live however busy or blocked the application is, so "live" says
+    /// nothing about a hung application: check that with a request. The loop can still be stalled
+    /// by a CPU quota on the whole process, by closures that run on it ([`Client::query`],
+    /// [`Client::wait_for`], [`Client::among`]), and by a `tracing` subscriber that blocks. A stall
+    /// is reported as [`Event::Stalled`](super::Event::Stalled).
+    ///
+    /// Enable this option for tests with paused time, or to run many members in one process. A task
+    /// that blocks the runtime for longer than the network's patience then takes the member down.
+    pub fn single_runtime(mut self, enabled: bool) -> Self {
+        self.is_single_runtime = enabled;
+        self
+    }
+
+    /// Records every input to the core, and a digest of its outputs, in a trace file for `ifrit-sim
+    /// replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates,
+    /// addresses, tags, values and **the payloads of one-way messages**, but no private key.
+    ///
+    /// Each run has its own file. The traces of earlier runs are renamed to `PATH.1`, `PATH.2` and
+    /// so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. A replay needs
+    /// the start of its run, so a recording that fills half of that limit stops.
+    ///
+    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated
+    /// and a message is logged.
+    pub fn record(mut self, path: impl Into<PathBuf>) -> Self {
+        self.record = Some(path.into());
+        self
+    }
+
+    /// Overrides the protocol minor version, for testing compatibility between builds.
+    #[cfg(feature = "fault-injection")]
+    pub fn set_protocol_minor(mut self, minor: u16) -> Self {
+        self.minor = Some(minor);
+        self
+    }
+
+    /// Replaces the default limits on queues, handlers and connections.
+    pub fn limits(mut self, limits: Limits) -> Self {
+        self.limits = limits;
+        self
+    }
+
+    /// Sets how long a degraded member's pings must succeed before it is considered live again
+    /// (R8).
+    pub fn recovery(mut self, recovery: RecoveryPolicy) -> Self {
+        self.recovery = recovery;
+        self
+    }
+
+    /// Binds the socket, enrols if necessary, loads the data directory and starts the member.
+    ///
+    /// The member joins the network in the background; use [`Client::joined`] to wait for it.
+    ///
+    /// # Errors
+    /// See [`StartError`]. On failure, nothing is left running, and the socket and the data
+    /// directory are released.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the member may still enrol, and is then stopped. Starting it again is safe.
+    pub async fn start(self) -> Result<Client, StartError> {
+        // Use the error level so that the span is enabled whenever any of its events is. The field
+        // is called `label` because JSON output uses `name` for the span name.
+        let label = self.tags.name.as_deref();
+        let span = tracing::error_span!(parent: None, "member", id = Empty, label);
+        self.launch(span.clone()).instrument(span).await
+    }
+}
+
+impl<R> fmt::Debug for Builder<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut f = f.debug_struct("Builder");
+        f.field("data_dir", &self.source.dir)
+            .field("bind", &self.bind)
+            .field("advertise", &self.advertise);
+        f.field("seeds", &self.seeds).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,57 @@
+//! Tracks the outputs whose result the event loop has yet to report.
+
+use crate::limits::RESULT_TIMEOUT;
+use ifrit_core::Mono;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An output that requires a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Awaitable {
+    Resolve(u16),
+    /// The core tracks these writes itself.
+    Persist,
+    Ca,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    deadlines: BTreeMap<Awaitable, Mono>,
+    warned: BTreeSet<&'static str>,
+}
+
+impl Awaited {
+    pub(super) fn insert(&mut self, output: Awaitable, now: Mono) {
+        self.deadlines.entry(output).or_insert(now + RESULT_TIMEOUT);
+    }
+
+    pub(super) fn remove(&mut self, output: Awaitable) {
+        self.deadlines.remove(&output);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.deadlines.values().copied().min()
+    }
+
+    /// Removes and returns an output whose result is overdue.
+    pub(super) fn take_overdue(&mut self, now: Mono) -> Option<Awaitable> {
+        let (&output, _) = self.deadlines.iter().find(|(_, at)| **at <= now)?;
+        self.remove(output);
+        Some(output)
+    }
+
+    /// Returns the warning for an overdue output, unless it has been returned before.
+    pub(super) fn warning(&mut self, output: Awaitable) -> Option<&'static str> {
+        let text = match output {
+            Awaitable::Resolve(_) => {
+                "Output::Resolve has no Input::Resolved yet, so that seed is not dialled"
+            }
+            Awaitable::Persist => {
+                "Output::Persist has no Input::Persisted yet, so the view is not saved again"
+            }
+            Awaitable::Ca => {
+                "Output::Ca has no Input::Ca yet, so the certificate is not renewed and revocations are not fetched"
+            }
+        };
+        self.warned.insert(text).then_some(text)
+    }
+}

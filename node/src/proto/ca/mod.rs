@@ -1,0 +1,93 @@
+//! The node's exchanges with the CA. The node decides when they are due, and its event loop
+//! performs them.
+
+mod schedule;
+
+pub(super) use self::schedule::{CaSchedule, MemberStatus};
+use crate::pki::identity::Identity;
+use ifrit_core::{Wall, certificate::Certificate};
+use serde::{Deserialize, Serialize};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+/// A renewal or check-in that a node needs, from [`Output::Ca`](crate::Output::Ca). Call
+/// [`CaRequest::perform`], and pass the result to [`Input::Ca`](crate::Input::Ca).
+#[derive(Clone, Debug)]
+pub struct CaRequest {
+    pub(crate) ca: String,
+    pub(crate) identity: Box<Identity>,
+    pub(crate) kind: CaRequestKind,
+    pub(crate) now: Wall,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CaRequestKind {
+    Renew,
+    /// Reports the member's address, and the time within which it will check in again.
+    CheckIn {
+        addr: Option<SocketAddr>,
+        interval: Duration,
+    },
+    Leave,
+}
+
+impl PartialEq for CaRequest {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.ca, self.identity.id(), self.kind, self.now)
+            == (&other.ca, other.identity.id(), other.kind, other.now)
+    }
+}
+
+impl Eq for CaRequest {}
+
+/// The result of a [`CaRequest`].
+#[derive(Clone, Debug)]
+pub struct CaResponse {
+    pub(crate) result: Result<CaOutcome, String>,
+    /// The time of the request, if it was performed. Identifies a response that is overdue.
+    pub(crate) requested: Option<Wall>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum CaOutcome {
+    Renewed(Box<Certificate>),
+    CheckedIn(CheckInOutcome),
+    Left,
+}
+
+impl CaResponse {
+    /// Reports that a request could not be performed. The node retries later.
+    pub fn failed(reason: impl Into<String>) -> Self {
+        Self { result: Err(reason.into()), requested: None }
+    }
+}
+
+/// The CA's response to a check-in.
+#[derive(Clone, Debug)]
+pub struct CheckInOutcome {
+    /// The latest revocation list as signed by the CA, or `None` if no member has ever been
+    /// revoked. The core verifies its signature.
+    pub revocations: Option<Vec<u8>>,
+    /// Other members to contact, or `None` if the local member has been revoked.
+    pub contacts: Option<Contacts>,
+    /// The source address of the check-in, as observed by the CA.
+    pub source: Option<IpAddr>,
+    /// Whether the CA could reach this member at its advertised address, or `None` if it did not
+    /// try.
+    pub is_reachable: Option<bool>,
+}
+
+/// Information about other members, provided by the CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contacts {
+    /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random
+    /// for each response.
+    #[serde(rename = "contacts")]
+    pub addrs: Vec<SocketAddr>,
+    /// Number of other members that have recently checked in with the CA. Zero means that this
+    /// member is the first to join or the only one left. `None` if the CA has not been queried in
+    /// this run.
+    pub others: Option<u32>,
+}

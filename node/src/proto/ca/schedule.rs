@@ -1,0 +1,335 @@
+//! Schedules certificate renewals (R14) and check-ins with the CA.
+//!
+//! **Renewal.** A member renews its certificate at a random point between one half and two thirds
+//! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
+//! be down for a third of the lifetime. Failures are retried with exponential backoff. After a root
+//! rotation, a certificate from the old root is renewed at a random point in the first half of the
+//! transition period.
+//!
+//! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
+//! response contains the revocation list and the addresses of other members. Revocations spread by
+//! gossip, so one check-in per [`NETWORK_INTERVAL`] across all members is enough. A member that has
+//! not joined, or is unconfirmed, checks in more often, because it needs more contacts. A member
+//! that leaves notifies the CA.
+
+#[cfg(test)]
+mod tests;
+
+use super::{CaRequest, CaRequestKind, CheckInOutcome};
+use crate::{limits::FIRST_CHECK_IN_DELAY_MAX, pki::identity::Identity};
+use ifrit_core::{
+    Mono, Now, Rng, RngSeed, Wall,
+    certificate::{Certificate, Root},
+};
+use std::{net::SocketAddr, time::Duration};
+
+/// Average interval between check-ins across all members.
+const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum interval between the check-ins of one member.
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// Initial check-in interval of a member that needs contacts. Doubles up to
+/// [`JOINING_INTERVAL_MAX`].
+const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Minimum time for remembered contacts to respond before the first check-in.
+const FIRST_DELAY_MIN: Duration = Duration::from_secs(1);
+/// Initial and maximum backoff after a failed renewal. Both are shorter for short-lived
+/// certificates.
+const RETRY_MIN: Duration = Duration::from_secs(30);
+const RETRY_MAX: Duration = Duration::from_secs(3600);
+/// Maximum interval between comparisons of the renewal time with the wall clock, which may jump.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The member's state, as far as it affects check-ins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MemberStatus {
+    /// The first advertised address.
+    pub(crate) addr: Option<SocketAddr>,
+    /// Number of live members.
+    pub(crate) live: usize,
+    /// Whether the member has joined and is confirmed.
+    pub(crate) is_settled: bool,
+    /// The timeout for silent contacts (R16), if it is still joining and has a link to any peer.
+    pub(crate) joins_within: Option<Duration>,
+}
+
+/// Decides when to contact the CA. At most one request is in flight.
+#[derive(Debug)]
+pub(crate) struct CaSchedule {
+    /// The CA's address. Without one, the schedule only warns that the certificate will expire.
+    ca: Option<String>,
+    identity: Identity,
+    /// Position of the renewal within its random interval, in thousandths.
+    jitter: u64,
+    /// After a root rotation: the renewal time, and the remaining validity when it was chosen.
+    rotation: Option<(Wall, Duration)>,
+    /// After a failed renewal: the time of the next attempt, and the current backoff.
+    retry: Option<(Mono, Duration)>,
+    renewal_check_at: Mono,
+    check_in_at: Mono,
+    is_first_check_in: bool,
+    joining_interval: Duration,
+    in_flight: Option<CaRequestKind>,
+    /// The address sent with the last check-in.
+    addr: Option<SocketAddr>,
+    /// The advertised address at which the CA last failed to reach this member.
+    unreachable: Option<SocketAddr>,
+    has_warned_alone: bool,
+    is_leaving: bool,
+    rng: Rng,
+}
+
+impl CaSchedule {
+    pub(crate) fn new(ca: Option<String>, identity: Identity, seed: &RngSeed, now: Mono) -> Self {
+        let mut rng = seed.child("renewer").rng();
+        let jitter = rng.below(1000);
+        let check_in_at =
+            if ca.is_some() { now + jittered(FIRST_DELAY_MIN * 2, &mut rng) } else { Mono::NEVER };
+        Self {
+            ca,
+            identity,
+            jitter,
+            rotation: None,
+            retry: None,
+            renewal_check_at: now,
+            check_in_at,
+            is_first_check_in: true,
+            joining_interval: JOINING_INTERVAL_MIN / 2,
+            in_flight: None,
+            addr: None,
+            unreachable: None,
+            has_warned_alone: false,
+            is_leaving: false,
+            rng,
+        }
+    }
+
+    /// Schedules the notification that the member is leaving, after any request in flight.
+    pub(crate) fn leave(&mut self, now: Mono) {
+        if !std::mem::replace(&mut self.is_leaving, true) {
+            self.check_in_at = now;
+        }
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// Returns `true` once the CA has been notified of the departure, or the attempt has failed.
+    pub(crate) fn has_left(&self) -> bool {
+        self.is_leaving && self.in_flight.is_none() && self.check_in_at == Mono::NEVER
+    }
+
+    /// Returns the time at which to call [`CaSchedule::poll`].
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let at = self.renewal_check_at.min(self.check_in_at);
+        (self.in_flight.is_none() && at != Mono::NEVER).then_some(at)
+    }
+
+    /// Returns the request that is due, if any.
+    pub(crate) fn poll(&mut self, now: Now, status: MemberStatus) -> Option<CaRequest> {
+        self.deadline().filter(|at| *at <= now.mono)?;
+        let kind = self.next_request(now, status)?;
+        let Some(ca) = self.ca.clone() else {
+            if kind == CaRequestKind::Renew {
+                self.on_renewal_failed(
+                    now,
+                    "automatic renewal is disabled, or the CA's address is unknown",
+                );
+            }
+            return None;
+        };
+        self.in_flight = Some(kind);
+        Some(CaRequest { ca, identity: Box::new(self.identity.clone()), kind, now: now.wall })
+    }
+
+    fn next_request(&mut self, now: Now, status: MemberStatus) -> Option<CaRequestKind> {
+        if self.is_leaving {
+            self.check_in_at = Mono::NEVER;
+            self.renewal_check_at = Mono::NEVER;
+            return Some(CaRequestKind::Leave);
+        }
+        self.plan_rotation(now.wall);
+        if self.renewal() <= now.wall && self.retry.is_none_or(|(at, _)| at <= now.mono) {
+            return Some(CaRequestKind::Renew);
+        }
+        self.renewal_check_at = now.mono + self.next_check(now);
+        if self.check_in_at <= now.mono && std::mem::take(&mut self.is_first_check_in) {
+            if status.is_settled {
+                // Many members may have started at the same time.
+                let delay = settled_interval(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2);
+                self.check_in_at = now.mono + jittered(delay, &mut self.rng);
+            } else if let Some(delay) = status.joins_within {
+                // New contacts would replace those that respond, and restart the wait for silent
+                // ones.
+                self.check_in_at = now.mono + delay;
+            }
+        }
+        if self.check_in_at > now.mono {
+            return None;
+        }
+        let interval = self.next_interval(status);
+        self.check_in_at = now.mono + interval;
+        self.addr = status.addr;
+        Some(CaRequestKind::CheckIn { addr: status.addr, interval })
+    }
+
+    /// Completes the request in flight, and returns its kind.
+    pub(crate) fn on_response(&mut self) -> Option<CaRequestKind> {
+        self.in_flight.take()
+    }
+
+    /// Adopts the member's current root and certificate, which the application may have renewed.
+    pub(crate) fn update_identity(&mut self, root: &Root, certificate: &[u8]) {
+        if *root == self.identity.root && certificate == self.identity.certificate.der() {
+            return;
+        }
+        self.identity.root = root.clone();
+        let Ok(certificate) = Certificate::parse(certificate, root) else { return };
+        self.identity.certificate = certificate;
+        self.retry = None;
+        self.rotation = None;
+        self.jitter = self.rng.below(1000);
+    }
+
+    /// Chooses the renewal time if the certificate's root has been replaced.
+    fn plan_rotation(&mut self, now: Wall) {
+        if self.identity.certificate.is_issued_by_former() && self.rotation.is_none() {
+            let left = self.identity.certificate.not_after.since(now);
+            self.rotation = Some((now + left / 2000 * (self.jitter as u32), left));
+        }
+    }
+
+    pub(crate) fn on_root_rotated(&mut self, now: Mono) {
+        if !self.is_leaving {
+            self.renewal_check_at = now;
+        }
+    }
+
+    /// Handles a certificate from the CA. Returns `true` if it should be installed.
+    pub(crate) fn on_renewed(&mut self, now: Now, certificate: &Certificate) -> bool {
+        // If it is no newer than the old one, the CA's clock differs.
+        let is_newer = certificate.supersedes(&self.identity.certificate);
+        if !is_newer {
+            self.on_renewal_failed(now, "the CA returned the same certificate");
+        }
+        is_newer
+    }
+
+    /// Handles a certificate that the core has rejected. Its root may be newer than the member's,
+    /// and the next check-in fetches that root.
+    pub(crate) fn on_rejected(&mut self, now: Now, reason: &str) {
+        self.on_renewal_failed(now, reason);
+        self.check_in_at = self.check_in_at.min(now.mono);
+    }
+
+    /// Schedules the next attempt with randomised exponential backoff, so that a CA that has been
+    /// down is not flooded.
+    pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
+        let first = RETRY_MIN.min(self.lifetime() / 64).max(Duration::from_millis(100));
+        // Once the certificate has expired, there is no urgency.
+        let has_expired = self.identity.certificate.not_after < now.wall;
+        let longest =
+            if has_expired { RETRY_MAX } else { RETRY_MAX.min(self.lifetime() / 16).max(first) };
+        let backoff = self.retry.map_or(first, |(_, backoff)| (backoff * 2).min(longest));
+        let delay = backoff / 2 + backoff * (self.rng.below(1000) as u32) / 1000;
+        self.retry = Some((now.mono + delay, backoff));
+        self.renewal_check_at = now.mono + self.next_check(now);
+        match self.identity.certificate.not_after.since(now.wall) {
+            Duration::ZERO => tracing::error!(
+                reason,
+                "the certificate has expired and cannot be renewed; peers have removed this member"
+            ),
+            left if left < self.lifetime() / 4 => {
+                tracing::warn!(reason, expires_in = ?left, "the certificate expires soon and cannot be renewed");
+            }
+            left => {
+                tracing::info!(reason, expires_in = ?left, "failed to renew the certificate; retrying")
+            }
+        }
+    }
+
+    /// Logs whether the CA can reach this member, once per address.
+    pub(crate) fn log_reachability(&mut self, outcome: &CheckInOutcome) {
+        let (Some(addr), Some(is_reachable)) = (self.addr, outcome.is_reachable) else { return };
+        if is_reachable {
+            if self.unreachable.take().is_some() {
+                tracing::info!("the CA now reaches this member at {addr}");
+            }
+        } else if self.unreachable.replace(addr) != Some(addr) {
+            let source = outcome
+                .source
+                .map(|source| format!(" (check-ins arrive from {source})"))
+                .unwrap_or_default();
+            tracing::warn!(
+                "the CA cannot reach this member at its advertised address {addr}{source}: set --advertise to an address \
+                 at which UDP packets reach it, or open port {} in the firewall",
+                addr.port()
+            );
+        }
+    }
+
+    /// Warns once that the CA knows of other members, but has returned no contacts.
+    pub(crate) fn log_isolation(&mut self) {
+        if let Some(addr) = self.addr.filter(|_| self.unreachable.is_none())
+            && !std::mem::replace(&mut self.has_warned_alone, true)
+        {
+            tracing::warn!(
+                "the CA returned no contacts, although other members exist: if they also advertise {addr}, as containers do, \
+                 set --advertise on each host to an address at which UDP packets reach it"
+            );
+        }
+    }
+
+    /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
+    /// certificates are already past half of it, and would all be renewed at once.
+    fn renewal(&self) -> Wall {
+        let regular =
+            || self.issued() + self.lifetime() / 2 + self.lifetime() * (self.jitter as u32) / 6000;
+        self.rotation.map_or_else(regular, |(at, _)| at)
+    }
+
+    /// Returns the time of issue. A certificate is backdated by the max clock skew.
+    fn issued(&self) -> Wall {
+        let max_clock_skew = Duration::from_secs(self.identity.root.params.max_clock_skew_s.into());
+        let certificate = &self.identity.certificate;
+        (certificate.not_before + max_clock_skew).min(certificate.not_after)
+    }
+
+    /// Returns the certificate's lifetime, or what was left of it at the root rotation.
+    fn lifetime(&self) -> Duration {
+        self.rotation.map_or_else(
+            || self.identity.certificate.not_after.since(self.issued()),
+            |(_, left)| left,
+        )
+    }
+
+    fn next_check(&self, now: Now) -> Duration {
+        let retry = self.retry.map(|(at, _)| at.since(now.mono));
+        self.renewal()
+            .since(now.wall)
+            .max(retry.unwrap_or_default())
+            .clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
+    }
+
+    /// Returns the time until the next check-in. It is announced to the CA, so it also applies
+    /// while the CA is down.
+    fn next_interval(&mut self, status: MemberStatus) -> Duration {
+        if status.is_settled {
+            return jittered(settled_interval(status.live), &mut self.rng);
+        }
+        self.joining_interval = (self.joining_interval * 2).min(JOINING_INTERVAL_MAX);
+        jittered(self.joining_interval, &mut self.rng)
+    }
+}
+
+/// Returns the average check-in interval of one member among `live` members.
+fn settled_interval(live: usize) -> Duration {
+    let members = u32::try_from(live.max(1)).unwrap_or(u32::MAX);
+    NETWORK_INTERVAL.saturating_mul(members).min(INTERVAL_MAX)
+}
+
+/// Returns a random duration between 50 % and 150 % of `mean`.
+fn jittered(mean: Duration, rng: &mut Rng) -> Duration {
+    mean / 2 + Duration::from_millis(rng.below(mean.as_millis() as u64))
+}

@@ -1,0 +1,183 @@
+use super::*;
+use crate::pki::{authority::Authority, identity::generate_key};
+use ifrit_core::{MemberId, NetworkId, crypto::Signer, params::NetworkSpec};
+
+const ISSUED: Wall = Wall(1_767_225_600_000);
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Time from issue until the root is rotated.
+const ROTATED: Duration = Duration::from_secs(40 * 24 * 3600);
+const ROOT_BEGIN: Wall = Wall(ISSUED.0 - 86_400_000);
+
+fn authority() -> Authority {
+    let spec = NetworkSpec::default();
+    Authority::create(generate_key(), NetworkId([1; 32]), &spec, ROOT_BEGIN, ISSUED + DAY * 100)
+        .unwrap()
+}
+
+fn identity(ca: &Authority, lifetime: Duration) -> Identity {
+    let (key, skew) = (generate_key(), u64::from(ca.root().params.max_clock_skew_s) * 1000);
+    let der =
+        ca.issue(&key.public_key(), MemberId([9; 32]), Wall(ISSUED.0 - skew), ISSUED + lifetime, 2);
+    Identity::new(ca.root().der(), &der, key).unwrap()
+}
+
+fn schedule_for(identity: Identity, seed: u8) -> CaSchedule {
+    CaSchedule::new(Some("ca:1".into()), identity, &RngSeed([seed; 32]), Mono(0))
+}
+
+fn schedule(lifetime: Duration, seed: u8) -> CaSchedule {
+    schedule_for(identity(&authority(), lifetime), seed)
+}
+
+/// Returns the schedule for a 90-day certificate whose root is trusted for `overlap` after a
+/// rotation.
+fn rotated(overlap: Duration, seed: u8) -> CaSchedule {
+    let ca = authority();
+    let identity = identity(&ca, DAY * 90);
+    let der = identity.certificate.der().to_vec();
+    let next = ca
+        .successor(generate_key(), ROOT_BEGIN, ISSUED + DAY * 100, ISSUED + ROTATED + overlap)
+        .unwrap();
+    let mut schedule = schedule_for(identity, seed);
+    schedule.update_identity(next.root(), &der);
+    schedule.plan_rotation(ISSUED + ROTATED);
+    schedule
+}
+
+fn at(after: Duration) -> Now {
+    Now { mono: Mono(0) + after, wall: ISSUED + after }
+}
+
+fn settled(live: usize) -> MemberStatus {
+    MemberStatus { addr: None, live, is_settled: true, joins_within: None }
+}
+
+/// Advances time to the next request, and completes it.
+fn next_request(
+    schedule: &mut CaSchedule,
+    mut now: Duration,
+    status: MemberStatus,
+) -> (Duration, CaRequestKind) {
+    while schedule.poll(at(now), status).is_none() {
+        now = schedule.deadline().unwrap().since(Mono(0)).max(now);
+    }
+    (now, schedule.on_response().unwrap())
+}
+
+/// Fails every renewal between `from` and `until`, and returns the times of the attempts.
+fn failed_renewals(mut schedule: CaSchedule, from: Duration, until: Duration) -> Vec<Duration> {
+    schedule.check_in_at = Mono::NEVER;
+    let mut attempts = Vec::new();
+    while attempts.last().is_none_or(|last| *last < until) {
+        let (now, kind) =
+            next_request(&mut schedule, attempts.last().copied().unwrap_or(from), settled(1));
+        assert_eq!(kind, CaRequestKind::Renew);
+        schedule.on_renewal_failed(at(now), "unreachable");
+        attempts.push(now);
+    }
+    attempts
+}
+
+/// Returns the times of the first `count` check-ins.
+fn check_ins(status: MemberStatus, count: usize) -> Vec<Duration> {
+    let (mut schedule, mut now) = (schedule(DAY * 90, 1), Duration::ZERO);
+    let next = || {
+        let kind;
+        (now, kind) = next_request(&mut schedule, now, status);
+        assert!(matches!(kind, CaRequestKind::CheckIn { .. }));
+        now
+    };
+    std::iter::repeat_with(next).take(count).collect()
+}
+
+fn spread(times: &[Duration]) -> Duration {
+    *times.iter().max().unwrap() - *times.iter().min().unwrap()
+}
+
+#[test]
+fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
+    let due: Vec<_> = (0..20).map(|seed| schedule(DAY, seed).renewal().since(ISSUED)).collect();
+    assert!(due.iter().all(|due| (DAY / 2..=DAY * 2 / 3).contains(due)), "{due:?}");
+    assert!(spread(&due) > DAY / 12, "{due:?}");
+}
+
+#[test]
+fn r14_failed_renewal_is_retried_with_backoff() {
+    let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY);
+    let waits: Vec<_> = attempts.windows(2).map(|pair| pair[1] - pair[0]).collect();
+    assert!((8..40).contains(&attempts.len()), "{waits:?}");
+    assert!(waits[0] <= RETRY_MIN * 3 / 2, "{waits:?}");
+    assert!(waits.iter().all(|wait| *wait <= RETRY_MAX * 3 / 2), "{waits:?}");
+    assert!(waits.last().is_some_and(|wait| *wait >= RETRY_MAX / 2), "{waits:?}");
+}
+
+#[test]
+fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
+    let overlap = DAY * 7;
+    let due: Vec<_> =
+        (0..20).map(|seed| rotated(overlap, seed).renewal().since(ISSUED + ROTATED)).collect();
+    assert!(due.iter().all(|due| *due <= overlap / 2), "{due:?}");
+    assert!(spread(&due) > overlap / 4, "{due:?}");
+}
+
+#[test]
+fn r14_retries_are_frequent_during_a_short_rotation_and_rare_afterwards() {
+    let overlap = Duration::from_secs(60);
+    let attempts = failed_renewals(rotated(overlap, 1), ROTATED, ROTATED + overlap + HOUR * 12);
+    let within = attempts.iter().filter(|at| **at < ROTATED + overlap).count();
+    assert!((8..100).contains(&within), "{attempts:?}");
+    assert!(attempts.len() - within < 40, "{attempts:?}");
+}
+
+#[test]
+fn r14_only_a_newer_certificate_is_installed() {
+    let mut schedule = schedule(HOUR, 1);
+    let same = schedule.identity.certificate.clone();
+    let mut later = identity(&authority(), DAY).certificate;
+    later.not_before = later.not_before + HOUR;
+    assert!(schedule.on_renewed(at(HOUR), &later));
+    assert!(!schedule.on_renewed(at(HOUR), &same));
+    assert!(schedule.retry.is_some());
+}
+
+#[test]
+fn check_in_rate_is_independent_of_the_cluster_size() {
+    for members in [1, 30] {
+        let times = check_ins(settled(members), 40);
+        assert!(times[0] <= FIRST_CHECK_IN_DELAY_MAX);
+        let each = times[39] / 40 / members as u32;
+        assert!((NETWORK_INTERVAL / 2..NETWORK_INTERVAL * 2).contains(&each), "{each:?}");
+    }
+}
+
+#[test]
+fn departure_is_reported_once_after_the_request_in_flight() {
+    let (mut schedule, now) = (schedule(DAY * 90, 1), at(FIRST_DELAY_MIN * 3));
+    assert!(schedule.poll(now, MemberStatus { is_settled: false, ..settled(1) }).is_some());
+    schedule.leave(now.mono);
+    assert_eq!(schedule.deadline(), None);
+    schedule.on_response();
+    assert_eq!(schedule.poll(now, settled(1)).unwrap().kind, CaRequestKind::Leave);
+    assert!(!schedule.has_left());
+    schedule.on_response();
+    assert!(schedule.has_left());
+    assert_eq!(schedule.poll(at(HOUR), settled(1)), None);
+}
+
+#[test]
+fn join_in_progress_postpones_only_the_first_check_in() {
+    let wait = Duration::from_secs(4);
+    let times =
+        check_ins(MemberStatus { is_settled: false, joins_within: Some(wait), ..settled(1) }, 2);
+    assert!((FIRST_DELAY_MIN + wait..=FIRST_DELAY_MIN * 3 + wait).contains(&times[0]), "{times:?}");
+    assert!(times[1] - times[0] <= JOINING_INTERVAL_MIN * 3 / 2, "{times:?}");
+}
+
+#[test]
+fn member_without_contacts_checks_in_soon_and_then_backs_off() {
+    let times = check_ins(MemberStatus { is_settled: false, ..settled(1000) }, 20);
+    assert!(times[0] <= FIRST_DELAY_MIN * 3 && times[1] <= JOINING_INTERVAL_MIN * 2, "{times:?}");
+    let last = times[19] - times[18];
+    assert!((JOINING_INTERVAL_MAX / 2..=JOINING_INTERVAL_MAX * 3 / 2).contains(&last), "{times:?}");
+}

@@ -1,0 +1,90 @@
+//! Sends the messages of `send` entries, and checks what arrives (R26).
+
+use crate::world::World;
+use ifrit_core::Refused;
+use std::collections::{BTreeMap, VecDeque};
+
+#[derive(Debug, Default)]
+pub(super) struct Messages {
+    /// State per sender and recipient.
+    pairs: BTreeMap<(usize, usize), Pair>,
+    pub(super) totals: MessageTotals,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MessageTotals {
+    pub(super) requested: u64,
+    pub(super) delivered: u64,
+    /// Messages that were duplicated, reordered or corrupted.
+    pub(super) wrong: u64,
+}
+
+#[derive(Debug, Default)]
+struct Pair {
+    /// Size and number of the messages that the sender has not accepted yet.
+    backlog: VecDeque<(usize, u32)>,
+    sent: u64,
+    /// Lowest sequence number that may still arrive.
+    expected: u64,
+}
+
+/// Returns a message that starts with its sequence number, and is filled with a pattern.
+fn payload(sequence: u64, len: usize) -> Vec<u8> {
+    let mut bytes = sequence.to_be_bytes().to_vec();
+    bytes.resize(len, (sequence as usize + len) as u8);
+    bytes
+}
+
+impl Messages {
+    pub(super) fn send(
+        &mut self,
+        world: &mut World,
+        pair: (usize, usize),
+        bytes: usize,
+        count: u32,
+    ) {
+        self.totals.requested += u64::from(count);
+        self.pairs.entry(pair).or_default().backlog.push_back((bytes, count));
+        self.resume(world, pair);
+    }
+
+    /// Sends the backlog until the sender applies back-pressure.
+    pub(super) fn resume(&mut self, world: &mut World, (from, to): (usize, usize)) {
+        let Some(pair) = self.pairs.get_mut(&(from, to)) else { return };
+        while let Some((len, count)) = pair.backlog.pop_front() {
+            for left in (1..=count).rev() {
+                if world.running_member(from).is_none() {
+                    return pair.backlog.clear();
+                }
+                match world.send_message(from, to, &payload(pair.sent, len)) {
+                    Ok(()) => pair.sent += 1,
+                    Err(Refused::Backpressure) => return pair.backlog.push_front((len, left)),
+                    Err(_) => return pair.backlog.clear(), // the sender has left
+                }
+            }
+        }
+    }
+
+    /// Retries all backlogs, which may be blocked by a limit that they share.
+    pub(super) fn resume_all(&mut self, world: &mut World) {
+        for pair in self.pairs.keys().copied().collect::<Vec<_>>() {
+            self.resume(world, pair);
+        }
+    }
+
+    pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {
+        // Byzantine members may send messages of their own.
+        let Some(pair) = self.pairs.get_mut(&pair) else { return };
+        let is_next = |sequence: &u64| {
+            (pair.expected..pair.sent).contains(sequence)
+                && bytes == payload(*sequence, bytes.len())
+        };
+        match bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes)).filter(is_next) {
+            Some(sequence) => {
+                pair.expected = sequence + 1;
+                self.totals.delivered += 1;
+            }
+            None => self.totals.wrong += 1,
+        }
+    }
+}
