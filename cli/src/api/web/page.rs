@@ -117,7 +117,7 @@ fn members(snapshot: &Snapshot) -> Markup {
                     tr {
                         td { (row.name.as_deref().unwrap_or("")) @if row.me { " (this agent)" } }
                         td { code title=(row.id) { (short(&row.id)) } }
-                        td class={ "state " (row.state) } { (mark(&row.state)) " " (row.state) }
+                        td class={ "state " (row.state) } { (mark(&row.state)) " " (row.state_and_cause()) }
                         td.n { (format_ms(row.state_age_ms)) }
                         td.n { @if let Some(ms) = row.rtt_ms { (format!("{ms:.2} ms")) } @else { "–" } }
                         td { @for addr in &row.addrs { (addr) " " } }

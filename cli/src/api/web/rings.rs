@@ -5,6 +5,7 @@ use ifrit_core::{
     MemberId,
     view::{State, View},
 };
+use ifrit_tokio::Member;
 use maud::{Markup, html};
 use std::f64::consts::TAU;
 
@@ -13,6 +14,8 @@ const SIZE: f64 = 344.0;
 const RADIUS: f64 = 92.0;
 /// Maximum number of members for which labels fit. Above this, ids appear only as tooltips.
 const NAMED_MAX: usize = 24;
+/// Number of characters that fit between the circle and the edge of the diagram.
+const LABEL_CHARS: usize = 10;
 
 /// Stylesheet for the diagrams. The page uses the same colour names.
 pub(super) const STYLE: &str = include_str!("rings.css");
@@ -28,12 +31,24 @@ pub(super) struct Ring {
 #[derive(Clone, Debug)]
 struct Point {
     id: String,
+    name: Option<String>,
     state: &'static str,
     /// Whether the member accepts accusations on this ring (R3).
     enabled: bool,
 }
 
 impl Point {
+    /// Returns the member's name, truncated to fit, or else its short id.
+    fn label(&self) -> String {
+        match &self.name {
+            Some(name) if name.chars().count() > LABEL_CHARS => {
+                name.chars().take(LABEL_CHARS - 1).chain(['…']).collect()
+            }
+            Some(name) => name.clone(),
+            None => short(&self.id).to_owned(),
+        }
+    }
+
     fn is_live(&self) -> bool {
         matches!(self.state, "live" | "accused")
     }
@@ -43,6 +58,7 @@ impl Ring {
     pub(super) fn new(view: &View<'_>, number: u8) -> Self {
         let spot = |(id, now, enabled): (MemberId, State, bool)| Point {
             id: id.to_string(),
+            name: view.member(&id).and_then(|member| Member::from(member).name),
             state: now.as_str(),
             enabled,
         };
@@ -77,7 +93,7 @@ impl Ring {
                 @for (from, to) in self.edges() { (self.arrow(angle(from), angle(to), size)) }
                 @for (index, spot) in self.spots.iter().enumerate() {
                     g {
-                        title { (spot.id) ", " (spot.state) @if !spot.enabled { ", accepts no accusations on this ring" } }
+                        title { (spot.id) @if let Some(name) = &spot.name { " (" (name) ")" } ", " (spot.state) @if !spot.enabled { ", accepts no accusations on this ring" } }
                         (dot(spot, at(angle(index), RADIUS), size))
                         @if count <= NAMED_MAX { (label(spot, angle(index), me == spot.id)) }
                     }
@@ -129,7 +145,7 @@ fn label(spot: &Point, angle: f64, me: bool) -> Markup {
     let (rotation, anchor) = if left { (degrees + 180.0, "end") } else { (degrees, "start") };
     html! {
         text.name.me[me] x=(x) y=(y) text-anchor=(anchor) dominant-baseline="central" transform={ "rotate(" (rotation) " " (x) " " (y) ")" } {
-            (short(&spot.id))
+            (spot.label())
         }
     }
 }
@@ -141,6 +157,7 @@ mod tests {
     fn ring(states: &[&'static str]) -> Ring {
         let spot = |(n, state): (usize, &&'static str)| Point {
             id: format!("m-{n:052}"),
+            name: None,
             state,
             enabled: true,
         };
@@ -153,6 +170,15 @@ mod tests {
         assert_eq!(ring.edges(), [(0, 2), (2, 3), (3, 0)]);
         ring.spots[2].enabled = false;
         assert_eq!(ring.edges(), [(2, 3), (3, 0)]);
+    }
+
+    #[test]
+    fn labels_prefer_names() {
+        let mut ring = ring(&["live", "live", "live"]);
+        ring.spots[0].name = Some("db-1".into());
+        ring.spots[1].name = Some("a-very-long-host-name".into());
+        let labels: Vec<_> = ring.spots.iter().map(Point::label).collect();
+        assert_eq!(labels, ["db-1", "a-very-lo…", short(&ring.spots[2].id)]);
     }
 
     #[test]

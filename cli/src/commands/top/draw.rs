@@ -82,9 +82,11 @@ fn header(state: &State) -> Vec<Line<'static>> {
 
 fn table(state: &State) -> Table<'static> {
     let rows: Vec<_> = state.visible().skip(state.offset).map(row).collect();
+    let state_width = |member: &MemberRow| member.state_and_cause().chars().count() + 2;
+    let state_width = state.visible().map(state_width).max().unwrap_or(0);
     let widths = [
         Constraint::Length(18),
-        Constraint::Length(10),
+        Constraint::Length(state_width.max(10) as u16),
         Constraint::Length(12),
         Constraint::Length(9),
         Constraint::Fill(1),
@@ -103,7 +105,7 @@ fn row(member: &MemberRow) -> Row<'static> {
     let addrs: Vec<_> = member.addrs.iter().map(ToString::to_string).collect();
     let cells = [
         name,
-        format!("{} {}", mark(&member.state), member.state),
+        format!("{} {}", mark(&member.state), member.state_and_cause()),
         format_ms(member.state_age_ms),
         rtt,
         addrs.join(" "),

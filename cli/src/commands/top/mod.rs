@@ -60,6 +60,10 @@ pub(crate) fn run(args: &TopArgs, out: Out) -> anyhow::Result<()> {
     // Query the agent before switching to the alternate screen, so that errors remain visible.
     let mut state = State::default();
     refresh(args.agent.dir(), &mut state)?;
+    let mut past = ask(args.agent.dir(), &Request::History, Some(ANSWER_TIMEOUT))?;
+    while let Some(Response::Event(row)) = past.next()? {
+        state.push_event(row);
+    }
     let events = subscribe(args.agent.dir())?;
     let mut terminal = ratatui::try_init()?;
     let result = event_loop(&mut terminal, args, &mut state, &events);
