@@ -8,12 +8,16 @@ mod addresses;
 mod broadcast;
 mod ca;
 mod cluster;
+mod completion;
+mod components;
 mod connections;
 mod driver;
 mod embedded;
 mod gossip;
+mod isolation;
 mod lifecycle;
 mod live;
+mod messages;
 mod network;
 mod observed;
 mod record;
@@ -50,6 +54,30 @@ on_both_drivers![
     broadcast::restarted_author_broadcasts_in_new_run,
     broadcast::broadcast_backpressure_loses_no_messages,
     broadcast::broadcast_handler_runs_sequentially_despite_panics,
+    completion::broadcast_followed_by_leave_or_stop_is_delivered,
+    completion::leave_waits_for_running_handlers,
+    completion::stop_reports_work_that_was_cut_off,
+    completion::large_responses_are_never_dropped,
+    completion::cancellation_drops_handler_and_frees_quota,
+    completion::returning_stream_handler_finishes_its_stream,
+    completion::clean_restart_does_not_redeliver_broadcasts,
+    completion::value_update_reports_its_delay,
+    completion::leave_that_is_overtaken_by_stop_fails,
+    completion::forwarded_failure_does_not_claim_that_no_handler_ran,
+    components::late_broadcast_handler_receives_startup_broadcasts,
+    components::dropped_member_can_be_restarted_on_its_port,
+    components::requests_and_streams_reach_the_named_handler,
+    components::duplicate_handler_is_an_error,
+    components::broadcasts_reach_only_their_name,
+    components::gossip_handlers_can_be_registered_after_start,
+    components::owners_can_be_restricted_to_a_subset,
+    components::restart_tries_previous_port_and_is_visible,
+    components::host_name_is_resolved_and_advertised,
+    components::own_tags_are_read_back_and_changed_singly,
+    messages::ten_thousand_messages_arrive_in_order,
+    messages::message_reaches_every_member_neighbour_or_not,
+    messages::slow_message_handler_blocks_sender_but_not_requests,
+    messages::undeliverable_message_is_an_error,
     gossip::gossip_reaches_neighbours_and_replies_return,
     gossip::unresponsive_neighbour_does_not_delay_gossip,
     lifecycle::member_reports_own_identity_and_stops,

@@ -1,0 +1,222 @@
+//! `Ok` means that the operation happened: draining, large responses and cancellation.
+
+use crate::{
+    cluster::Cluster,
+    driver::Driver,
+    streams::{open, pair},
+};
+use async_channel::{Sender, bounded};
+use futures_util::{
+    StreamExt,
+    future::{Either, join, join_all, select},
+};
+use ifrit_node::{
+    client::{Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError},
+    limits::{HANDLERS_PER_MEMBER, REQUEST_MAX},
+};
+use std::{future::pending, pin::pin, time::Duration};
+
+pub(crate) async fn broadcast_followed_by_leave_or_stop_is_delivered<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(5).await;
+    let mut listeners = [cluster.members[0].broadcasts(), cluster.members[1].broadcasts()];
+    for leaves in [true, false] {
+        let author = cluster.members.pop().expect("cluster is not empty");
+        for n in 0..20u8 {
+            author.broadcast(vec![n; 1000]).await.expect("broadcast succeeds");
+        }
+        let result = if leaves { author.leave().await } else { author.stop().await };
+        assert_eq!(result, Ok(()));
+        for listener in &mut listeners {
+            for n in 0..20u8 {
+                let next = D::within("broadcast", listener.next()).await;
+                assert!(matches!(&next, Some(Broadcast::Message { body, .. }) if body[0] == n));
+            }
+        }
+    }
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(2).await;
+    let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
+    let ((started, has_started), (release, released)) = (bounded(1), bounded::<()>(1));
+    let handlers = Handlers::named("slow").on_request(move |_, _| {
+        let (started, released) = (started.clone(), released.clone());
+        async move {
+            _ = started.send(()).await;
+            _ = released.recv().await;
+            Ok(vec![7; REQUEST_MAX])
+        }
+    });
+    server.register(handlers).await.expect("name is free");
+    let (id, slow) = (server.id(), client.named("slow").expect("name is valid"));
+    let leave = async {
+        has_started.recv().await.expect("handler starts");
+        let release_when_draining = async {
+            // Until the server drains, this request fails for lack of a handler.
+            while matches!(client.request(id, "").await, Err(RequestError::Remote(failure))
+                if failure.code == ifrit_node::CODE_NO_HANDLER)
+            {}
+            drop(release);
+        };
+        join(server.leave_with(Duration::from_secs(60)), release_when_draining).await.0
+    };
+    let request = slow.request_with(id, "", Duration::from_secs(60));
+    let (response, left) = D::within("leave", join(request, leave)).await;
+    assert_eq!((response.map(|body| body.len()), left), (Ok(REQUEST_MAX), Ok(())));
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn stop_reports_work_that_was_cut_off<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(2).await;
+    let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
+    let (started, has_started) = bounded(1);
+    let handlers = Handlers::new().on_request(move |_, _| {
+        _ = started.try_send(());
+        pending::<Result<Bytes, Failure>>()
+    });
+    server.register(handlers).await.expect("name is free");
+    let stop = async {
+        has_started.recv().await.expect("handler starts");
+        server.stop_with(Duration::from_millis(50)).await
+    };
+    let (response, stopped) = D::within("stop", join(client.request(server.id(), ""), stop)).await;
+    assert!(response.is_err_and(|error| error.may_have_run()));
+    let Err(ShutdownError::Unfinished(cut_off)) = stopped else { panic!("{stopped:?}") };
+    assert_eq!((cut_off.requests, cut_off.handlers, cut_off.broadcasts), (1, 1, 0));
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn large_responses_are_never_dropped<D: Driver>() {
+    let mut cluster = Cluster::new();
+    let mut clients = Vec::new();
+    for _ in 0..5 {
+        clients.push(cluster.add::<D>(|builder| builder).await);
+    }
+    let largest = Bytes::from(vec![7; REQUEST_MAX]);
+    let handler = move |_, body: Bytes| {
+        let response =
+            if body.is_empty() { largest.clone() } else { vec![7; REQUEST_MAX + 1].into() };
+        async move { Ok(response) }
+    };
+    let server = cluster.add::<D>(|builder| builder.on_request(handler)).await.id();
+    cluster.converge::<D>().await;
+    let request = |n: usize, body| clients[n].request_with(server, body, Duration::from_secs(60));
+    for response in join_all((0..90).map(|n| request(n % 5, ""))).await {
+        assert_eq!(response.map(|body| body.len()), Ok(REQUEST_MAX));
+    }
+    let error = request(0, "too large").await.expect_err("response exceeds the limit");
+    assert!(error.may_have_run(), "{error}");
+    cluster.stop::<D>().await;
+}
+
+/// Signals when it is dropped.
+struct DropSignal(Sender<()>);
+
+impl Drop for DropSignal {
+    fn drop(&mut self) {
+        _ = self.0.try_send(());
+    }
+}
+
+pub(crate) async fn cancellation_drops_handler_and_frees_quota<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(1).await;
+    let mut limits = Limits::default();
+    limits.handler_timeout = Duration::from_secs(3600); // so that only cancellation drops handlers
+    cluster.add::<D>(|builder| builder.limits(limits)).await;
+    cluster.converge::<D>().await;
+    let (client, server) = (&cluster.members[0], &cluster.members[1]);
+    let count = HANDLERS_PER_MEMBER;
+    let ((started, has_started), (dropped, was_dropped)) = (bounded(count), bounded(count));
+    let handlers = Handlers::new().on_request(move |_, _| {
+        let signal = DropSignal(dropped.clone());
+        _ = started.try_send(());
+        async move {
+            let _signal = signal;
+            pending::<Result<Bytes, Failure>>().await
+        }
+    });
+    server.register(handlers).await.expect("name is free");
+    // Each round needs the whole quota. The last one goes to the local handler.
+    for client in [client, client, server] {
+        {
+            let requests = join_all((0..count).map(|_| client.request(server.id(), "")));
+            let all_started = pin!(has_started.clone().take(count).count());
+            if let Either::Left((results, _)) = select(requests, all_started).await {
+                panic!("requests should be pending: {:?}", results[0]);
+            }
+        }
+        D::within("cancellation", was_dropped.clone().take(count).count()).await;
+    }
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn returning_stream_handler_finishes_its_stream<D: Driver>() {
+    let (cluster, client, server) = pair::<D, _, _>(|mut stream| async move {
+        for n in 0..100 {
+            _ = stream.send(vec![n; 10_000]).await;
+        }
+    })
+    .await;
+    let mut stream = open::<D>(&client, server).await;
+    for n in 0..100 {
+        assert_eq!(D::within("message", stream.recv()).await, Ok(Some(vec![n; 10_000].into())));
+    }
+    assert_eq!(D::within("end of stream", stream.recv()).await, Ok(None));
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn clean_restart_does_not_redeliver_broadcasts<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(3).await;
+    let author = cluster.members[0].clone();
+    let mut listener = cluster.members[2].broadcasts();
+    author.broadcast("before").await.expect("broadcast succeeds");
+    D::within("broadcast", listener.next()).await;
+    cluster.members.remove(2).stop().await.expect("member was running");
+    author.broadcast("while stopped").await.expect("broadcast succeeds");
+
+    let (sender, received) = bounded(8);
+    let builder = cluster.builder::<D>(2).on_broadcast(move |_, broadcast| {
+        _ = sender.try_send(broadcast);
+        async {}
+    });
+    cluster.members.push(builder.start().await.expect("member restarts"));
+    let first = D::within("broadcast", received.recv()).await;
+    assert!(
+        matches!(&first, Ok(Broadcast::Message { body, .. }) if body == "while stopped"),
+        "{first:?}"
+    );
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn value_update_reports_its_delay<D: Driver>() {
+    let cluster = Cluster::joined::<D>(2).await;
+    let set = |n: u8| cluster.members[0].values().set("key", vec![n; 3000]);
+    assert_eq!(set(0).await.expect("value fits").delay, Duration::ZERO);
+    let exhaust_budget = async {
+        let mut n = 0u8;
+        while set(n).await.expect("value fits").delay < Duration::from_secs(1) {
+            n = n.wrapping_add(1);
+        }
+    };
+    D::within("a delay", exhaust_budget).await;
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
+    let cluster = Cluster::joined::<D>(2).await;
+    let member = &cluster.members[0];
+    let results = D::within("shutdown", join(member.stop(), member.leave())).await;
+    assert!(
+        matches!(results, (Ok(()), Err(ShutdownError::NotLeft | ShutdownError::Stopped(_)))),
+        "{results:?}"
+    );
+}
+
+pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {
+    let mut cluster = Cluster::new();
+    let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(ifrit_node::CODE_BUSY, "forwarded")) };
+    let member = cluster.add::<D>(|builder| builder.on_request(proxy)).await;
+    assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));
+    cluster.stop::<D>().await;
+}

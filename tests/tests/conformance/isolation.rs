@@ -1,0 +1,111 @@
+//! Application load must not take a member down, and a member that did stall must say so.
+
+use crate::{
+    cluster::Cluster,
+    driver::{Driver, OnSmol, OnTokio},
+    streams::{hold_open, open},
+};
+use futures_util::{StreamExt, future::BoxFuture};
+use ifrit_node::client::{Client, Event};
+use std::{process::Command, sync::mpsc, thread, time::Duration};
+
+/// Starts a member on a runtime whose only thread then blocks, and checks that it stays live while
+/// a member that crashes afterwards is reported down.
+fn blocked_runtime_stays_live<D: Driver>(
+    block_on: impl FnOnce(BoxFuture<'static, ()>) + Send + 'static,
+) {
+    type Peers = OnTokio<false>;
+    Peers::run(async {
+        let mut cluster = Cluster::joined::<Peers>(3).await;
+        let index = cluster.enrol();
+        let builder = cluster.builder::<D>(index);
+        let ((started, has_started), (release, released)) =
+            (async_channel::bounded::<Client>(1), mpsc::sync_channel::<()>(0));
+        let application = thread::spawn(move || {
+            block_on(Box::pin(async move {
+                _ = started.try_send(builder.start().await.expect("member starts"));
+                _ = released.recv();
+            }))
+        });
+        let blocked = has_started.recv().await.expect("member starts");
+        cluster.members.push(blocked.clone());
+        cluster.converge::<Peers>().await;
+        cluster.members.remove(0).abort().await.expect("member was running");
+        cluster.converge::<Peers>().await;
+        for peer in &cluster.members {
+            let history = peer.explain(blocked.id()).await.expect("member is running");
+            let history = history.expect("member is known").history;
+            assert!(!history.iter().any(|past| matches!(past.event, Event::Down { .. })));
+        }
+        cluster.stop::<Peers>().await;
+        drop(release);
+        application.join().expect("application thread does not panic");
+    });
+}
+
+#[test]
+fn blocked_tokio_runtime_stays_live() {
+    blocked_runtime_stays_live::<OnTokio<false>>(|application| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.expect("runtime is created").block_on(application);
+    });
+}
+
+#[test]
+fn blocked_smol_executor_stays_live() {
+    // This blocks the only thread of smol's global executor, so it needs a process of its own.
+    if std::env::var_os("SMOL_THREADS").is_none_or(|threads| threads != "1") {
+        let mut child = Command::new(std::env::current_exe().expect("test binary has a path"));
+        child.args(["--exact", "isolation::blocked_smol_executor_stays_live"]);
+        let output = child.env("SMOL_THREADS", "1").output().expect("test binary starts");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        return assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
+    }
+    blocked_runtime_stays_live::<OnSmol<false>>(|application| {
+        smol::block_on(smol::spawn(application));
+    });
+}
+
+#[test]
+fn stalled_member_reports_it() {
+    OnTokio::<false>::run(stall::<OnTokio<false>>());
+    OnTokio::<true>::run(stall::<OnTokio<true>>());
+    // Blocking smol's global executor would stall other tests.
+    OnSmol::<false>::run(stall::<OnSmol<false>>());
+}
+
+#[expect(clippy::disallowed_methods, reason = "the stall is what is being tested")]
+async fn stall<D: Driver>() {
+    let cluster = Cluster::joined::<D>(2).await;
+    let member = &cluster.members[0];
+    let mut events = member.events();
+    let stall = Duration::from_secs(2);
+    member.query(move |_| thread::sleep(stall)).await.expect("member is running");
+    let stalled =
+        events.by_ref().any(|event| async move { matches!(event, Event::Stalled { .. }) });
+    assert!(D::within("stall event", stalled).await);
+    cluster.converge::<D>().await;
+    cluster.stop::<D>().await;
+}
+
+#[test]
+fn stream_is_reset_if_its_handlers_runtime_shuts_down() {
+    type D = OnTokio<false>;
+    let application = tokio::runtime::Runtime::new().expect("runtime is created");
+    D::run(async {
+        let mut cluster = Cluster::joined::<D>(1).await;
+        let index = cluster.enrol();
+        let builder = cluster.builder::<D>(index).on_stream(|_, mut stream| async move {
+            _ = stream.send("the first half").await;
+            hold_open(stream).await;
+        });
+        let server =
+            application.spawn(builder.start()).await.expect("no panic").expect("member starts");
+        cluster.wait_for_all::<D>("join", |view| view.live() == 2).await;
+        let mut stream = open::<D>(&cluster.members[0], server.id()).await;
+        assert!(D::within("message", stream.recv()).await.is_ok());
+        application.shutdown_background();
+        assert!(D::within("reset", stream.recv()).await.is_err());
+        cluster.stop::<D>().await;
+    });
+}
