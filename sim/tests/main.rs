@@ -3,6 +3,7 @@
 
 mod app;
 mod broadcast;
+mod current;
 mod full;
 mod gossip;
 mod hostile;

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod command;
+mod extremes;
 mod format;
 mod runs;
 

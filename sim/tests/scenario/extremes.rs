@@ -1,0 +1,107 @@
+//! No valid scenario panics, however extreme its values are.
+
+use crate::current::repeatable;
+use ifrit_sim::{Options, run, scenario::Scenario};
+use proptest::{prelude::*, sample::select};
+
+/// Replaces each placeholder in `template` with one of its extreme values.
+fn fill(template: &str, choices: &[usize]) -> String {
+    let placeholders: [(&str, &[&str]); 7] = [
+        ("TIME", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"2999ms\"", "\"3s\""]),
+        ("SPAN", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"10m\"", "\"87600h\"", "\"5000000h\""]),
+        ("RATE", &["0.0", "0.5", "0.9", "1.0"]),
+        ("BYTES", &["0", "1", "4000", "65536"]),
+        ("COUNT", &["1", "2", "40"]),
+        ("BOOL", &["true", "false"]),
+        (
+            "WHO",
+            &[
+                "{ count = 1 }",
+                "{ fraction = 1.0 }",
+                "{ fraction = 0.5 }",
+                "{ ids = [0] }",
+                "{ ids = [0, 1] }",
+            ],
+        ),
+    ];
+    let (mut text, mut choices) = (template.to_owned(), choices.iter().cycle());
+    for (name, values) in placeholders {
+        while text.contains(name) {
+            text = text.replacen(name, values[choices.next().unwrap() % values.len()], 1);
+        }
+    }
+    text
+}
+
+const SETTINGS: &[&str] = &[
+    "start = \"bootstrap\"",
+    "preset = \"wan\"",
+    "stack = \"node\"",
+    "cpu = { share = 0.0001 }",
+    "links.latency = { kind = \"fixed\", value = SPAN }",
+    "links.loss = RATE",
+    "links.duplicate = RATE",
+    "links.reorder = RATE",
+    "links.bandwidth = COUNT",
+    "network_params.rings = 1",
+    "network_params.members = COUNT",
+    "network_params.patience = SPAN",
+    "network_params.lease = SPAN",
+    "expect.detected_by_all = SPAN",
+    "expect.converged_within = SPAN",
+    "expect.view_min = RATE",
+];
+
+const ACTIONS: &[&str] = &[
+    "crash = WHO",
+    "kill = WHO",
+    "restart = WHO",
+    "leave = WHO",
+    "join = { count = COUNT }",
+    "pause = { members = WHO, for = SPAN }",
+    "latency = { members = WHO, add = SPAN, for = SPAN }",
+    "loss = { rate = RATE }",
+    "skew = { members = WHO, by = SPAN }",
+    "skew = { members = WHO, by = \"-87600h\" }",
+    "partition = { groups = [WHO], oneway = BOOL, for = SPAN }",
+    "heal = {}",
+    "certificate = { members = WHO, valid = SPAN }",
+    "revoke = { members = WHO }",
+    "rotate = WHO",
+    "publish = { members = WHO, bytes = BYTES }",
+    "send = { members = WHO, to = WHO, bytes = BYTES, count = COUNT }",
+];
+
+fn scenario() -> impl Strategy<Value = String> {
+    let strategies: Vec<_> = ifrit_sim::adversary::STRATEGIES.iter().map(|s| s.name).collect();
+    let parts = (
+        select(&[1, 2, 3, 7][..]),
+        prop::sample::subsequence(SETTINGS, 0..4),
+        prop::collection::vec(select(ACTIONS), 0..4),
+        prop::option::weighted(0.3, select(strategies)),
+        prop::collection::vec(0..60usize, 24),
+    );
+    parts.prop_map(|(members, settings, actions, strategy, choices)| {
+        let mut text = format!("format = 1\nname = \"x\"\nmembers = {members}\nuntil = \"3s\"\n");
+        text.extend(settings.iter().map(|setting| format!("{setting}\n")));
+        text.extend(
+            actions.iter().map(|action| format!("[[at]]\nt = TIME\ndo = {{ {action} }}\n")),
+        );
+        text.extend(
+            strategy.map(|name| format!("[[adversary]]\nstrategy = {name:?}\nmembers = WHO")),
+        );
+        fill(&text, &choices)
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { max_global_rejects: u32::MAX, ..repeatable(300) })]
+
+    #[test]
+    fn valid_scenario_never_panics(text in scenario(), seed in 0..100u64) {
+        let scenario = Scenario::parse("x.toml", &text, None);
+        prop_assume!(scenario.is_ok());
+        // A run may fail its checks, or be refused with an explanation.
+        _ = run(&scenario.unwrap(), seed, Options::default());
+    }
+}
