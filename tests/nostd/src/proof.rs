@@ -56,8 +56,8 @@ fn notes(signer: &mut P256Signer) -> Proof {
         mask: Mask::all(network.rings),
         addrs: vec![addr],
         tags: b"role=web".to_vec(),
-run: None,
-values: None,
+        run: None,
+        values: None,
     }
     .sign(&network, signer);
     let bytes: Vec<u8> = note.signed().bytes().into();
