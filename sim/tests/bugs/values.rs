@@ -49,7 +49,11 @@ fn restart_clears_values() -> Result<(), String> {
     world.publish(3, "a", Some(b"1"));
     world.run_for(s(3));
     check(all_have(&world, 3, Some(b"1")), "value did not reach all members")?;
+    let number = |world: &World| world.member(0).view().values_number(&world.id(3));
+    let before = number(&world);
     world.restart(3);
     world.run_for(s(30));
-    check(all_have(&world, 3, None), "values from the previous run were not discarded")
+    check(all_have(&world, 3, None), "values from the previous run were not discarded")?;
+    // R24 hides the previous run's set even if it is never replaced.
+    check(number(&world) > before, "the set of the previous run was not replaced")
 }
