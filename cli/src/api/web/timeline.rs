@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 const ROWS: usize = 12;
 /// Maximum number of markers. Older events are omitted.
 const MARKS: usize = 400;
-/// Dimensions of the chart.
-const WIDTH: f64 = 1100.0;
-const LEFT: f64 = 110.0;
+/// Heights in pixels. Horizontal positions are percentages, so that the chart fits any screen
+/// without scaling its text.
 const ROW: f64 = 26.0;
 const FOOT: f64 = 30.0;
 
@@ -52,21 +51,21 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
     }
     let span =
         marks.iter().map(|(row, ..)| row.ago_ms).max().unwrap_or(0).max(60_000) as f64 * 1.05;
-    let x = |ago_ms: u64| LEFT + (WIDTH - LEFT - 14.0) * (1.0 - ago_ms as f64 / span);
+    let x = |ago_ms: u64| format!("{:.2}%", 100.0 * (1.0 - ago_ms as f64 / span));
     let y = |member: &str| ROW * (affected.get(member).copied().unwrap_or(0) as f64 + 0.5);
     let height = ROW * rows as f64 + FOOT;
     let summary =
         format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
     html! {
-        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label=(summary) {
+        svg.timeline style={ "height: " (height) "px" } role="img" aria-label=(summary) {
             @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
-                line.grid x1=(LEFT) x2=(WIDTH - 14.0) y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
-                text.row-name x="4" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member))) }
+                line.grid x1="0" x2="100%" y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
+                text.row-name x="-8" text-anchor="end" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member))) }
             }
-            text.tick x=(LEFT) y=(height - 8.0) { (format_ms(span as u64)) " ago" }
-            text.tick x=(WIDTH - 14.0) y=(height - 8.0) text-anchor="end" { "now" }
+            text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
+            text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
             @for (row, kind, member) in marks.iter().rev() {
-                g { title { (describe(row, member)) } (mark(kind, x(row.ago_ms), y(member))) }
+                svg x=(x(row.ago_ms)) { title { (describe(row, member)) } (mark(kind, 0.0, y(member))) }
             }
         }
         p.legend {
