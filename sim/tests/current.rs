@@ -116,20 +116,27 @@ enum Step {
     AddAddress,
     SetValue,
     Isolate,
-    /// Drops the member's packets to most peers, which degrades it.
+    /// Drops the member's packets to some peers.
     Mute,
+    /// Isolates the member twice, which degrades it (R8).
+    Flap,
     Pause,
     Heal,
 }
 
 fn step() -> impl Strategy<Value = (Step, usize, u64)> {
     use Step::*;
-    let steps =
-        &[Crash, Restart, Restart, Leave, SetTag, AddAddress, SetValue, Isolate, Mute, Pause, Heal];
+    let steps = &[
+        Crash, Restart, Restart, Leave, SetTag, AddAddress, SetValue, Isolate, Mute, Flap, Pause,
+        Heal,
+    ];
     (prop::sample::select(steps), 0..MEMBERS, prop_oneof![0..300u64, 300..6000u64])
 }
 
-fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) {
+/// Checks every follower after each step. Returns `true` if a watch showed its own member as
+/// degraded.
+fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) -> bool {
+    let mut was_degraded = false;
     let mut net = Network::new(seed);
     let clients = net.start(MEMBERS, move |builder| {
         let mut limits = Limits::default();
@@ -165,6 +172,14 @@ fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) 
             }
             (Step::Isolate, _) => net.cut(&[index]),
             (Step::Mute, _) => net.mute(index, &[1, 2, 3].map(|offset| (index + offset) % MEMBERS)),
+            (Step::Flap, _) => {
+                for _ in 0..2 {
+                    net.cut(&[index]);
+                    net.run_for(8 * SECOND);
+                    net.heal();
+                    net.run_for(4 * SECOND);
+                }
+            }
             (Step::Pause, _) => net.pause(index, Duration::from_millis(wait_ms)),
             (Step::Heal, _) => net.heal(),
             (_, None) => {}
@@ -172,8 +187,16 @@ fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) 
         net.run_for(Duration::from_millis(wait_ms));
         for follower in followers.iter_mut().flatten() {
             net.run(follower.check());
+            was_degraded |= follower.live.me.state == State::Degraded;
         }
     }
+    was_degraded
+}
+
+#[test]
+fn degraded_member_learns_that_it_owns_no_keys() {
+    let steps = [(Step::SetValue, 0, 2000), (Step::Flap, 0, 0), (Step::SetTag, 0, 35_000)];
+    assert!(follow_through(1, &steps, 1024));
 }
 
 /// Returns the configuration of a property test that always runs the same cases. Set
