@@ -159,8 +159,8 @@ pub use self::{
         excused_removals, is_member_trace, member_page, report_page, report_summary, run_command,
     },
     run::{
-        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, Options, Outcome,
-        Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
+        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NO_CRASH, Options,
+        Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
     testing::{Transcript, letter},

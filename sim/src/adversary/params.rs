@@ -7,6 +7,11 @@ use ifrit_core::MemberId;
 /// A parameter's key, default value in TOML syntax (empty if there is none), and description.
 pub type Param = (&'static str, &'static str, &'static str);
 
+/// Shortest interval at which a strategy acts.
+const INTERVAL_MIN: Duration = Duration::from_micros(100);
+/// Longer than any run, and short enough to be added to any time.
+const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
 impl StrategyInput<'_> {
     fn value(&self, params: &[Param], key: &str) -> Option<toml::Value> {
         let default = || {
@@ -21,7 +26,14 @@ impl StrategyInput<'_> {
         let value = self.value(params, key);
         let text = value.as_ref().and_then(toml::Value::as_str);
         let span = text.and_then(|text| humantime::parse_duration(text).ok());
-        span.ok_or_else(|| format!("`{key}` must be a duration such as \"500ms\" or \"5s\""))
+        match span {
+            // Virtual time would never advance.
+            Some(span) if key == "every" && span < INTERVAL_MIN => {
+                Err(format!("`{key}` must be at least {INTERVAL_MIN:?}"))
+            }
+            Some(span) => Ok(span.min(DURATION_MAX)),
+            None => Err(format!("`{key}` must be a duration such as \"500ms\" or \"5s\"")),
+        }
     }
 
     /// Parses a non-negative integer.

@@ -5,6 +5,9 @@ use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
+/// The [detail](super::Violation::detail) of `expect.detected_by_all` if no crash could be timed.
+pub const NO_CRASH: &str = "not by all, or no member crashed";
+
 /// Statistics that are only needed to check expectations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extra {
@@ -82,7 +85,7 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     let found = match (extra.unnoticed, all) {
         (Some(waited), _) => format!("not by all after {} s", round(waited.as_secs_f64())),
         (None, Some(all)) => format!("after {all} s"),
-        (None, None) => "not by all, or no member crashed".into(),
+        (None, None) => NO_CRASH.into(),
     };
     check(
         "detected_by_all",

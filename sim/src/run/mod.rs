@@ -22,6 +22,7 @@ mod selector;
 mod stats;
 mod timeline;
 
+pub use self::expectations::NO_CRASH;
 pub use expectations::Expectation;
 pub use expected_views::Expected;
 pub use outcome::{

@@ -208,10 +208,15 @@ impl Scenario {
         if let Some(text) = bundled::find(&file).filter(|_| !path.is_file()) {
             return Ok(text.to_owned());
         }
-        std::fs::read_to_string(path).map_err(|error| {
+        let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
+        let bytes = std::fs::read(path).map_err(|failure| {
             let hint = if path.exists() { String::new() } else { bundled::hint(&file) };
-            Error { file, line: 0, key: String::new(), reason: format!("{error}{hint}") }
-        })
+            error(format!("{failure}{hint}"))
+        })?;
+        if bytes.starts_with(&ifrit_core::recorder::MAGIC) || bytes.starts_with(b"{") {
+            return Err(error("this is a trace, not a scenario: use `replay` or `report`".into()));
+        }
+        String::from_utf8(bytes).map_err(|failure| error(failure.to_string()))
     }
 
     /// Parses and validates a scenario. `members` overrides the member count in the text.

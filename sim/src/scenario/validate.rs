@@ -68,6 +68,7 @@ impl Validator<'_> {
     fn validate(&self) -> Result<(), Error> {
         let scenario = self.scenario;
         self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
+        self.ensure(scenario.links.bandwidth != Some(0), "links.bandwidth", "must be above 0")?;
         match scenario.cpu {
             Some(Cpu::Share(share)) => {
                 self.ensure(share > 0.0, "cpu.share", "must be above 0")?;

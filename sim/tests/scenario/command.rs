@@ -219,3 +219,19 @@ fn guide_commands_work_on_its_first_scenario() {
     }
     succeeds_in(&dir, "replay friday.toml");
 }
+
+#[test]
+fn shrinking_a_slow_detection_keeps_the_crash_and_the_input() {
+    let dir = tempfile::tempdir().unwrap();
+    let crash = "[[at]]\nt = \"1s\"\ndo = { crash = { count = 1 } }";
+    let text = format!(
+        "format = 1\nname = \"x\"\nmembers = 5\nuntil = \"8s\"\n{crash}\n[expect]\ndetected_by_all = \"1s\""
+    );
+    let file = dir.path().join("slow.toml");
+    std::fs::write(&file, &text).unwrap();
+    succeeds_in(&dir, "shrink slow.toml --seed 1 --out small.toml");
+    assert!(std::fs::read_to_string(dir.path().join("small.toml")).unwrap().contains("do.crash"));
+    let path = file.to_str().unwrap();
+    assert_eq!(ifrit_sim(&["run", path, "--report", path]).status.code(), Some(2));
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+}

@@ -6,7 +6,8 @@ use proptest::{prelude::*, sample::select};
 
 /// Replaces each placeholder in `template` with one of its extreme values.
 fn fill(template: &str, choices: &[usize]) -> String {
-    let placeholders: [(&str, &[&str]); 7] = [
+    let placeholders: [(&str, &[&str]); 8] = [
+        ("EVERY", &["\"0s\"", "\"100ms\"", "\"5000000h\""]),
         ("TIME", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"2999ms\"", "\"3s\""]),
         ("SPAN", &["\"0s\"", "\"1ms\"", "\"1s\"", "\"10m\"", "\"87600h\"", "\"5000000h\""]),
         ("RATE", &["0.0", "0.5", "0.9", "1.0"]),
@@ -72,8 +73,15 @@ const ACTIONS: &[&str] = &[
     "send = { members = WHO, to = WHO, bytes = BYTES, count = COUNT }",
 ];
 
+/// Returns a table for the strategy, with a placeholder for its interval if it has one.
+fn adversary(strategy: &ifrit_sim::adversary::Strategy) -> String {
+    let has_interval = strategy.params.iter().any(|(key, ..)| *key == "every");
+    let params = if has_interval { "every = EVERY" } else { "" };
+    format!("[[adversary]]\nstrategy = {:?}\nmembers = WHO\nparams = {{ {params} }}", strategy.name)
+}
+
 fn scenario() -> impl Strategy<Value = String> {
-    let strategies: Vec<_> = ifrit_sim::adversary::STRATEGIES.iter().map(|s| s.name).collect();
+    let strategies: Vec<_> = ifrit_sim::adversary::STRATEGIES.iter().map(adversary).collect();
     let parts = (
         select(&[1, 2, 3, 7][..]),
         prop::sample::subsequence(SETTINGS, 0..4),
@@ -87,9 +95,7 @@ fn scenario() -> impl Strategy<Value = String> {
         text.extend(
             actions.iter().map(|action| format!("[[at]]\nt = TIME\ndo = {{ {action} }}\n")),
         );
-        text.extend(
-            strategy.map(|name| format!("[[adversary]]\nstrategy = {name:?}\nmembers = WHO")),
-        );
+        text.extend(strategy);
         fill(&text, &choices)
     })
 }

@@ -26,7 +26,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
             let found = BUNDLED.iter().find(|(bundled, _)| bundled == name);
             found
                 .ok_or_else(|| {
-                    format!("there is no bundled scenario `{name}`: see `ifrit-sim list`")
+                    format!("there is no bundled scenario `{name}`: `ifrit-sim list` shows all scenarios and strategies")
                 })?
                 .1
                 .to_owned()

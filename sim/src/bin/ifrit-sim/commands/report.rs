@@ -1,6 +1,9 @@
 //! `report TRACE`: generates an HTML report for a simulation or a real member.
 
-use super::{CommandResult, file::save};
+use super::{
+    CommandResult,
+    file::{check_distinct, save},
+};
 use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{scenario::Scenario, trace::Trace};
 use std::{fs, path::PathBuf, sync::Arc};
@@ -16,6 +19,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
+    check_distinct(&args.trace, &args.out)?;
     if super::run::is_scenario(&args.trace) {
         let seed = Scenario::read(&args.trace, None)
             .map_err(|error| error.to_string())?

@@ -2,7 +2,7 @@
 
 use super::{
     CommandResult,
-    file::save,
+    file::{check_distinct, save},
     jobs::{self, Job},
 };
 use ifrit_sim::{Options, scenario::Scenario, trace::TraceRecorder};
@@ -47,12 +47,13 @@ impl Args {
 /// Returns `true` if `path` names a scenario, valid or not, rather than a trace.
 pub(super) fn is_scenario(path: &Path) -> bool {
     let is_toml = path.extension().is_some_and(|extension| extension == "toml");
-    // A simulation trace consists of JSON lines.
-    let has_format = |text: String| !text.starts_with('{') && text.contains("format");
-    is_toml || Scenario::text(path).is_ok_and(has_format)
+    is_toml || Scenario::text(path).is_ok_and(|text| text.contains("format"))
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
+    for output in args.trace.iter().chain(&args.report) {
+        check_distinct(&args.file, output)?;
+    }
     let scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
     match (args.seed, &scenario.seeds[..]) {
         (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),

@@ -1,6 +1,7 @@
 //! `shrink FILE --seed N`: minimises a failing scenario while preserving the failure.
 
 use super::{CommandResult, jobs::Job, progress};
+use ifrit_sim::NO_CRASH;
 use ifrit_sim::{
     Outcome, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
@@ -80,7 +81,12 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
     std::fs::write(file, scenario.to_toml())
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let named = |outcome: Outcome| {
-        outcome.violations.into_iter().map(|violation| violation.invariant).collect()
+        // An expectation about crashes also fails if none is left, which is a different failure.
+        let name = |violation: ifrit_sim::Violation| match violation.detail.as_str() {
+            NO_CRASH => format!("{} without a crash", violation.invariant),
+            _ => violation.invariant,
+        };
+        outcome.violations.into_iter().map(name).collect()
     };
     match (Job { file: file.to_owned(), seed, members: None }).outcome() {
         Ok(outcome) => Ok(named(outcome)),
