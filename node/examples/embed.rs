@@ -8,18 +8,26 @@ use ifrit_node::{
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
     error::Error,
-    net::ToSocketAddrs,
+    net::{SocketAddr, ToSocketAddrs},
     sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() {
+    let Err(error) = run();
+    eprintln!("error: {error}");
+    std::process::exit(1);
+}
+
+fn run() -> Result<std::convert::Infallible, Box<dyn Error>> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: embed DIR IP:PORT [SEED]...".into());
     };
-    let (mut poll, mut socket) = (Poll::new()?, UdpSocket::bind(listen.parse()?)?);
+    let listen = listen.parse().ok().filter(|addr: &SocketAddr| !addr.ip().is_unspecified());
+    let listen = listen.ok_or("IP:PORT must be an address that peers can reach")?;
+    let (mut poll, mut socket) = (Poll::new()?, UdpSocket::bind(listen)?);
     poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
     let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
     let (clock, addrs) = (Clock::system(), vec![socket.local_addr()?]);
@@ -27,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut store = Store::open(dir.as_ref())?;
     if store.identity()?.is_none() {
         let invite = std::env::var("IFRIT_JOIN").map_err(|_| "set IFRIT_JOIN to an invite")?;
-        enrol(&invite, &mut store, &addrs, clock.now().wall).map_err(|error| error.to_string())?;
+        enrol(&invite, &mut store, &addrs, clock.now().wall)?;
     }
     let config =
         NodeConfig { addrs, seeds: seeds.to_vec(), ..store.node_config(clock.now().wall)? };
@@ -65,6 +73,9 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{member} is up");
                 let timeout = Duration::from_secs(10);
                 node.requests(clock.now()).send(member, "who are you?".into(), timeout);
+            }
+            Output::Notify(NodeEvent::Member(Notification::Revoked { member })) if member == me => {
+                return Err("this member is revoked: enrol again in a new directory".into());
             }
             Output::Notify(NodeEvent::Request { token, from, body, .. }) => {
                 println!("request from {from}: {}", body.escape_ascii());

@@ -1,8 +1,9 @@
 //! The protocol core over TCP with mutual TLS, using only this crate, rustls and mio.
 //!
 //! `tls DIR IP:PORT [SEED]...` loads the identity that `ifrit ca issue --out DIR` has created, and
-//! greets every member that comes up with a message. Its seeds must run this program too: the
-//! transport differs from the QUIC of `ifrit-node`, so the two do not interoperate.
+//! greets every member that comes up with a message. Peers must be able to reach IP, so it cannot
+//! be `0.0.0.0`. Its seeds must run this program too: the transport differs from the QUIC of
+//! `ifrit-node`, so the two do not interoperate.
 //!
 //! This file is the event loop, `link.rs` the transport, and `tls.rs` the authentication. The crate
 //! documentation states the contract that they implement.
