@@ -128,7 +128,7 @@ fn firewalled_members_are_reachable_over_outbound_links() {
     site.wait_all_live();
     site.watch(0);
     for host in firewalled.clone() {
-        site.agents[host].wait_for_log("the CA does not reach it there");
+        site.agents[host].wait_for_log("the CA cannot reach this member");
     }
     for (from, to) in (0..HOSTS)
         .flat_map(|from| firewalled.clone().map(move |to| (from, to)))

@@ -251,16 +251,16 @@ fn recorded_member_trace_renders_as_html() {
     for text in [
         "✓ replay matches",
         "the run ended normally",
-        "joined the network",
-        " is down: ",
+        "this member has joined",
+        " is down, accused by ",
         "members that went down",
         "links",
     ] {
         assert!(page.contains(text), "page is missing {text}");
     }
     assert!(
-        page.contains("<span class=\"when\">0 s</span> <span>joined the network")
-            || page.contains("<span class=\"when\">0 s</span><span>joined the network")
+        page.contains("<span class=\"when\">0 s</span> <span>this member has joined")
+            || page.contains("<span class=\"when\">0 s</span><span>this member has joined")
     );
     let cut = ifrit_sim::member_page(&trace[..trace.len() / 2], verifier.clone())
         .expect("truncated trace renders");

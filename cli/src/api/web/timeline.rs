@@ -65,7 +65,7 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
             text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
             @for (row, kind, member) in marks.iter().rev() {
-                svg x=(x(row.ago_ms)) { title { (describe(row, member)) } (mark(kind, 0.0, y(member))) }
+                svg x=(x(row.ago_ms)) aria-label=(describe(row, member)) { title { (describe(row, member)) } (mark(kind, 0.0, y(member))) }
             }
         }
         p.legend {
