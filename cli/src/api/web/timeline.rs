@@ -57,7 +57,7 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
     let summary =
         format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
     html! {
-        svg.timeline style={ "height: " (height) "px" } role="img" aria-label=(summary) {
+        svg.timeline height=(height) role="img" aria-label=(summary) {
             @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
                 line.grid x1="0" x2="100%" y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
                 text.row-name x="-8" text-anchor="end" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member))) }
