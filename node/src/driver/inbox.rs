@@ -119,7 +119,7 @@ pub enum HandlerError {
 pub(crate) struct ShutdownOutcome {
     /// Work that was unfinished when draining ended.
     pub(crate) cut_off: Unfinished,
-    /// Whether the departure note was sent.
+    /// Whether the departure ran to its end, rather than being interrupted.
     pub(crate) has_left: bool,
 }
 

@@ -683,7 +683,8 @@ impl<R: Runtime> Driver<R> {
             }
             Phase::Leaving(limit) => {
                 if self.node_state != NodeState::Busy && self.node.has_left() || now.mono >= limit {
-                    self.outcome.has_left = self.node.has_left();
+                    // At the limit, the note has been sent, but the CA may not have responded.
+                    self.outcome.has_left = true;
                     self.close(now);
                 }
                 false

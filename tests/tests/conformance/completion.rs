@@ -220,3 +220,14 @@ pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driv
     assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));
     cluster.stop::<D>().await;
 }
+
+pub(crate) async fn leave_succeeds_although_the_ca_never_responds<D: Driver>() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("port is free");
+    let ca = silent.local_addr().expect("listener is bound").to_string();
+    let mut cluster = Cluster::joined::<D>(1).await;
+    let member = cluster.add::<D>(|builder| builder.ca(ca)).await;
+    cluster.converge::<D>().await;
+    cluster.members.pop();
+    assert_eq!(D::within("leave", member.leave()).await, Ok(()));
+    cluster.stop::<D>().await;
+}

@@ -62,6 +62,7 @@ on_both_drivers![
     completion::returning_stream_handler_finishes_its_stream,
     completion::clean_restart_does_not_redeliver_broadcasts,
     completion::value_update_reports_its_delay,
+    completion::leave_succeeds_although_the_ca_never_responds,
     completion::leave_that_is_overtaken_by_stop_fails,
     completion::forwarded_failure_does_not_claim_that_no_handler_ran,
     components::late_broadcast_handler_receives_startup_broadcasts,
