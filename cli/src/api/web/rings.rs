@@ -1,5 +1,6 @@
 //! Ring diagrams showing the position of each member and the successor that it monitors.
 
+use super::timeline::truncate;
 use crate::api::model::text::short;
 use ifrit_core::{
     MemberId,
@@ -41,10 +42,7 @@ impl Point {
     /// Returns the member's name, truncated to fit, or else its short id.
     fn label(&self) -> String {
         match &self.name {
-            Some(name) if name.chars().count() > LABEL_CHARS => {
-                name.chars().take(LABEL_CHARS - 1).chain(['…']).collect()
-            }
-            Some(name) => name.clone(),
+            Some(name) => truncate(name, LABEL_CHARS),
             None => short(&self.id).to_owned(),
         }
     }

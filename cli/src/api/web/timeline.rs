@@ -8,6 +8,8 @@ use maud::{Markup, html};
 use std::collections::BTreeMap;
 
 const ROWS: usize = 12;
+/// Number of characters that fit to the left of a row.
+const LABEL_CHARS: usize = 14;
 /// Maximum number of markers. Older events are omitted.
 const MARKS: usize = 400;
 /// Heights in pixels. Horizontal positions are percentages, so that the chart fits any screen
@@ -60,7 +62,7 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
         svg.timeline height=(height) role="img" aria-label=(summary) {
             @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
                 line.grid x1="0" x2="100%" y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
-                text.row-name x="-8" text-anchor="end" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member))) }
+                text.row-name x="-8" text-anchor="end" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member), LABEL_CHARS)) }
             }
             text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
@@ -77,12 +79,12 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
     }
 }
 
-fn truncate(name: &str) -> String {
-    const LEN_MAX: usize = 14;
-    if name.chars().count() <= LEN_MAX {
+/// Shortens `name` to at most `max` characters, including the ellipsis.
+pub(super) fn truncate(name: &str, max: usize) -> String {
+    if name.chars().count() <= max {
         name.to_owned()
     } else {
-        name.chars().take(LEN_MAX - 1).chain(['…']).collect()
+        name.chars().take(max - 1).chain(['…']).collect()
     }
 }
 
