@@ -255,6 +255,7 @@ impl View<'_> {
 
     /// Returns `true` once the local member has synced values with enough peers that have all
     /// values themselves (R22). It then has all values that the network stored when it joined.
+    /// Also returns `true` while no other member is live, even if the cause is a partition.
     pub fn has_all_values(&self) -> bool {
         self.0.values.is_complete() || self.joined() && self.live() <= 1
     }

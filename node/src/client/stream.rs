@@ -176,8 +176,8 @@ impl StreamSender {
     /// Fails if the peer reset the stream or the link was lost before all data was delivered.
     ///
     /// # Cancel safety
-    /// This method is cancel safe: the stream may still finish, and another call returns the
-    /// outcome.
+    /// This method is cancel safe: another call returns the outcome, and dropping the stream
+    /// finishes it.
     pub async fn finish(&mut self) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_finish(cx)).await
     }

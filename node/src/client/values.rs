@@ -214,7 +214,8 @@ impl Values<'_> {
     /// Waits until this member has synced with enough peers to have all values that were published
     /// before it joined. Only peers that are complete themselves count. If there are none, as after
     /// a restart of the whole network, the oldest member is complete first; failing that, any peers
-    /// count after the network's detection bound (18 s on a LAN).
+    /// count after the network's detection bound (18 s among 1,000 members on a LAN). Returns
+    /// immediately while this member has joined and sees no other live member.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
