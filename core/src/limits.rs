@@ -229,6 +229,10 @@ pub const NON_NEIGHBOUR_LINKS_MAX: usize = 256;
 /// Fixed work charged per frame in addition to its bytes: 2 µs to read and inspect it (R11). One
 /// unit of work is about 20 ns.
 pub const FRAME_WORK: u64 = 128;
+/// Number of bytes of an application message per unit of work. They are only copied, at more than
+/// 1.6 GB/s (R11).
+pub const MESSAGE_BYTES_PER_WORK: u64 = 32;
+
 /// Work charged per signature verification: 80 µs, twice what a fast core needs.
 pub const CHECK_WORK: u64 = 4096;
 /// Work charged for locating or skipping a member on a ring: about 300 ns for a hash and a search

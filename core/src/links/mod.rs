@@ -8,7 +8,7 @@ mod work;
 pub(crate) use dialer::Dialer;
 pub(crate) use outbox::{Out, Outbox, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
-pub(crate) use work::{WorkBudget, frame_cost};
+pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};
 
 use crate::{
     certificate::Certificate,

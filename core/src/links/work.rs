@@ -12,11 +12,15 @@
 //! members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so
 //! its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does
 //! not clear a peer's debt.
+//!
+//! **R11, messages.** Application messages (R26) have a second budget of the same size, so that they
+//! never delay their sender's rebuttals. One sender may use all of it. Once it is exhausted, only
+//! senders within their equal share are read.
 
 use crate::{
     id::MemberId,
     id_map::IdMap,
-    limits::{FRAME_WORK, WORK_BURST, WORK_PER_SECOND},
+    limits::{FRAME_WORK, MESSAGE_BYTES_PER_WORK, WORK_BURST, WORK_PER_SECOND},
     rate_limit::{RateLimit, TokenBucket},
     time::Mono,
     wire::pack::unpacked_len,
@@ -62,11 +66,6 @@ impl WorkBudget {
         self.total += work;
     }
 
-    /// Adds a frame to the total without charging any peer.
-    pub(crate) fn count(&mut self, frame: &[u8]) {
-        self.total += FRAME_WORK + frame.len() as u64;
-    }
-
     pub(crate) fn total(&self) -> u64 {
         self.total
     }
@@ -75,6 +74,40 @@ impl WorkBudget {
     pub(crate) fn sweep(&mut self, links: usize, now: Mono) {
         let now = self.virtual_time(links, now);
         self.peers.retain(|_, bucket| !bucket.is_full(now));
+    }
+}
+
+/// Tracks the work caused by application messages.
+#[derive(Debug, Default)]
+pub(crate) struct MessageBudget {
+    all: TokenBucket,
+    shares: WorkBudget,
+    total: u64,
+}
+
+impl MessageBudget {
+    /// Returns `true` if the messages of `peer` must be rejected for now.
+    pub(crate) fn is_exhausted(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
+        !self.all.has(1, LIMIT, now) && self.shares.is_exhausted(peer, links, now)
+    }
+
+    pub(crate) fn charge(&mut self, peer: MemberId, frame: &[u8], links: usize, now: Mono) {
+        let work = FRAME_WORK + frame.len() as u64 / MESSAGE_BYTES_PER_WORK;
+        // Budget that no other peer has claimed does not become this peer's debt.
+        if !self.shares.is_exhausted(&peer, links, now) {
+            self.shares.charge(peer, work, links, now);
+        }
+        self.all.take(work, LIMIT, now);
+        self.total += FRAME_WORK + frame.len() as u64;
+    }
+
+    /// Returns the work since startup, counting bytes in full, which keeps a driver's turns short.
+    pub(crate) fn total(&self) -> u64 {
+        self.total
+    }
+
+    pub(crate) fn sweep(&mut self, links: usize, now: Mono) {
+        self.shares.sweep(links, now);
     }
 }
 

@@ -28,6 +28,11 @@ impl Protocol {
                 self.admit_send(to, bytes.len())?;
                 self.check_capacity()
             }
+            Event::Frame { from, lane: Lane::App, .. }
+                if self.message_work.is_exhausted(from, self.links.len(), now) =>
+            {
+                Err(Refused::Backpressure)
+            }
             Event::Frame { lane: Lane::App, .. }
             | Event::Datagram { .. }
             | Event::LinkUp { .. }

@@ -49,10 +49,9 @@ impl Protocol {
         false
     }
 
-    /// Handles a frame on [`Lane::App`]. It costs one copy and is not charged to the peer's work
-    /// budget (R11), which would let messages delay that peer's rebuttals.
+    /// Handles a frame on [`Lane::App`].
     pub(super) fn on_message_frame(&mut self, from: MemberId, frame: &[u8], now: Mono) {
-        self.work.count(frame);
+        self.message_work.charge(from, frame, self.links.len(), now);
         if !self.links.contains(&from) {
             return; // the link was already closed locally
         }

@@ -33,7 +33,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
-    links::{Dialer, LinkTable, Out, Outbox, Tally, WorkBudget},
+    links::{Dialer, LinkTable, MessageBudget, Out, Outbox, Tally, WorkBudget},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -95,6 +95,7 @@ pub struct Protocol {
     out: Outbox,
     dialer: Dialer,
     work: WorkBudget,
+    message_work: MessageBudget,
     handshakes: Handshakes,
 
     inboxes: Inboxes,
@@ -230,6 +231,7 @@ impl Protocol {
             out: Outbox::default(),
             dialer: Dialer::default(),
             work: WorkBudget::default(),
+            message_work: MessageBudget::default(),
             handshakes: Handshakes::new(),
             inboxes: Inboxes::default(),
             notes: NoteLimiter::default(),
@@ -391,7 +393,7 @@ impl Protocol {
     /// A driver can read frames until this value has grown by its budget, and then return to its
     /// socket.
     pub fn work_done(&self) -> u64 {
-        self.work.total() + self.trust.counts().0 * CHECK_WORK
+        self.work.total() + self.message_work.total() + self.trust.counts().0 * CHECK_WORK
     }
 
     /// Takes the signatures created since the last call, if the signer logs them for the recorder.
@@ -535,6 +537,7 @@ impl Protocol {
         self.dialer.sweep(now.mono);
         self.out.quota().sweep(now.mono);
         self.work.sweep(self.links.len(), now.mono);
+        self.message_work.sweep(self.links.len(), now.mono);
         self.notes.sweep(now.mono);
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);

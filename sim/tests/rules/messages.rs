@@ -2,13 +2,17 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Inbox, Lane, Misbehaviour, Mono, Notification, Refused, SendError,
-    internals::{FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_PART},
-    limits::MESSAGE_MAX,
+    Inbox, Lane, MemberId, Misbehaviour, Mono, Notification, Refused, SendError,
+    internals::{FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_PART},
+    limits::{FRAME_WORK, MESSAGE_MAX, WORK_BURST, WORK_PER_SECOND},
     view::State,
 };
 use ifrit_node::NodeEvent;
-use ifrit_sim::{Options, Setup, World, run, scenario::Scenario};
+use ifrit_sim::{
+    Options, Setup, World, run,
+    scenario::Scenario,
+    world::{AdversaryCtx, Interceptor, Message, Observation},
+};
 
 /// Returns the outcomes of the messages that `sender` has sent.
 fn outcomes(world: &World, sender: usize) -> Vec<Result<(), SendError>> {
@@ -102,4 +106,35 @@ fn r26_idle_link_stays_open_while_the_peer_uses_it() {
         let events = world.take_node_events(peer);
         assert!(!events.iter().any(|event| matches!(event, NodeEvent::Reply { .. })), "{events:?}");
     }
+}
+
+/// Sends the smallest frames that need a response, at about three times the budget.
+#[derive(Debug)]
+struct MessageFlooder(MemberId);
+
+impl Interceptor for MessageFlooder {
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        ctx.wake_at(ctx.now.mono + s(1) / 100);
+        for _ in 0..3_000 {
+            ctx.send_frame(self.0, Lane::App, vec![FRAME_MESSAGE]);
+        }
+    }
+
+    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(Lane::App, _))
+    }
+}
+
+#[test]
+fn r11_message_flood_is_rate_limited_and_starves_no_other_sender() {
+    let mut world = converged(5, 7, 1);
+    world.corrupt(1, Box::new(MessageFlooder(world.id(0))));
+    world.run_for(s(1) / 2);
+    world.send_message(2, 0, b"hello").unwrap();
+    world.run_for(s(1) / 2);
+    assert_eq!((outcomes(&world, 2), world.removals(Mono(0))), (vec![Ok(())], vec![]));
+    let is_message = |seen: &&Observation| matches!(seen.notice, Notification::Message { .. });
+    let delivered = world.observations().iter().filter(is_message).count() as u64;
+    let budget = (WORK_PER_SECOND + 2 * WORK_BURST) / FRAME_WORK;
+    assert!((budget / 4..=budget).contains(&delivered), "{delivered} of {budget}");
 }
