@@ -42,7 +42,7 @@ pub const FRAME_CLOCK_ASK: u8 = 9;
 /// Carries a compressed frame.
 pub const FRAME_PACKED: u8 = 10;
 
-/// Reports the version of the sender's revocation list.
+/// Reports the versions of the sender's revocation lists.
 pub const FRAME_HOLDS: u8 = 11;
 /// Carries a revocation list.
 pub const FRAME_REVOCATIONS: u8 = 12;

@@ -24,10 +24,21 @@ pub const BUNDLE_MAX: usize = 3 * CERTIFICATE_MAX;
 /// is twice what this version needs: longer records from later versions are rejected, but are not
 /// treated as misbehaviour.
 pub const RECORD_MAX: usize = 2048;
-/// Maximum number of entries in a revocation list, which holds all revoked members whose
-/// certificates have not expired. A full list takes 41 kB, which fits in a frame and in every
-/// member's memory.
+/// Maximum number of entries in one revocation list. A full list takes 41 kB, which fits in a frame.
+/// The CA then starts another list.
 pub const REVOKED_MAX: usize = 1024;
+
+/// Maximum number of revocation lists that a member advertises to its peers, newest first. They hold
+/// a million entries, and their versions fit in one page.
+pub const LISTS_ADVERTISED_MAX: usize = 1024;
+
+/// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
+/// revokes it arrives despite packet loss (R14).
+pub const CLOSING_DELTAS: u32 = 2;
+
+/// Maximum number of links to revoked members that are kept open at a time. Other revoked members
+/// are disconnected immediately, and are notified when they dial again.
+pub const CLOSING_MAX: usize = 64;
 /// Maximum gossip frame size in bytes. Larger responses are split into pages.
 pub const FRAME_MAX: usize = 64 * 1024;
 /// Target size of a page of records in bytes, small enough that pages from eight links do not fill

@@ -186,6 +186,11 @@ impl NetworkParams {
         Duration::from_millis(self.patience_ms.into())
     }
 
+    /// Returns the maximum difference between the clocks of correct members (R9).
+    pub fn max_clock_skew(&self) -> Duration {
+        Duration::from_secs(self.max_clock_skew_s.into())
+    }
+
     /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full
     /// patience after being accused still has one push time left to rebut.
     pub fn rebuttal_timeout(&self) -> Duration {
@@ -521,7 +526,7 @@ impl Params {
             ring_policy: network.ring_policy(),
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
-            max_clock_skew: Duration::from_secs(u64::from(network.max_clock_skew_s)),
+            max_clock_skew: network.max_clock_skew(),
             ping_period,
             ping_timeout: times.ping_timeout,
             ping_timeout_min: (patience / PINGS_PER_PATIENCE).min(times.ping_timeout_min),

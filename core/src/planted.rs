@@ -122,6 +122,8 @@ mod on {
             ForgedList: "R14: a revocation list is accepted without the CA's signature",
             AnySuccessor: "R14: a new root is accepted without the old root's signature",
             OlderList: "R14: an older revocation list replaces a newer one",
+            OmissionReadmits: "R14: a later revocation list readmits the members that it omits",
+            ProofDiscarded: "R14: the link to a revoked member is closed before the proof is sent",
             RevokedHeard: "R14: records and links of revoked members are accepted",
             AnyKey: "R14: a certificate with a different key replaces the current one",
             EpochRepeats: "R15: epochs repeat after a restart",

@@ -172,7 +172,7 @@ impl Records {
             ("frame redirect", Frame::Redirect(vec![summary])),
             ("frame clock", Frame::Clock(EPOCH)),
             ("frame clock-ask", Frame::ClockAsk),
-            ("frame holds", Frame::Holds(self.list.version())),
+            ("frame holds", Frame::Holds(vec![self.list.version()])),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
             ("frame down-ask", Frame::DownAsk),
             (

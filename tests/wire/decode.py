@@ -219,8 +219,9 @@ def frame(r):
         assert len(unpacked) == size
         r.computed("frame", sha256(unpacked).hexdigest())
     elif kind == "holds":
-        r.varint("sequence")
-        r.take(8, "hash")
+        for _ in range(r.varint("count")):
+            r.varint("sequence")
+            r.take(8, "hash")
     elif kind == "revocations":
         r.bytes("list")
     elif kind == "down":

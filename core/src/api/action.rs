@@ -49,7 +49,8 @@ pub enum Action<'a> {
         /// Index of the seed.
         seed: u16,
     },
-    /// Close a link. No response is needed: the core has already dropped its state for the link.
+    /// Close a link, and discard any frames that have not been delivered. No response is needed:
+    /// the core has already dropped its state for the link.
     Disconnect {
         /// The peer.
         member: MemberId,

@@ -5,7 +5,7 @@ use crate::{
     crypto::{P256Verifier, Signer, Verifier},
     id::MemberId,
     limits::{ADDRS_MAX, TAGS_MAX},
-    records::revocation::Revocations,
+    records::{revocation::Revocations, revocation_set::RevocationSet},
     time::{Now, Wall},
     wire::Frame,
 };
@@ -69,15 +69,15 @@ impl Config {
         }
     }
 
-    /// Validates the configuration. Returns the member's certificate and, if valid, the revocation
-    /// list saved by a previous run. If that list carries a newer root, `root` is updated.
+    /// Validates the configuration. Returns the member's certificate and the revocation lists
+    /// saved by a previous run. If one of them carries a newer root, `root` is updated.
     pub(crate) fn check(
         &mut self,
         me: &LocalIdentity,
         stored: &PersistedState,
         now: Now,
-    ) -> Result<(Certificate, Option<Revocations>), ConfigError> {
-        let list = self.saved_list(&stored.records);
+    ) -> Result<(Certificate, RevocationSet), ConfigError> {
+        let revoked = stored.revocations(&mut self.root, &*self.verifier, now.wall);
         let certificate = Certificate::parse(&me.certificate, &self.root)?;
         if !certificate.verify(&self.root, &*self.verifier) {
             return Err(ConfigError::Certificate(CertificateError::BadSignature));
@@ -85,7 +85,10 @@ impl Config {
         if me.signer.public_key() != certificate.key() {
             return Err(ConfigError::WrongKey(certificate.id));
         }
-        let max_clock_skew = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
+        if revoked.contains(&certificate.id) {
+            return Err(ConfigError::Revoked(certificate.id));
+        }
+        let max_clock_skew = self.root.params.max_clock_skew();
         if now.wall > certificate.not_after + max_clock_skew {
             return Err(ConfigError::Expired { now: now.wall, until: certificate.not_after });
         }
@@ -102,25 +105,7 @@ impl Config {
         if stored.epoch_ceiling == u64::MAX {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
-        match list {
-            Some(list) if list.contains(&certificate.id) => {
-                Err(ConfigError::Revoked(certificate.id))
-            }
-            list => Ok((certificate, list)),
-        }
-    }
-
-    fn saved_list(&mut self, records: &[u8]) -> Option<Revocations> {
-        let saved = Frame::decode_saved(records).ok()?;
-        let list = Revocations::parse(saved.list?, &self.root.params).ok()?;
-        match list.root_after(&self.root, &*self.verifier) {
-            Some(root) => self.root = root,
-            // The list was signed by the previous root and the new root has not issued one yet, so
-            // its entries still apply.
-            None if list.is_signed_by_former(&self.root, &*self.verifier) => {}
-            None => return None,
-        }
-        Some(list)
+        Ok((certificate, revoked))
     }
 }
 
@@ -158,6 +143,34 @@ pub struct PersistedState {
     pub epoch_ceiling: u64,
     /// The last [`View::snapshot`](crate::protocol::view::View::snapshot); empty if there is none.
     pub records: Vec<u8>,
+}
+
+impl PersistedState {
+    /// Returns the saved revocation lists that `root` or its former root has signed. Replaces `root`
+    /// if a list carries a newer one.
+    pub fn revocations(
+        &self,
+        root: &mut Root,
+        verifier: &dyn Verifier,
+        now: Wall,
+    ) -> RevocationSet {
+        let mut revoked = RevocationSet::default();
+        let max_clock_skew = root.params.max_clock_skew();
+        for bytes in Frame::decode_saved(&self.records).map(|saved| saved.lists).unwrap_or_default()
+        {
+            let Ok(list) = Revocations::parse(bytes, &root.params) else { continue };
+            if let Some(next) = list.root_after(root, verifier) {
+                if next.key != root.key {
+                    revoked.on_root_rotated();
+                }
+                *root = next;
+                revoked.insert(Arc::new(list), now, max_clock_skew);
+            } else if list.is_signed_by_former(root, verifier) {
+                revoked.insert_former(list, now, max_clock_skew);
+            }
+        }
+        revoked
+    }
 }
 
 /// An error that prevents a member from being created.

@@ -162,8 +162,8 @@ pub enum Command {
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). Ignored unless
-    /// it is newer than the stored list.
+    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). It adds to the
+    /// stored lists, and never readmits a member.
     SetRevocations(Vec<u8>),
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
     /// higher than this build's version, the member also sends frames and fields that no current

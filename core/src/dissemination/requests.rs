@@ -88,7 +88,7 @@ impl Requests {
         members: &Membership,
     ) {
         // R14: the peer may not know about the revocation yet.
-        if members.revocations().is_some_and(|list| list.contains_prefix(&want.id)) {
+        if members.revocations().contains_prefix(&want.id) {
             return;
         }
         if let Some(pending) = self.pending.get_mut(&want.id) {

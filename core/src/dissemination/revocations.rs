@@ -1,25 +1,25 @@
-//! Dissemination of the CA's revocation list (R14).
+//! Dissemination of the CA's revocation lists (R14).
 //!
-//! A member that receives a newer list pushes it in full, with the same fan-out as a note, and
-//! advertises its version to all other peers in 26 bytes. A peer with an older list replies with
-//! its own version and receives the newer list. Versions are also exchanged on every new link and
-//! in every sync, since the view digest covers the list. A member that was offline or partitioned
-//! therefore receives the list from the first peer that has it. A member without a list advertises
-//! nothing. Lists are self-authenticating and are accepted from any peer. The signature is verified
-//! last, only once, and only if the list is newer.
+//! A member that receives a new list pushes it in full, with the same fan-out as a note, and
+//! advertises the versions of its lists to all other peers. A peer that lacks one replies with its
+//! own versions and receives one list, after which it advertises again. Versions are also exchanged
+//! on every new link and in every sync, since the view digest covers the lists. A member that was
+//! offline or partitioned therefore receives them from the first peer that has them. A member
+//! without a list advertises nothing. Lists are self-authenticating and are accepted from any peer.
+//! The signature is verified last, only once, and only if the list adds something.
 
 use crate::{
     api::event::Lane,
     id::MemberId,
     id_map::IdMap,
+    limits::LISTS_ADVERTISED_MAX,
     links::{Out, Outbox},
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
     time::Mono,
     wire::Frame,
 };
-use alloc::vec::Vec;
-use core::cmp::Ordering;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 /// Tracks the revocation list versions exchanged with each peer.
 #[derive(Debug, Default)]
@@ -28,12 +28,14 @@ pub(crate) struct ListExchange {
     peers: IdMap<PeerState>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct PeerState {
-    /// Newest list version that the peer is known to have.
-    theirs: ListVersion,
+    /// The versions that the peer advertised last, and those that it has sent since.
+    theirs: BTreeSet<ListVersion>,
     /// Version and send time of the last list sent to the peer.
     sent: Option<(ListVersion, Mono)>,
+    /// The local versions that were last sent in reply to an advertisement, and the send time.
+    replied: Option<(Vec<ListVersion>, Mono)>,
 }
 
 impl ListExchange {
@@ -41,45 +43,72 @@ impl ListExchange {
         self.peers.remove(peer);
     }
 
-    /// Advertises the local list version to a peer that may have an older list.
+    /// Advertises the local versions to a peer, unless it is known to have exactly the same lists.
     pub(crate) fn advertise(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
-        let mine = members.list_version();
-        if self.peers.get(&peer).copied().unwrap_or_default().theirs < mine {
+        let mine = versions(members);
+        let is_same = |state: &PeerState| state.theirs.iter().rev().eq(&mine);
+        if !mine.is_empty() && !self.peers.get(&peer).is_some_and(is_same) {
             out.send(peer, Lane::Urgent, Frame::Holds(mine).encode());
         }
     }
 
-    /// Handles a list version advertised by a peer. The side with the older list receives the newer
-    /// one.
+    /// Handles the versions advertised by a peer: requests the lists that are missing locally, and
+    /// sends one that the peer lacks.
     pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
-        theirs: ListVersion,
+        theirs: Vec<ListVersion>,
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
     ) {
-        self.on_known(&from, theirs);
-        let mine = members.list_version();
-        match theirs.cmp(&mine) {
-            Ordering::Less => self.send(from, members, out, now),
-            Ordering::Equal => {}
-            Ordering::Greater => out.send(from, Lane::Urgent, Frame::Holds(mine).encode()),
+        let state = self.peers.get_or_insert_with(from, PeerState::default);
+        state.theirs = theirs.into_iter().collect();
+        let mine = versions(members);
+        // A newer list usually makes the older ones redundant, so the newest is transferred first.
+        let order = state.theirs.last().cmp(&mine.first());
+        let shared = mine.iter().filter(|version| state.theirs.contains(version)).count();
+        // Two members that reject each other's lists must not reply to each other forever.
+        let has_replied =
+            |(sent, at): &(_, Mono)| *sent == mine && now.since(*at) < members.delta();
+        if order.is_ge()
+            && shared < state.theirs.len()
+            && !state.replied.as_ref().is_some_and(has_replied)
+            && !out.is_quota_exhausted(&from, now)
+        {
+            out.upload(from, Lane::Urgent, Frame::Holds(mine.clone()).encode(), now);
+            state.replied = Some((mine, now));
         }
-    }
-
-    /// Records that a connected peer has this list version.
-    pub(crate) fn on_known(&mut self, peer: &MemberId, theirs: ListVersion) {
-        let state = self.peers.get_or_insert_with(*peer, PeerState::default);
-        state.theirs = state.theirs.max(theirs);
-    }
-
-    /// Sends the list to a peer, at most once per Δ for the same version.
-    pub(crate) fn send(&mut self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
-        let Some(list) = members.revocations() else { return };
-        if !out.is_connected(&to) {
+        if order.is_gt() {
             return;
         }
+        // Take turns, so that a list that the peer rejects does not block the others.
+        let missing = || advertised(members).filter(|list| !state.theirs.contains(&list.version()));
+        let is_next =
+            |list: &&Revocations| state.sent.is_none_or(|(last, _)| list.version() < last);
+        if let Some(list) = missing().find(is_next).or_else(|| missing().next()) {
+            self.send(from, list, members, out, now);
+        }
+    }
+
+    /// Records that a connected peer has sent this list.
+    pub(crate) fn on_received(&mut self, peer: &MemberId, version: ListVersion) {
+        let theirs = &mut self.peers.get_or_insert_with(*peer, PeerState::default).theirs;
+        theirs.insert(version);
+        if theirs.len() > LISTS_ADVERTISED_MAX {
+            theirs.pop_first();
+        }
+    }
+
+    /// Sends a list to a peer that may lack it, at most once per Δ for the same version.
+    fn send(
+        &mut self,
+        to: MemberId,
+        list: &Revocations,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         let state = self.peers.get_or_insert_with(to, PeerState::default);
         let version = list.version();
         let was_sent =
@@ -91,40 +120,50 @@ impl ListExchange {
         out.upload(to, Lane::Urgent, frame(list), now);
     }
 
-    /// Sends the list to a revoked member before its link is closed. Without the list, that member
-    /// would never learn the reason and would redial forever.
-    pub(crate) fn send_last(
-        &self,
+    /// Sends a revoked member the list that revokes it. Without the list, that member would never
+    /// learn the reason and would redial forever. Returns `true` if a list was sent.
+    pub(crate) fn send_proof(
         to: MemberId,
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
-    ) {
-        if let Some(list) = members.revocations()
-            && !out.is_quota_exhausted(&to, now)
-        {
-            let bytes = frame(list);
-            out.quota().spend(to, bytes.len(), now);
-            out.push(Out::Frame { to, lane: Lane::Urgent, bytes });
-        }
+    ) -> bool {
+        let revoked = members.revocations();
+        let list = revoked.lists().chain(revoked.all()).find(|list| list.contains(&to));
+        let Some(list) = list.filter(|_| !out.is_quota_exhausted(&to, now)) else { return false };
+        let bytes = frame(list);
+        out.quota().spend(to, bytes.len(), now);
+        out.push(Out::Frame { to, lane: Lane::Urgent, bytes });
+        true
     }
 
-    /// Pushes a new list in full to `targets` and advertises it to all other peers (R7).
+    /// Pushes a new list in full to those `targets` that may lack it, and advertises it to all other
+    /// peers (R7).
     pub(crate) fn spread(
         &mut self,
+        list: &Revocations,
         targets: &[MemberId],
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
     ) {
         for peer in out.peers().copied().collect::<Vec<_>>() {
-            if targets.contains(&peer) {
-                self.send(peer, members, out, now);
+            let has_list = |state: &PeerState| state.theirs.contains(&list.version());
+            if targets.contains(&peer) && !self.peers.get(&peer).is_some_and(has_list) {
+                self.send(peer, list, members, out, now);
             } else {
                 self.advertise(peer, members, out);
             }
         }
     }
+}
+
+fn advertised(members: &Membership) -> impl Iterator<Item = &Revocations> {
+    members.revocations().lists().take(LISTS_ADVERTISED_MAX)
+}
+
+fn versions(members: &Membership) -> Vec<ListVersion> {
+    advertised(members).map(Revocations::version).collect()
 }
 
 fn frame(list: &Revocations) -> Vec<u8> {

@@ -31,7 +31,7 @@ use crate::{
         note::{Note, NoteError},
         revocation::{Revocations, RevocationsError},
     },
-    time::Now,
+    time::{Now, Wall},
     trust::Trust,
     wire::Want,
 };
@@ -386,12 +386,13 @@ pub(crate) fn revocations(
     bytes: &[u8],
     members: &Membership,
     trust: &mut Trust,
+    now: Wall,
 ) -> Result<(Revocations, Root), Rejection> {
     let list = Revocations::parse(bytes, trust.network()).map_err(|error| match error {
         RevocationsError::NewerVersion | RevocationsError::OtherNetwork => Rejection::Unacceptable,
         RevocationsError::Malformed => Rejection::Misbehaviour(Misbehaviour::Malformed),
     })?;
-    if !members.is_newer_list(&list) {
+    if !members.needs_list(&list, now) {
         return Err(Rejection::Duplicate);
     }
     match trust.verify_list(&list) {

@@ -3,10 +3,9 @@
 use super::*;
 
 impl Membership {
-    /// Returns `true` if a revocation list supersedes the stored one (R14).
-    pub(crate) fn is_newer_list(&self, list: &Revocations) -> bool {
-        planted!(OlderList => return true);
-        list.version() > self.list_version()
+    /// Returns `true` if a revocation list adds to the stored ones (R14).
+    pub(crate) fn needs_list(&self, list: &Revocations, now: Wall) -> bool {
+        self.revoked.needs(list, now, self.params.max_clock_skew)
     }
 
     /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a
@@ -75,33 +74,44 @@ impl Membership {
         }
     }
 
-    /// Removes the members on the revocation list (R14), except `me`, which is removed only by its
-    /// peers.
-    pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Mono) {
-        self.add_newcomers(now);
-        let revoked =
-            list.entries().filter_map(|entry| self.roster.ix(&entry.id)).filter(|ix| *ix != me);
-        for ix in revoked.collect::<Vec<_>>() {
-            self.expiries.remove(&(self.roster[ix].until, ix));
-            let member = self.id(ix);
-            self.remove_member(ix, Notification::Revoked { member }, now);
+    /// Adds a revocation list and removes its members (R14), except `me`, which is removed only by
+    /// its peers.
+    pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Now) {
+        self.remove_revoked(list.entries().map(|entry| entry.id), me, now.mono);
+        self.revoked.insert(list, now.wall, self.params.max_clock_skew);
+        self.revoked_since.retain(|id, _| self.revoked.contains(id));
+    }
+
+    /// Restores the revocation lists of a previous run.
+    pub(crate) fn restore_revocations(&mut self, revoked: RevocationSet, me: Ix, now: Mono) {
+        if revoked.sequence() > 0 {
+            self.remove_revoked(revoked.entries().into_iter().map(|entry| entry.id), me, now);
+            self.revoked = revoked;
         }
-        let since = |id| (id, self.revoked_since.get(&id).copied().unwrap_or(now));
-        self.revoked_since = list.entries().map(|entry| since(entry.id)).collect();
-        self.revoked = Some(list);
     }
 
-    pub(crate) fn revocations(&self) -> Option<&Arc<Revocations>> {
-        self.revoked.as_ref()
+    fn remove_revoked(&mut self, members: impl Iterator<Item = MemberId>, me: Ix, now: Mono) {
+        self.add_newcomers(now);
+        for member in members {
+            self.revoked_since.entry(member).or_insert(now);
+            if let Some(ix) = self.roster.ix(&member).filter(|ix| *ix != me) {
+                self.expiries.remove(&(self.roster[ix].until, ix));
+                self.remove_member(ix, Notification::Revoked { member }, now);
+            }
+        }
     }
 
-    /// Returns the version of the revocation list, or the lowest version if there is no list.
-    pub(crate) fn list_version(&self) -> ListVersion {
-        self.revoked.as_ref().map(|list| list.version()).unwrap_or_default()
+    pub(crate) fn revocations(&self) -> &RevocationSet {
+        &self.revoked
+    }
+
+    /// Stops sharing the stored lists, because the root that signed them has been replaced.
+    pub(crate) fn retire_lists(&mut self) {
+        self.revoked.on_root_rotated();
     }
 
     pub(crate) fn is_revoked(&self, id: &MemberId) -> bool {
-        self.revoked.as_ref().is_some_and(|list| list.contains(id))
+        self.revoked.contains(id)
     }
 
     pub(crate) fn revoked_since(&self, id: &MemberId) -> Option<Mono> {
@@ -135,6 +145,4 @@ impl Membership {
         self.stale_leaves.extend(changed);
         self.judge_pending(now);
     }
-
-    // ---- digests (R13) ----
 }

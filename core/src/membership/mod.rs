@@ -38,10 +38,8 @@ use crate::{
     },
     params::{NetworkParams, Params},
     records::{
-        accusation::Accusation,
-        mask::Mask,
-        note::Note,
-        revocation::{ListVersion, Revocations},
+        accusation::Accusation, mask::Mask, note::Note, revocation::Revocations,
+        revocation_set::RevocationSet,
     },
     rings::Rings,
     time::{Mono, Now, Wall},
@@ -65,9 +63,9 @@ pub(crate) struct Membership {
     tree: Trie,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's latest revocation list (R14). No listed member is in the roster, except possibly
-    /// the local member.
-    revoked: Option<Arc<Revocations>>,
+    /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the local
+    /// member.
+    revoked: RevocationSet,
     /// Time at which each revocation was first applied locally.
     revoked_since: BTreeMap<MemberId, Mono>,
     suspicions: BTreeMap<Ix, Suspicion>,
@@ -142,7 +140,7 @@ impl Membership {
             rings: Rings::new(network.id, network.rings),
             tree: Trie::default(),
             store: Arc::new(NoInterning),
-            revoked: None,
+            revoked: RevocationSet::default(),
             revoked_since: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             spanned: Mask::default(),
@@ -632,7 +630,11 @@ impl Membership {
     /// Returns the digest of the view, which covers the records and the revocation list.
     pub(crate) fn digest(&mut self) -> Hash {
         let root = self.rehash();
-        self.revoked.as_ref().map_or(root, |list| crypto::hash(HASH_VIEW, &[&root, list.hash()]))
+        if self.revoked.lists().next().is_none() {
+            return root;
+        }
+        let lists = self.revoked.lists().map(|list| &list.hash()[..]);
+        crypto::hash(HASH_VIEW, &[&root[..]].into_iter().chain(lists).collect::<Vec<_>>())
     }
 
     /// Returns the digest of the records only.

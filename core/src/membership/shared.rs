@@ -8,7 +8,7 @@ use crate::{
     membership::{Ix, Membership, Roster},
     merkle::RunStore,
     params::NetworkParams,
-    records::{accusation::Accusation, note::Note, revocation::Revocations},
+    records::{accusation::Accusation, note::Note, revocation_set::RevocationSet},
     time::{Mono, Now},
     wire::{Bundle, Frame},
 };
@@ -135,7 +135,7 @@ pub struct Snapshot {
     roster: Roster,
     /// Sorted indices of the members that are down.
     down: Vec<Ix>,
-    revoked: Option<Arc<Revocations>>,
+    revoked: RevocationSet,
     is_confirmed: bool,
 }
 
@@ -145,13 +145,13 @@ impl Snapshot {
         Self { roster, down: members.down().collect(), revoked, is_confirmed }
     }
 
-    /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation list, if
-    /// there is one, and the certificates and notes of all live members except `me`. O(N).
+    /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
+    /// and the certificates and notes of all live members except `me`. O(N).
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if !self.is_confirmed {
             out.push(SAVED_UNCONFIRMED);
         }
-        if let Some(list) = &self.revoked {
+        for list in self.revoked.all() {
             out.extend(Frame::Revocations(list.signed().bytes()).encode());
         }
         let bundle = |(id, ix): (&MemberId, Ix)| Bundle {

@@ -17,6 +17,9 @@ impl Protocol {
             self.detector.on_dial_slot(now.mono);
         }
         let certificate = match self.check_link(&member, der, now) {
+            Ok(_) if self.membership.ignores(&member) => {
+                return self.close_revoked(member, now.mono);
+            }
             Ok(certificate) => certificate,
             Err(reason) => {
                 if let Some(kind) = reason {
@@ -69,7 +72,7 @@ impl Protocol {
     }
 
     /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
-    /// the kind of misbehaviour, or `None` if the peer is simply no longer a member (R14).
+    /// the kind of misbehaviour, or `None` if the certificate has expired (R14).
     fn check_link(
         &mut self,
         member: &MemberId,
@@ -88,10 +91,6 @@ impl Protocol {
                 self.trust.intern_certificate(certificate)
             }
         };
-        if self.membership.ignores(member) {
-            self.lists.send_last(*member, &self.membership, &mut self.out, now.mono);
-            return Err(None);
-        }
         let is_current = certificate.is_current(now.wall, self.membership.params().max_clock_skew);
         is_current.then_some(certificate).ok_or(None)
     }
@@ -118,6 +117,7 @@ impl Protocol {
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
+        self.closing.remove(&member);
         if self.dialer.failed(&member) {
             self.detector.on_dial_failed(&member, self.now.mono);
         }

@@ -3,27 +3,24 @@
 use super::Protocol;
 use crate::{
     api::{
-        action::{DisconnectReason, Misbehaviour, Notification},
+        action::{Misbehaviour, Notification},
         event::Lane,
     },
-    certificate::Root,
     dissemination::{
         Busy, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
     },
     id::{IdPrefix, MemberId},
-    intake,
     limits::ANNOUNCE_MAX,
     links::{Out, Purpose, frame_cost},
     merkle::{
         Prefix,
         walk::{WalkRequest, WalkResponse},
     },
-    records::revocation::Revocations,
     time::{Mono, Now},
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Protocol {
@@ -382,78 +379,5 @@ impl Protocol {
             }
             None => {}
         }
-    }
-
-    // ---- revocation (R14) ----
-
-    /// Handles a revocation list received from a peer.
-    fn on_list(&mut self, from: MemberId, bytes: &[u8], now: Now) {
-        let (list, root) = match intake::revocations(bytes, &self.membership, &mut self.trust) {
-            Ok(verified) => verified,
-            Err(rejection) => {
-                self.count_rejection(&rejection);
-                self.on_rejection(from, rejection, now.mono);
-                return;
-            }
-        };
-        self.lists.on_known(&from, list.version());
-        self.links.on_useful(&from, now.mono);
-        self.apply_list(list, root, Some(from), now);
-    }
-
-    /// Applies a verified revocation list if it is newer: removes the listed members immediately
-    /// and forwards the list.
-    pub(super) fn apply_list(
-        &mut self,
-        list: Revocations,
-        root: Root,
-        from: Option<MemberId>,
-        now: Now,
-    ) {
-        if !self.membership.is_newer_list(&list) {
-            return;
-        }
-        if root != *self.trust.root() {
-            self.rotate_root(root, now);
-        }
-        self.new_records += 1;
-        self.counters.new_records += 1;
-        let list = Arc::new(list);
-        self.membership.revoke(Arc::clone(&list), self.my_ix, now.mono);
-        // Persist promptly, so that revoked members are not accepted again after a crash.
-        self.persistence.save_soon(now.mono);
-        let revoked: Vec<MemberId> =
-            self.links.peers().filter(|id| list.contains(id)).copied().collect();
-        for member in revoked {
-            // This may be the last message that the revoked member receives.
-            self.lists.send(member, &self.membership, &mut self.out, now.mono);
-            self.disconnect(member, DisconnectReason::Expired);
-        }
-        let targets = self.push().targets(list.hash(), from);
-        self.lists.spread(&targets, &self.membership, &mut self.out, now.mono);
-        if list.contains(&self.me) && !self.own.is_leaving() {
-            // Peers no longer accept anything from this member, so it shuts down as if it had left.
-            self.own.end();
-            self.dialer.stop();
-            self.leave_deadline = Some(now.mono);
-            self.out.notify(Notification::Revoked { member: self.me });
-        }
-    }
-
-    /// Switches to a new trusted root, and attributes all stored certificates to the former root.
-    /// `root` may also be the current root with updated information about the former root.
-    pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
-        let Some(until) = root.former().map(|former| former.until) else { return };
-        // If the root is unchanged, only the former root's expiry can differ.
-        let is_next = root.der() != self.trust.root().der();
-        if is_next || self.trust.root().former().is_some() {
-            self.membership.rotate_root(until, is_next, now);
-            self.links.rotate_root(until, is_next, self.membership.params(), now);
-        }
-        if root.params != *self.trust.network() {
-            self.membership.change_patience(&root.params, now.mono);
-        }
-        self.trust.set_root(root);
-        self.out.notify(Notification::RootRotated { until });
     }
 }

@@ -12,6 +12,7 @@ mod joining;
 mod load;
 mod messages;
 mod records;
+mod revocations;
 mod values;
 pub mod view;
 
@@ -50,7 +51,7 @@ use crate::{
     values::Values,
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use view::View;
 
 /// The protocol state machine for one member of the network.
@@ -92,6 +93,8 @@ pub struct Protocol {
     own: LocalNote,
 
     links: LinkTable,
+    /// Links to revoked members that are still open, and the time at which to close each (R14).
+    closing: BTreeMap<MemberId, Mono>,
     out: Outbox,
     dialer: Dialer,
     work: WorkBudget,
@@ -196,7 +199,7 @@ impl Protocol {
         now: Now,
     ) -> Result<Self, ConfigError> {
         let configured = config.root.clone();
-        let (certificate, list) = config.check(&me, &stored, now)?;
+        let (certificate, revoked) = config.check(&me, &stored, now)?;
         let Config { root, addrs, tags, seeds, recovery, verifier } = config;
         let (id, network, mono) = (certificate.id, root.params, now.mono);
         let rotated = match root.former() {
@@ -228,6 +231,7 @@ impl Protocol {
             health: Health::new(recovery),
             own,
             links: LinkTable::default(),
+            closing: BTreeMap::new(),
             out: Outbox::default(),
             dialer: Dialer::default(),
             work: WorkBudget::default(),
@@ -264,9 +268,7 @@ impl Protocol {
             is_waiting: false,
         };
         member.reserve(draft.reservation);
-        if let Some(list) = list {
-            member.membership.revoke(Arc::new(list), my_ix, mono);
-        }
+        member.membership.restore_revocations(revoked, my_ix, mono);
         // The members of a shared view are known to be live.
         if member.membership.len() > 1 {
             member.remembered = Remembered::empty();
@@ -528,6 +530,7 @@ impl Protocol {
         if self.leave_deadline.is_some_and(|at| at <= now.mono) {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
         }
+        self.poll_closing(now.mono);
         self.persistence.poll(self.new_records, &mut self.out, now.mono);
         if now.mono < self.next_sweep {
             return;
@@ -558,8 +561,9 @@ impl Protocol {
         if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
             return (Some(self.now.mono), WaitReason::Backlog);
         }
+        let next_close = self.closing.values().min().copied();
         if self.leave_deadline.is_some() && self.links.is_empty() {
-            return (None, WaitReason::Idle);
+            return (next_close, WaitReason::Idle);
         }
         let (is_monitoring, values) = (self.is_monitoring(), self.next_values());
         let next_ping = self.detector.next();
@@ -582,6 +586,7 @@ impl Protocol {
             (self.bootstrap.next(), WaitReason::Contact),
             (self.next_message_timer(), WaitReason::Message),
             (self.outcomes.next(), WaitReason::Idle),
+            (next_close, WaitReason::Idle),
             (self.membership.next_expiry(), WaitReason::Lease),
             ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
             (self.persistence.next(self.new_records), WaitReason::Idle),

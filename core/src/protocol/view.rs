@@ -8,7 +8,7 @@ use crate::{
     id::MemberId,
     membership::{Ix, Status, shared::Snapshot},
     params::Params,
-    records::{accusation::Accusation, cause::Cause, mask::Mask, revocation::Revocations},
+    records::{accusation::Accusation, cause::Cause, mask::Mask, revocation_set::RevocationSet},
     time::{Mono, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -272,9 +272,9 @@ impl View<'_> {
         self.0.values.number(id)
     }
 
-    /// Returns the CA's newest revocation list (R14).
-    pub fn revocations(&self) -> Option<&Revocations> {
-        self.0.membership.revocations().map(|list| &**list)
+    /// Returns the CA's revocation lists (R14).
+    pub fn revocations(&self) -> &RevocationSet {
+        self.0.membership.revocations()
     }
 
     /// Returns a member's state. O(log N), no allocation.

@@ -7,6 +7,7 @@ pub(crate) mod cause;
 pub(crate) mod mask;
 pub(crate) mod note;
 pub(crate) mod revocation;
+pub(crate) mod revocation_set;
 pub(crate) mod values;
 
 pub use self::{
@@ -17,4 +18,5 @@ pub use self::{
     mask::Mask,
     note::{Note, NoteError, NoteFields},
     revocation::{RevocationEntry, RevocationFields, Revocations, RevocationsError},
+    revocation_set::RevocationSet,
 };

@@ -19,12 +19,12 @@ use serde::{Deserialize, Serialize};
 pub struct RevocationEntry {
     /// Id of the revoked member.
     pub id: MemberId,
-    /// Expiry of the member's last certificate, after which the entry can be dropped.
+    /// Time until which the member's last certificate can be used or renewed. The entry can then be
+    /// dropped.
     pub until: Wall,
 }
 
-/// Identifies a revocation list. The greater version wins, and sequence 0 means that there is no
-/// list.
+/// Identifies a revocation list. The greater version is the newer one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListVersion {
     sequence: u64,
@@ -109,9 +109,7 @@ const ENTRY_LEN: usize = 32 + 8;
 /// appended to the body. All members thus learn about the new root together, and members that trust
 /// the former root can still verify the list.
 ///
-/// Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup
-/// can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the
-/// member's last certificate has expired.
+/// Members enforce the union of all lists; see [`RevocationSet`](super::RevocationSet).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocations {
     signed: Signed,
@@ -175,7 +173,13 @@ impl Revocations {
 
     /// Returns `true` if the member is revoked. Runs in O(log entries).
     pub fn contains(&self, id: &MemberId) -> bool {
-        self.find(&id.0).is_some_and(|entry| entry[..32] == id.0)
+        self.until(id).is_some()
+    }
+
+    /// Returns the time until which the member is listed, or `None` if it is not.
+    pub fn until(&self, id: &MemberId) -> Option<Wall> {
+        let entry = self.find(&id.0).filter(|entry| entry[..32] == id.0)?;
+        Some(Wall(number(&entry[32..])))
     }
 
     /// Returns `true` if any revoked id starts with `prefix`.
@@ -225,7 +229,7 @@ impl Revocations {
 
     /// Returns the root to trust after applying this list, or `None` if the network's CA did not
     /// sign it (R14). Always returns `None` in an open network, where anyone can sign.
-    pub(crate) fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
+    pub fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
         let root = match self.succession() {
             [] => root.clone(),
             bundle => root.apply_bundle(bundle, verifier)?,

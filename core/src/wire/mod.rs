@@ -14,7 +14,10 @@ use crate::{
     codes,
     crypto::{Hash, ShortHash},
     id::{IdPrefix, MemberId},
-    limits::{ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, VALUES_ASKED_MAX, WANT_MAX},
+    limits::{
+        ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX,
+        VALUES_ASKED_MAX, WANT_MAX,
+    },
     merkle::walk::{WalkRequest, WalkResponse},
     records::{
         revocation::ListVersion,
@@ -156,8 +159,8 @@ pub(crate) enum Frame<'a> {
     Clock(u64),
     /// Requests the receiver's wall clock.
     ClockAsk,
-    /// The version of the sender's revocation list.
-    Holds(ListVersion),
+    /// The versions of the sender's revocation lists.
+    Holds(Vec<ListVersion>),
     /// A signed revocation list.
     Revocations(&'a [u8]),
     /// Response indicating that the sender has no newer records for these members.
@@ -179,7 +182,7 @@ pub(crate) enum Frame<'a> {
 
 /// The contents of a snapshot.
 pub(crate) struct Saved<'a> {
-    pub(crate) list: Option<&'a [u8]>,
+    pub(crate) lists: Vec<&'a [u8]>,
     pub(crate) bundles: Vec<Bundle<'a>>,
     /// Whether the view was confirmed by enough contacts (R16).
     pub(crate) is_confirmed: bool,
@@ -230,7 +233,9 @@ impl<'a> Frame<'a> {
                 let () = strict(body)?;
                 Ok(Self::ClockAsk)
             }
-            codes::FRAME_HOLDS => Ok(Self::Holds(strict(body)?)),
+            codes::FRAME_HOLDS => {
+                Ok(Self::Holds(list(body, LISTS_ADVERTISED_MAX, |version: &ListVersion| *version)?))
+            }
             codes::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
             codes::FRAME_NO_NEWS => Ok(Self::NoNews(list(body, WANT_MAX, |id: &IdPrefix| *id)?)),
             codes::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
@@ -249,22 +254,21 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Decodes a local snapshot: an optional "unconfirmed" marker, an optional revocation list, and
-    /// any number of records.
+    /// Decodes a local snapshot: an optional "unconfirmed" marker, and any number of revocation
+    /// lists and records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
         let marked = bytes.strip_prefix(&[codes::SAVED_UNCONFIRMED]);
         let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
-        let (list, records) = match bytes.split_first() {
-            Some((&codes::FRAME_REVOCATIONS, body)) => {
-                let (list, rest) =
-                    postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
-                (Some(list), rest)
-            }
-            _ => (None, bytes),
-        };
+        let (mut lists, mut records) = (Vec::new(), bytes);
+        while let Some((&codes::FRAME_REVOCATIONS, body)) = records.split_first() {
+            let (list, rest) =
+                postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
+            lists.push(list);
+            records = rest;
+        }
         match records.split_first() {
             Some((&codes::FRAME_RECORDS, body)) => {
-                Ok(Saved { list, bundles: strict(body)?, is_confirmed })
+                Ok(Saved { lists, bundles: strict(body)?, is_confirmed })
             }
             Some(_) | None => Err(FrameError::Malformed),
         }
@@ -281,7 +285,7 @@ impl<'a> Frame<'a> {
             Self::Redirect(summaries) => framed(codes::FRAME_REDIRECT, summaries),
             Self::Clock(wall) => framed(codes::FRAME_CLOCK, wall),
             Self::ClockAsk => framed(codes::FRAME_CLOCK_ASK, &()),
-            Self::Holds(version) => framed(codes::FRAME_HOLDS, version),
+            Self::Holds(versions) => framed(codes::FRAME_HOLDS, versions),
             Self::Revocations(list) => framed(codes::FRAME_REVOCATIONS, list),
             Self::NoNews(ids) => framed(codes::FRAME_NO_NEWS, ids),
             Self::ValuesAnnounce(sets) => framed(codes::FRAME_VALUES_ANNOUNCE, sets),

@@ -192,7 +192,7 @@ impl Ca {
         now: Wall,
     ) -> Result<Certificate, Refusal> {
         let root = self.root();
-        let max_clock_skew = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let max_clock_skew = root.params.max_clock_skew();
         let verified = Certificate::parse(certificate, &root).map_err(|_| Refusal::NotRenewable)?;
         if !verified.is_current(now, max_clock_skew) || !verified.verify(&root, &P256Verifier) {
             return Err(Refusal::NotRenewable);
@@ -205,7 +205,7 @@ impl Ca {
 
     fn is_still_valid(&self, issued: &CertificateRecord, now: Wall) -> bool {
         let root = self.root();
-        let max_clock_skew = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let max_clock_skew = root.params.max_clock_skew();
         let certificate = issued.der().ok().and_then(|der| Certificate::parse(&der, &root).ok());
         certificate.is_some_and(|certificate| certificate.is_current(now, max_clock_skew))
     }

@@ -150,8 +150,7 @@ impl Ca {
         now: Wall,
     ) -> Result<Revocations, CaError> {
         let root = authority.root();
-        let max_clock_skew =
-            std::time::Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let max_clock_skew = root.params.max_clock_skew();
         let mut entries = Vec::new();
         for entry in write.open_table(REVOKED)?.iter()? {
             let (id, row) = entry?;

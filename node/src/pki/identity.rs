@@ -110,7 +110,7 @@ impl Identity {
     /// Returns [`IdentityError::Expired`] or [`IdentityError::NotYetValid`] if `now` is outside the
     /// validity period.
     pub fn check_dates(&self, now: Wall) -> Result<(), IdentityError> {
-        let max_clock_skew = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
+        let max_clock_skew = self.root.params.max_clock_skew();
         if self.certificate.is_current(now, max_clock_skew) {
             return Ok(());
         }

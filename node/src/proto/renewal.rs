@@ -83,8 +83,7 @@ impl Node {
     fn install_revocations(&mut self, now: Now, bytes: Vec<u8>) {
         let view = self.view();
         let is_new = Revocations::parse(&bytes, &view.root().params).is_ok_and(|list| {
-            view.revocations()
-                .is_none_or(|stored| stored.sequence() <= list.sequence() && *stored != list)
+            view.revocations().needs(&list, now.wall, view.params().max_clock_skew)
         });
         if is_new && let Err(refused) = self.command(now, Command::SetRevocations(bytes)) {
             // The next check-in returns the list again.

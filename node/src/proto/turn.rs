@@ -392,9 +392,13 @@ impl Node {
                 self.ca.on_root_rotated(now.mono);
                 self.on_root_rotated();
             }
-            (Notification::Down { .. } | Notification::Died { .. }, Some(member)) => {
-                self.session(now).on_member_down(member)
-            }
+            // The link to a revoked member stays open for a moment, but only to carry the proof.
+            (
+                Notification::Down { .. }
+                | Notification::Died { .. }
+                | Notification::Revoked { .. },
+                Some(member),
+            ) => self.session(now).on_member_down(member),
             _ => {}
         }
     }

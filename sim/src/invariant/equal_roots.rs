@@ -23,7 +23,9 @@ impl Invariant for EqualRoots {
             else {
                 continue;
             };
-            let list = |view: &View<'_>| view.revocations().map(|list| *list.hash());
+            let list = |view: &View<'_>| -> Vec<_> {
+                view.revocations().lists().map(|list| *list.hash()).collect()
+            };
             let records = records(&one) == records(&other) && list(&one) == list(&other);
             let roots = one.digest() == other.digest();
             if roots != records {

@@ -22,6 +22,8 @@ use ifrit_sim::{
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::OlderList, "older_list", older_list),
+    (Bug::OmissionReadmits, "omitted_entry", omitted_entry),
+    (Bug::ProofDiscarded, "revoked_while_offline", revoked_while_offline),
     (Bug::AnySuccessor, "unauthorised_root", unauthorised_root),
     (Bug::RevokedHeard, "revoked_records_ignored", revoked_records_ignored),
 ];
@@ -35,22 +37,41 @@ fn submit(world: &mut World, list: &Revocations) -> Result<(), String> {
     world.command(0, command).map_err(|refused| refused.to_string())
 }
 
-/// R14: a list is accepted only if no newer list is known.
+/// R14: an older list never replaces a newer one.
 fn older_list() -> Result<(), String> {
     let mut world = converged(12, 1);
-    let newer = list(&world, 9, 2);
+    let newer = world.pki().revoke(9, &[world.id(2), world.id(5)]);
     submit(&mut world, &newer)?;
     world.run_for(s(2));
     let older = list(&world, 8, 5);
-    let peer = world.linked(4)[0];
+    let (peer, before) = (world.linked(4)[0], world.member(4).counters().new_records);
     world.inject_frame(peer, 4, Lane::Urgent, &revocations(&older));
     world.run_for(s(2));
-    // Check the notifications, because peers quickly resend the newer list.
-    let revoked = Notification::Revoked { member: world.id(5) };
-    check(
-        !world.observations().iter().any(|seen| seen.notice == revoked),
-        "older list was accepted",
-    )
+    // Check the counter, because peers quickly resend the newer list.
+    check(world.member(4).counters().new_records == before, "older list was accepted")
+}
+
+/// R14: a later list that omits a member does not readmit it.
+fn omitted_entry() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    for (sequence, member) in [(8, 2), (9, 5)] {
+        let list = list(&world, sequence, member);
+        submit(&mut world, &list)?;
+        world.run_for(s(2));
+    }
+    check(world.member(4).view().revocations().contains(&world.id(2)), "member was readmitted")
+}
+
+/// R14: the proof reaches a revoked member before its link is closed.
+fn revoked_while_offline() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    world.crash(2);
+    let list = list(&world, 9, 2);
+    submit(&mut world, &list)?;
+    world.run_for(s(10));
+    world.start(2);
+    world.run_for(s(2));
+    check(world.member(2).view().revocations().sequence() == 9, "revoked member was not notified")
 }
 
 /// R14: a new root must be signed by the current root, not by another root with the same name.

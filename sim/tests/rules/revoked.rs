@@ -4,7 +4,9 @@ use super::{converged, s};
 use ifrit_core::{
     Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
     RngSeed,
+    crypto::hash,
     internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK},
+    limits::REVOKED_MAX,
     records::Revocations,
     view::State,
 };
@@ -30,7 +32,7 @@ fn submit(world: &mut World, to: usize, list: &Revocations) {
 }
 
 fn list_sequence(world: &World, node: usize) -> u64 {
-    world.member(node).view().revocations().map_or(0, Revocations::sequence)
+    world.member(node).view().revocations().sequence()
 }
 
 /// Returns `true` if all other correct members see `subject` as revoked and have no link to it.
@@ -355,7 +357,7 @@ fn r14_forged_and_older_revocation_lists_are_rejected() {
 }
 
 #[test]
-fn r14_lists_with_same_sequence_resolve_to_lower_hash() {
+fn r14_lists_with_same_sequence_are_both_enforced() {
     let mut world = converged(12, 7, 8);
     let lists = [list(&world, 5, &[2]), list(&world, 5, &[3])];
     for node in [2, 3] {
@@ -364,9 +366,74 @@ fn r14_lists_with_same_sequence_resolve_to_lower_hash() {
     submit(&mut world, 0, &lists[0]);
     submit(&mut world, 6, &lists[1]);
     world.run_for(s(20));
-    let winner = lists.iter().min_by_key(|list| *list.hash()).unwrap();
+    assert!(is_revoked(&world, 2) && is_revoked(&world, 3));
+    assert!(world.agree(&world.correct()), "{}", world.explain());
+}
+
+#[test]
+fn r14_list_from_restored_ca_readmits_nobody() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(10, 5).rings(7) });
+    for (sequence, member) in [(5, 2), (6, 3)] {
+        world.mark_byzantine(member);
+        let list = list(&world, sequence, &[member]);
+        submit(&mut world, 0, &list);
+        world.run_for(s(5));
+    }
+    world.restart(4);
+    assert_eq!(world.member(4).view().revocations().entries().len(), 2, "both lists are on disk");
+    world.start(10);
+    world.run_for(s(10));
+    assert!(is_revoked(&world, 2) && is_revoked(&world, 3), "{}", world.explain());
+    // The CA merges the lists.
+    let merged = list(&world, 7, &[2, 3]);
+    submit(&mut world, 0, &merged);
+    world.run_for(s(2));
     for node in world.correct() {
-        assert_eq!(world.member(node).view().revocations(), Some(winner), "{node}");
+        assert!(world.member(node).view().revocations().lists().eq([&merged]), "{node}");
+    }
+}
+
+#[test]
+fn r14_thousands_of_revocations_reach_members_and_newcomers() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 5).rings(7) });
+    world.mark_byzantine(2);
+    for page in 1..=5 {
+        let id = |n: usize| MemberId(hash(b"", &[&[page], &n.to_be_bytes()]));
+        let list = world.pki().revoke(page.into(), &(0..REVOKED_MAX).map(id).collect::<Vec<_>>());
+        submit(&mut world, 0, &list);
+        world.run_for(s(1));
+    }
+    let stolen = list(&world, 6, &[2]);
+    submit(&mut world, 0, &stolen);
+    assert!(world.run_until_condition(s(1), |world| is_revoked(world, 2)).is_some());
+    world.start(8);
+    world.run_for(s(10));
+    for node in world.correct() {
+        let revoked = world.member(node).view().revocations().entries().len();
+        assert_eq!(revoked, 5 * REVOKED_MAX + 1, "{node}");
+    }
+}
+
+/// Runs on both the modelled links and QUIC, which must treat a closed link alike.
+#[test]
+fn r14_revoked_member_learns_it_within_two_seconds_of_contact() {
+    for (is_quic, is_offline) in [(false, false), (false, true), (true, false), (true, true)] {
+        let setup = Setup::new(6, 3).rings(7);
+        let mut world = World::converged(if is_quic { setup.quic() } else { setup });
+        world.mark_byzantine(2);
+        if is_offline {
+            world.crash(2);
+        }
+        let list = list(&world, 5, &[2]);
+        submit(&mut world, 0, &list);
+        if is_offline {
+            world.run_for(s(10));
+            world.start(2);
+        }
+        let knows = |world: &World| world.sees(2, 2).unwrap().state == State::Revoked;
+        assert!(world.run_until_condition(s(2), knows).is_some(), "{is_quic} {is_offline}");
+        world.run_for(s(5));
+        assert!(is_revoked(&world, 2) && world.linked(2).is_empty());
     }
 }
 

@@ -207,7 +207,7 @@ impl Run {
         // A member fails to start if it is revoked, or if its certificate has expired according to
         // its local clock.
         let may_be_expired = self.skew != 0 || self.at().wall > START + YEAR;
-        if may_be_expired || self.member.view().revocations().is_some() {
+        if may_be_expired || self.member.view().revocations().sequence() > 0 {
             return;
         }
         self.verify_replay();

@@ -12,7 +12,6 @@ use crate::{
 use anyhow::Context;
 use ifrit_core::{
     MemberId, Refused,
-    records::Revocations,
     view::{MemberView, State, View},
 };
 use ifrit_node::{Node, Tags, ca::list_from_pem};
@@ -118,8 +117,8 @@ pub(super) async fn revocations(
             error => error.into(),
         })?;
     }
-    let list = client.query(|node| node.view().revocations().cloned()).await?;
-    Ok(list.as_ref().map(RevocationsRow::new).unwrap_or_default())
+    let list = client.query(|node| node.view().revocations().clone()).await?;
+    Ok(RevocationsRow::new(list.sequence(), list.entries()))
 }
 
 pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::Result<AboutRow> {
@@ -164,7 +163,7 @@ fn explain_failure(error: RequestError, member: &str, timeout: Duration) -> anyh
 
 /// The revoked members. The view does not list them any more.
 fn revoked(view: &View<'_>) -> Vec<MemberView> {
-    let listed = view.revocations().into_iter().flat_map(Revocations::entries);
+    let listed = view.revocations().entries().into_iter();
     listed
         .filter(|entry| entry.id != view.me())
         .filter_map(|entry| view.member(&entry.id))

@@ -1,9 +1,6 @@
 //! Data about the agent itself, its round-trip times and its revocation list.
 
-use ifrit_core::{
-    records::{RevocationEntry, Revocations},
-    view::Monitored,
-};
+use ifrit_core::{records::RevocationEntry, view::Monitored};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -102,11 +99,11 @@ pub(crate) struct RevokedRow {
 }
 
 impl RevocationsRow {
-    pub(crate) fn new(list: &Revocations) -> Self {
+    pub(crate) fn new(sequence: u64, entries: Vec<RevocationEntry>) -> Self {
         let row = |entry: RevocationEntry| RevokedRow {
             id: entry.id.to_string(),
             until_ms: entry.until.0,
         };
-        Self { sequence: list.sequence(), members: list.entries().map(row).collect() }
+        Self { sequence, members: entries.into_iter().map(row).collect() }
     }
 }

@@ -273,7 +273,10 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
             })
         }),
         Request::Revocations => ca.revocations().map(|list| {
-            let row = list.as_ref().map(RevocationsRow::new).unwrap_or_default();
+            let row = list
+                .as_ref()
+                .map(|list| RevocationsRow::new(list.sequence(), list.entries().collect()))
+                .unwrap_or_default();
             Response::Revocations { list: list.as_ref().map(list_to_pem), row }
         }),
         Request::Rotate { overlap_ms, patience_ms } => {

@@ -531,7 +531,7 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
     assert!(rotated.list.signed().verify(&P256Verifier, &root.key));
     assert_eq!(rotated.list.entries().len(), 1, "list should keep existing revocations");
     assert_eq!(rotated.list.succession(), root.bundle());
-    let margin = Duration::from_secs(u64::from(old.params.max_clock_skew_s)) * 2;
+    let margin = old.params.max_clock_skew() * 2;
     assert!(matches!(ca.rotate(HOUR, NOW + HOUR + margin), Err(CaError::Rotating(_))));
     drop(ca);
 
@@ -577,7 +577,7 @@ fn r14_old_root_certificate_renews_only_during_overlap() {
     let (invite, key) = (invite(&ca, 1), generate_key());
     let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
     ca.rotate(HOUR, NOW).expect("first rotation succeeds");
-    let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
+    let max_clock_skew = ca.root().params.max_clock_skew();
     let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + max_clock_skew * 2);
     assert!(matches!(late, Err(Refusal::NotRenewable)), "{late:?}");
     let new = ca
@@ -593,7 +593,7 @@ fn r14_used_invite_is_rejected_after_overlap_ends() {
     let (invite, key) = (invite(&ca, 1), generate_key());
     enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
     ca.rotate(HOUR, NOW).expect("first rotation succeeds");
-    let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
+    let max_clock_skew = ca.root().params.max_clock_skew();
     let late = enrol(&ca, &invite, &key, NOW + HOUR + max_clock_skew * 2);
     assert!(
         matches!(late, Err(Refusal::ExpiredInvite)),

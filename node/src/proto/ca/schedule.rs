@@ -291,7 +291,7 @@ impl CaSchedule {
 
     /// Returns the time of issue. A certificate is backdated by the max clock skew.
     fn issued(&self) -> Wall {
-        let max_clock_skew = Duration::from_secs(self.identity.root.params.max_clock_skew_s.into());
+        let max_clock_skew = self.identity.root.params.max_clock_skew();
         let certificate = &self.identity.certificate;
         (certificate.not_before + max_clock_skew).min(certificate.not_after)
     }

@@ -299,7 +299,7 @@ impl CertificateChecker {
 }
 
 fn max_clock_skew(root: &Root) -> Duration {
-    Duration::from_secs(u64::from(root.params.max_clock_skew_s))
+    root.params.max_clock_skew()
 }
 
 fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {

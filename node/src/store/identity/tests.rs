@@ -80,7 +80,7 @@ fn mismatched_key_or_root_is_rejected() {
 #[test]
 fn validity_check_allows_for_clock_skew() {
     let identity = identity(&authority(1), &generate_key());
-    let max_clock_skew = Duration::from_secs(u64::from(identity.root.params.max_clock_skew_s));
+    let max_clock_skew = identity.root.params.max_clock_skew();
     let before = |span: Duration| Wall(START.0 - span.as_millis() as u64);
     let second = Duration::from_secs(1);
     identity.check_dates(START).expect("certificate should be valid");

@@ -14,6 +14,8 @@ pub(super) struct Endpoint {
     /// Links that are already up at the acceptor, by peer, with their generation and the time at
     /// which they come up locally.
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
+    /// By peer, the generation of a closed link and the send time of the frames that it discarded.
+    pub(super) discarded: BTreeMap<usize, (u32, Mono)>,
     /// Members that the state machine is currently dialling.
     pub(super) dialing: BTreeSet<MemberId>,
     /// Members that are probably unreachable.

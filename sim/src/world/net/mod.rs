@@ -162,10 +162,14 @@ impl Net {
         self.endpoints[node].links.remove(peer)
     }
 
-    /// Closes an established or connecting link and notifies the peer.
+    /// Closes an established or connecting link and notifies the peer. As in the real transport,
+    /// frames from the same turn are never transmitted, and lost frames are not retransmitted.
     pub(super) fn close(&mut self, schedule: &mut Schedule, node: usize, peer: usize) {
         let endpoint = &mut self.endpoints[node];
         let Some(generation) = endpoint.generation(peer) else { return };
+        if let Some(end) = endpoint.links.get(peer).filter(|end| end.burst.0 == schedule.now()) {
+            endpoint.discarded.insert(peer, (generation, end.burst.0));
+        }
         endpoint.links.remove(peer);
         endpoint.connecting.remove(&peer);
         self.send_close(schedule, node, Link { peer, generation });
@@ -264,6 +268,12 @@ impl Net {
         {
             // The packet overtook the link-up event.
             deliver(schedule, node, at.max(now), link, packet);
+            return None;
+        }
+        if matches!(packet.payload, Payload::Frame { .. })
+            && self.endpoints[link.peer].discarded.get(&node)
+                == Some(&(link.generation, packet.sent))
+        {
             return None;
         }
         // Small frames share packets.

@@ -100,7 +100,7 @@ pub(crate) trait Validator {
 /// Returns `true` if a message is older than the retention time or its timestamp is too far in the
 /// future.
 pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMessage) -> bool {
-    let max_clock_skew = Duration::from_secs(network.max_clock_skew_s.into());
+    let max_clock_skew = network.max_clock_skew();
     message.at() > now + max_clock_skew || message.at() + BROADCAST_RETENTION + max_clock_skew < now
 }
 
@@ -326,8 +326,7 @@ impl BroadcastState {
         }
         if self.prune_at <= now {
             self.prune_at = now + PRUNE_INTERVAL;
-            let author_ttl =
-                BROADCAST_RETENTION + 2 * Duration::from_secs(self.network.max_clock_skew_s.into());
+            let author_ttl = BROADCAST_RETENTION + 2 * self.network.max_clock_skew();
             self.store.prune(now, author_ttl, validator);
             self.saved_quotas.retain(|_, uploaded| !uploaded.is_full(now));
         }

@@ -1,0 +1,116 @@
+//! Applies what the CA signs: revocation lists and new roots (R14).
+
+use super::Protocol;
+use crate::{
+    api::action::{DisconnectReason, Notification},
+    certificate::Root,
+    dissemination::ListExchange,
+    id::MemberId,
+    intake,
+    limits::{CLOSING_DELTAS, CLOSING_MAX},
+    links::Out,
+    records::revocation::Revocations,
+    time::{Mono, Now},
+};
+use alloc::{sync::Arc, vec::Vec};
+
+impl Protocol {
+    /// Handles a revocation list received from a peer.
+    pub(super) fn on_list(&mut self, from: MemberId, bytes: &[u8], now: Now) {
+        match intake::revocations(bytes, &self.membership, &mut self.trust, now.wall) {
+            Ok((list, root)) => {
+                self.lists.on_received(&from, list.version());
+                self.links.on_useful(&from, now.mono);
+                self.apply_list(list, root, Some(from), now);
+            }
+            Err(rejection) => {
+                self.count_rejection(&rejection);
+                self.on_rejection(from, rejection, now.mono);
+            }
+        }
+    }
+
+    /// Applies a verified revocation list if it adds to the stored ones: removes the listed members
+    /// immediately and forwards the list.
+    pub(super) fn apply_list(
+        &mut self,
+        list: Revocations,
+        root: Root,
+        from: Option<MemberId>,
+        now: Now,
+    ) {
+        if root != *self.trust.root() {
+            self.rotate_root(root, now);
+        }
+        if !self.membership.needs_list(&list, now.wall) {
+            return;
+        }
+        self.new_records += 1;
+        self.counters.new_records += 1;
+        let list = Arc::new(list);
+        self.membership.revoke(Arc::clone(&list), self.my_ix, now);
+        // Persist promptly, so that revoked members are not accepted again after a crash.
+        self.persistence.save_soon(now.mono);
+        let revoked: Vec<MemberId> =
+            self.links.peers().filter(|id| list.contains(id)).copied().collect();
+        for member in revoked {
+            self.on_link_down(member);
+            self.close_revoked(member, now.mono);
+        }
+        let targets = self.push().targets(list.hash(), from);
+        self.lists.spread(&list, &targets, &self.membership, &mut self.out, now.mono);
+        if list.contains(&self.me) && !self.own.is_leaving() {
+            // Peers no longer accept anything from this member, so it shuts down as if it had left.
+            self.own.end();
+            self.dialer.stop();
+            self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
+            self.out.notify(Notification::Revoked { member: self.me });
+        }
+    }
+
+    /// Sends a revoked member the proof, and closes its link once that has had time to arrive:
+    /// closing a link discards its undelivered frames. The link must not be in the link table, so
+    /// that nothing is accepted from it in the meantime.
+    pub(super) fn close_revoked(&mut self, member: MemberId, now: Mono) {
+        self.closing.remove(&member);
+        let has_proof = self.closing.len() < CLOSING_MAX
+            && ListExchange::send_proof(member, &self.membership, &mut self.out, now);
+        let delay = if has_proof { CLOSING_DELTAS } else { 0 };
+        planted!(ProofDiscarded => let delay = 0);
+        if delay > 0 {
+            self.closing.insert(member, now + self.membership.delta() * delay);
+        } else {
+            self.out.push(Out::Disconnect { member, reason: DisconnectReason::Expired });
+        }
+    }
+
+    /// Closes the links to revoked members that have had time to receive the proof.
+    pub(super) fn poll_closing(&mut self, now: Mono) {
+        self.closing.retain(|&member, at| {
+            if *at <= now {
+                self.out.push(Out::Disconnect { member, reason: DisconnectReason::Expired });
+            }
+            *at > now
+        });
+    }
+
+    /// Switches to a new trusted root, and attributes all stored certificates to the former root.
+    /// `root` may also be the current root with updated information about the former root.
+    pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
+        let Some(until) = root.former().map(|former| former.until) else { return };
+        // If the root is unchanged, only the former root's expiry can differ.
+        let is_next = root.der() != self.trust.root().der();
+        if is_next {
+            self.membership.retire_lists();
+        }
+        if is_next || self.trust.root().former().is_some() {
+            self.membership.rotate_root(until, is_next, now);
+            self.links.rotate_root(until, is_next, self.membership.params(), now);
+        }
+        if root.params != *self.trust.network() {
+            self.membership.change_patience(&root.params, now.mono);
+        }
+        self.trust.set_root(root);
+        self.out.notify(Notification::RootRotated { until });
+    }
+}
