@@ -191,6 +191,15 @@ impl NetworkParams {
         Duration::from_secs(self.max_clock_skew_s.into())
     }
 
+    /// Returns the shortest certificate lifetime for which the guarantees hold (R9): four times the
+    /// max clock skew, and at least two seconds.
+    ///
+    /// Members stop relying on a certificate a quarter of its validity period before it expires. That
+    /// period is backdated by the skew, so the margin is then 1.25 times the skew.
+    pub fn certificate_lifetime_min(&self) -> Duration {
+        (self.max_clock_skew() * 4).max(Duration::from_secs(2))
+    }
+
     /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full
     /// patience after being accused still has one push time left to rebut.
     pub fn rebuttal_timeout(&self) -> Duration {

@@ -1,7 +1,7 @@
 //! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify`
 //! service.
 
-use ifrit_tokio::Client;
+use ifrit_tokio::{Client, Readiness};
 use sd_notify::NotifyState;
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -93,7 +93,7 @@ pub(crate) async fn report_status(client: Client) {
             send(&notifications(&mut stage, is_ready, &status, status != last));
         }
         last = status;
-        if snapshot.joined {
+        if snapshot.readiness != Readiness::Joining {
             sleep(interval).await;
         } else {
             tokio::select! {
@@ -125,27 +125,29 @@ fn notifications<'a>(
 
 #[derive(Clone, Copy, Debug)]
 struct Snapshot {
-    joined: bool,
+    readiness: Readiness,
     live: usize,
     known: usize,
 }
 
 impl Snapshot {
     fn new(view: &ifrit_core::view::View<'_>) -> Self {
-        Self { joined: view.joined(), live: view.live(), known: view.known() }
+        Self { readiness: view.readiness(), live: view.live(), known: view.known() }
     }
 
     fn is_ready(&self, waited: Duration) -> bool {
-        self.joined || waited >= JOIN_TIMEOUT
+        self.readiness == Readiness::Ready || waited >= JOIN_TIMEOUT
     }
 
     fn status(&self) -> String {
         let Self { live, known, .. } = self;
         let counts = format!("{live} of {known} members live");
-        if self.joined {
-            counts
-        } else {
-            format!("joining: not enough contacts have responded yet; {counts}")
+        match self.readiness {
+            Readiness::Ready => counts,
+            Readiness::Joining => {
+                format!("joining: not enough contacts have responded yet; {counts}")
+            }
+            reason => format!("not ready: {reason}"),
         }
     }
 }
@@ -170,8 +172,8 @@ mod tests {
 
     #[test]
     fn agent_is_ready_once_joined_or_after_timeout() {
-        let alone = Snapshot { joined: false, live: 1, known: 1 };
-        let joined = Snapshot { joined: true, live: 4, known: 5 };
+        let alone = Snapshot { readiness: Readiness::Joining, live: 1, known: 1 };
+        let joined = Snapshot { readiness: Readiness::Ready, live: 4, known: 5 };
         assert!(joined.is_ready(Duration::ZERO));
         assert!(
             !alone.is_ready(JOIN_TIMEOUT - Duration::from_millis(1))

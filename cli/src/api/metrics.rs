@@ -6,7 +6,7 @@ use ifrit_node::{
     MetricsSample,
     prometheus_client::{encoding::text, registry::Registry},
 };
-use ifrit_tokio::Client;
+use ifrit_tokio::{Client, Readiness};
 use std::{fmt, time::Duration};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
@@ -64,9 +64,9 @@ async fn health(client: &Client) -> Response {
 }
 
 async fn ready(client: &Client) -> Response {
-    match timeout(RESPONSE_TIMEOUT, client.query(|node| node.view().joined())).await {
-        Ok(Ok(true)) => Response::text(StatusCode::OK, "joined"),
-        Ok(Ok(false)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, "not joined yet"),
+    match timeout(RESPONSE_TIMEOUT, client.readiness()).await {
+        Ok(Ok(ready @ Readiness::Ready)) => Response::text(StatusCode::OK, ready.to_string()),
+        Ok(Ok(reason)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
         _ => unavailable(),
     }
 }

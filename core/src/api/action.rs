@@ -197,7 +197,8 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member's lease or certificate has expired.
+    /// A member's lease or certificate has expired. If that is the local member, it is not
+    /// [ready](crate::view::Readiness) until its certificate is renewed and `Joined` follows.
     Expired {
         /// The member.
         member: MemberId,

@@ -77,7 +77,7 @@ impl Bootstrap {
     pub(crate) fn poll_join(&mut self, exchange: &Exchange<'_>, now: Mono) -> Option<Joined> {
         let is_enough = self.has_enough_contacts();
         let is_settled = !is_enough && self.is_settled(exchange, now);
-        let is_alone = self.synced.is_empty() && self.others == Some(0) && is_settled;
+        let is_alone = self.synced.is_empty() && self.is_only_member() && is_settled;
         let is_confirmed = is_enough || is_alone;
         if !(is_confirmed || is_settled && !self.is_alone()) {
             return None;

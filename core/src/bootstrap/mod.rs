@@ -22,7 +22,10 @@ use crate::{
     id::{IdPrefix, MemberId},
     join_burst::JoinBurst,
     links::{Dialer, LinkTable, Out, Outbox},
-    membership::{Ix, Membership, shared::Snapshot},
+    membership::{
+        Ix, Membership,
+        shared::{PreviousRun, Snapshot},
+    },
     params::Params,
     seed::Rng,
     time::{Mono, Wall},
@@ -57,6 +60,8 @@ pub(crate) struct Bootstrap {
     ready: Option<Mono>,
     /// Whether a previous run knew other members.
     is_restart: bool,
+    /// Whether the previous run left a network that had other members.
+    has_left_peers: bool,
     /// Time at which this member joined.
     joined: Option<Mono>,
     /// Whether the view was synced with enough contacts, by this run or by the one that saved it.
@@ -115,6 +120,7 @@ impl Bootstrap {
             sync_started: now,
             ready: None,
             is_restart: false,
+            has_left_peers: false,
             joined: None,
             is_confirmed: false,
             others: seeds.others,
@@ -126,12 +132,14 @@ impl Bootstrap {
     /// Restores the view from a previous run. If that run's join was confirmed, the members of its
     /// view become contacts. Otherwise the view may contain only Byzantine members, so they are
     /// treated like referred members.
-    pub(crate) fn remember(&mut self, members: &Membership, is_confirmed: bool, rng: &mut Rng) {
+    pub(crate) fn remember(&mut self, members: &Membership, run: PreviousRun, rng: &mut Rng) {
+        let is_confirmed = run.is_confirmed;
+        self.has_left_peers = run.has_left_peers;
         let others = members.live().saturating_sub(1); // excluding this member
-        if others > 0 {
+        if others > 0 || run.has_left_peers {
             // The previous run had peers, so this is not the first member even if no seeds were
             // given. If that run knew all other members, its count is as reliable as the CA's.
-            self.others = is_confirmed.then_some(others as u32);
+            self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
         self.is_restart = others > 0;
@@ -142,7 +150,7 @@ impl Bootstrap {
             // cannot exhaust this member's quota with them.
             let drawn = BTreeSet::from_iter(members.suppliers(&self.me));
             self.known.extend(drawn.iter().map(|ix| (members.id(*ix), Known::default())));
-            let view = Snapshot::of(members, is_confirmed);
+            let view = Snapshot::of(members, run);
             self.pool = Some(Pool { view, remaining: others - drawn.len(), sampled: drawn });
             self.sample_contacts(self.contacts - self.known.len(), rng);
         }
@@ -163,6 +171,21 @@ impl Bootstrap {
 
     pub(crate) fn has_joined(&self) -> bool {
         self.joined.is_some()
+    }
+
+    /// Returns `true` if the previous run left other members, and this run has not joined yet.
+    pub(crate) fn is_returning(&self) -> bool {
+        self.has_left_peers && !self.has_joined()
+    }
+
+    /// Returns `true` if the CA or the operator has stated that there are no other members.
+    pub(crate) fn is_only_member(&self) -> bool {
+        self.others == Some(0)
+    }
+
+    /// Discards the number of other members, which is stale after an absence.
+    pub(crate) fn forget_member_count(&mut self) {
+        self.others = None;
     }
 
     pub(crate) fn joined(&self) -> Option<Mono> {

@@ -47,11 +47,14 @@ impl Membership {
     /// Returns `true` if the member's lease or certificate may have expired, or is about to, on
     /// another correct member's clock (R9). For short-lived certificates, the margin is a quarter
     /// of their lifetime. Otherwise their owners would always be close to expiry, and their
-    /// accusations would never count.
+    /// accusations would never count. The CA refuses lifetimes for which that is less than the skew
+    /// ([`NetworkParams::certificate_lifetime_min`]), but a rotation can cut any certificate short.
     pub(super) fn expires_soon(&self, ix: Ix, now: Mono) -> bool {
         let Peer { certificate, until, .. } = &self.roster[ix];
         let lifetime = certificate.not_after.since(certificate.not_before);
-        *until <= now + (self.params.max_clock_skew * 2).min(lifetime / 4)
+        let full = self.params.max_clock_skew * 2;
+        let margin = if certificate.is_issued_by_former() { full } else { full.min(lifetime / 4) };
+        *until <= now + margin
     }
 
     /// Returns the time at which the next lease or certificate expires.

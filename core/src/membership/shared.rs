@@ -2,7 +2,7 @@
 
 use crate::{
     certificate::{Certificate, Root},
-    codes::SAVED_UNCONFIRMED,
+    codes::{SAVED_LEFT_PEERS, SAVED_UNCONFIRMED},
     crypto::Verifier,
     id::MemberId,
     membership::{Ix, Membership, Roster},
@@ -112,7 +112,7 @@ impl SharedView {
 
     /// Returns the snapshot that a member starting from this view would save.
     pub fn saved(&self) -> Snapshot {
-        Snapshot::of(&self.members, true)
+        Snapshot::of(&self.members, PreviousRun { is_confirmed: true, has_left_peers: false })
     }
 
     /// Returns the initial state for a member that starts from this view, or `None` if `network`
@@ -136,19 +136,32 @@ pub struct Snapshot {
     /// Sorted indices of the members that are down.
     down: Vec<Ix>,
     revoked: RevocationSet,
-    is_confirmed: bool,
+    run: PreviousRun,
+}
+
+/// What the next run needs to know about the run that saved a view.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PreviousRun {
+    /// Whether it joined with enough contacts.
+    pub(crate) is_confirmed: bool,
+    /// Whether it left a network that had other members. If those had left too, none of them is
+    /// saved, but the member is still not the first of its network.
+    pub(crate) has_left_peers: bool,
 }
 
 impl Snapshot {
-    pub(crate) fn of(members: &Membership, is_confirmed: bool) -> Self {
+    pub(crate) fn of(members: &Membership, run: PreviousRun) -> Self {
         let (roster, revoked) = (members.roster.clone(), members.revoked.clone());
-        Self { roster, down: members.down().collect(), revoked, is_confirmed }
+        Self { roster, down: members.down().collect(), revoked, run }
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
     /// and the certificates and notes of all live members except `me`. O(N).
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
-        if !self.is_confirmed {
+        if self.run.has_left_peers {
+            out.push(SAVED_LEFT_PEERS);
+        }
+        if !self.run.is_confirmed {
             out.push(SAVED_UNCONFIRMED);
         }
         for list in self.revoked.all() {
@@ -178,8 +191,7 @@ impl Snapshot {
 
 impl Membership {
     /// Restores the records saved by an earlier run, which already verified their signatures. Skips
-    /// members whose lease has expired according to the wall clock. Returns `true` if the earlier
-    /// run joined with enough contacts.
+    /// members whose lease has expired according to the wall clock.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],
@@ -187,9 +199,11 @@ impl Membership {
         root: &Root,
         store: &dyn RecordInterner,
         now: Now,
-    ) -> bool {
+    ) -> PreviousRun {
         // A shared view contains other members even if nothing was saved.
-        let Ok(saved) = Frame::decode_saved(saved) else { return self.roster.len() > 1 };
+        let Ok(saved) = Frame::decode_saved(saved) else {
+            return PreviousRun { is_confirmed: self.roster.len() > 1, has_left_peers: false };
+        };
         for bundle in saved.bundles {
             let (Some(der), Some(bytes)) = (bundle.certificate, bundle.note) else { continue };
             let (Ok(certificate), Ok(note)) =
@@ -204,7 +218,7 @@ impl Membership {
                 self.apply_note(store.certificate(certificate), store.note(note), now);
             }
         }
-        saved.is_confirmed
+        PreviousRun { is_confirmed: saved.is_confirmed, has_left_peers: saved.has_left_peers }
     }
 }
 

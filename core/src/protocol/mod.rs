@@ -11,6 +11,7 @@ mod frames;
 mod joining;
 mod load;
 mod messages;
+mod readiness;
 mod records;
 mod revocations;
 mod values;
@@ -52,6 +53,7 @@ use crate::{
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
+use readiness::Validity;
 use view::View;
 
 /// The protocol state machine for one member of the network.
@@ -91,6 +93,7 @@ pub struct Protocol {
     detector: Detector,
     health: Health,
     own: LocalNote,
+    validity: Validity,
 
     links: LinkTable,
     /// Links to revoked members that are still open, and the time at which to close each (R14).
@@ -230,6 +233,7 @@ impl Protocol {
             detector: Detector::new(id, is_reachable, mono),
             health: Health::new(recovery),
             own,
+            validity: Validity::Valid,
             links: LinkTable::default(),
             closing: BTreeMap::new(),
             out: Outbox::default(),
@@ -278,10 +282,10 @@ impl Protocol {
             member.out.notify(Notification::RootRotated { until });
         }
         let Self { membership, trust, .. } = &mut member;
-        let is_confirmed =
+        let previous_run =
             membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
         member.membership.add_newcomers(mono);
-        member.bootstrap.remember(&member.membership, is_confirmed, &mut member.rng);
+        member.bootstrap.remember(&member.membership, previous_run, &mut member.rng);
         member.turn(now);
         Ok(member)
     }
@@ -412,6 +416,7 @@ impl Protocol {
         self.poll_clock_check(now.mono);
         self.membership.add_newcomers(now.mono);
         self.run_timers(now);
+        self.poll_validity(now);
         self.poll_health(now.mono);
         self.propagate_changes(now);
         self.poll_detector(now);
@@ -588,6 +593,7 @@ impl Protocol {
             (self.outcomes.next(), WaitReason::Idle),
             (next_close, WaitReason::Idle),
             (self.membership.next_expiry(), WaitReason::Lease),
+            (self.next_own_expiry(), WaitReason::Lease),
             ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
             (self.persistence.next(self.new_records), WaitReason::Idle),
         ];
@@ -600,9 +606,9 @@ impl Protocol {
     // ---- failure detection ----
 
     /// Returns `true` if this member monitors other members, which it does from joining until
-    /// leaving.
+    /// leaving. Peers refuse an expired member, which would therefore conclude that they have crashed.
     fn is_monitoring(&self) -> bool {
-        self.bootstrap.has_joined() && !self.own.is_leaving()
+        self.bootstrap.has_joined() && !self.own.is_leaving() && self.validity != Validity::Expired
     }
 
     /// Pings the monitored members and accuses those that do not respond.
@@ -736,6 +742,9 @@ impl Protocol {
         if note.leaving() {
             self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
             self.own.end();
+            // The next run must know that it left other members behind.
+            self.new_records += 1;
+            self.persistence.save_soon(now.mono);
         }
         self.own.schedule(&self.membership, now.mono);
     }

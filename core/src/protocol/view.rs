@@ -1,12 +1,15 @@
 //! Queries on a member's view.
 
-use super::Protocol;
-pub use super::load::Load;
+use super::{Protocol, readiness::Validity};
+pub use super::{load::Load, readiness::Readiness};
 use crate::{
     certificate::Root,
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
-    membership::{Ix, Status, shared::Snapshot},
+    membership::{
+        Ix, Status,
+        shared::{PreviousRun, Snapshot},
+    },
     params::Params,
     records::{accusation::Accusation, cause::Cause, mask::Mask, revocation_set::RevocationSet},
     time::{Mono, Wall},
@@ -177,7 +180,18 @@ impl View<'_> {
         self.0.own.epoch()
     }
 
-    /// Returns `true` if the local member has joined (R16).
+    /// Returns whether the local member is currently part of the network, and if not, why.
+    pub fn readiness(&self) -> Readiness {
+        self.0.readiness()
+    }
+
+    /// Returns `true` if the local member is [ready](Readiness::Ready).
+    pub fn is_ready(&self) -> bool {
+        self.readiness() == Readiness::Ready
+    }
+
+    /// Returns `true` if the local member has joined at some point in this run (R16). To check that
+    /// it is still a member, use [`View::is_ready`].
     pub fn joined(&self) -> bool {
         self.0.bootstrap.has_joined()
     }
@@ -206,7 +220,9 @@ impl View<'_> {
 
     /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
-        self.0.remembered.live(&self.0.membership)
+        let Protocol { membership, remembered, my_ix, .. } = self.0;
+        let is_excluded = membership.is_live(*my_ix) && !self.state(*my_ix).is_live();
+        remembered.live(membership).saturating_sub(is_excluded.into())
     }
 
     /// Returns the number of members with a valid lease, including the local member.
@@ -440,7 +456,12 @@ impl View<'_> {
     /// Captures the records that [`View::snapshot`] would append, so that they can be written
     /// later.
     pub fn saved(&self) -> Snapshot {
-        Snapshot::of(&self.0.membership, self.0.bootstrap.is_confirmed())
+        let Protocol { membership, bootstrap, own, .. } = self.0;
+        let has_left_peers = own.is_leaving() && membership.len() > 1 || bootstrap.is_returning();
+        Snapshot::of(
+            membership,
+            PreviousRun { is_confirmed: bootstrap.is_confirmed(), has_left_peers },
+        )
     }
 
     fn member_view(&self, ix: Ix) -> MemberView {
@@ -486,6 +507,7 @@ impl View<'_> {
         let members = &self.0.membership;
         match members.status(ix) {
             _ if ix == self.0.my_ix && self.0.membership.is_revoked(&self.0.me) => State::Revoked,
+            _ if ix == self.0.my_ix && self.0.validity == Validity::Expired => State::Expired,
             Status::Live if self.0.remembered.contains(ix, self.0.my_ix, &self.0.membership) => {
                 State::Remembered
             }

@@ -186,6 +186,8 @@ pub(crate) struct Saved<'a> {
     pub(crate) bundles: Vec<Bundle<'a>>,
     /// Whether the view was confirmed by enough contacts (R16).
     pub(crate) is_confirmed: bool,
+    /// Whether the member left a network that had other members.
+    pub(crate) has_left_peers: bool,
 }
 
 /// Error returned when decoding a frame fails.
@@ -254,9 +256,11 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Decodes a local snapshot: an optional "unconfirmed" marker, and any number of revocation
+    /// Decodes a local snapshot: optional markers, and any number of revocation
     /// lists and records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
+        let marked = bytes.strip_prefix(&[codes::SAVED_LEFT_PEERS]);
+        let (has_left_peers, bytes) = (marked.is_some(), marked.unwrap_or(bytes));
         let marked = bytes.strip_prefix(&[codes::SAVED_UNCONFIRMED]);
         let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
         let (mut lists, mut records) = (Vec::new(), bytes);
@@ -268,7 +272,7 @@ impl<'a> Frame<'a> {
         }
         match records.split_first() {
             Some((&codes::FRAME_RECORDS, body)) => {
-                Ok(Saved { lists, bundles: strict(body)?, is_confirmed })
+                Ok(Saved { lists, bundles: strict(body)?, is_confirmed, has_left_peers })
             }
             Some(_) | None => Err(FrameError::Malformed),
         }

@@ -26,6 +26,14 @@ pub enum JoinError {
         "no response from any member (still retrying): check that a member is running and reachable from this host"
     )]
     NoResponse,
+    /// The member's certificate has expired, and has not been renewed in time.
+    #[error(
+        "this member's certificate has expired (still trying to renew it): check that the CA is running"
+    )]
+    Expired,
+    /// The CA has revoked the member.
+    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
+    Revoked,
     /// The member has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),

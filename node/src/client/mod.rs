@@ -60,7 +60,7 @@ pub use ifrit_core::{
     MemberId, RecoveryPolicy, SendError,
     crypto::Signature,
     records::Cause,
-    view::{Explanation, State, View},
+    view::{Explanation, Readiness, State, View},
 };
 
 use crate::{
@@ -226,14 +226,28 @@ impl Client {
     pub async fn joined(&self) -> Result<(), JoinError> {
         let mut until = None; // on the event loop's clock, which may be virtual
         self.wait(move |now, node| {
-            node.view().joined() || now >= *until.get_or_insert(now + JOIN_TIMEOUT)
+            matches!(
+                node.view().readiness(),
+                Readiness::Ready | Readiness::Revoked | Readiness::Left
+            ) || now >= *until.get_or_insert(now + JOIN_TIMEOUT)
         })
         .await?;
-        if self.query(|node| node.view().joined()).await? {
-            Ok(())
-        } else {
-            Err(JoinError::NoResponse)
+        match self.readiness().await? {
+            Readiness::Ready => Ok(()),
+            Readiness::Joining => Err(JoinError::NoResponse),
+            Readiness::Expired => Err(JoinError::Expired),
+            Readiness::Revoked => Err(JoinError::Revoked),
+            Readiness::Left => Err(Stopped.into()),
         }
+    }
+
+    /// Returns whether this member is currently part of the network, and if not, why. A member is
+    /// ready from joining until it leaves, is revoked or its certificate expires.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn readiness(&self) -> Result<Readiness, Stopped> {
+        self.query(|node| node.view().readiness()).await
     }
 
     /// Waits until `condition` returns `true`.

@@ -14,7 +14,7 @@ use std::{collections::BinaryHeap, fmt, sync::Arc};
 
 impl Client {
     /// Returns the live member that owns `key`, which may be this member. Returns `None` if this
-    /// member has not yet [joined](Client::joined) or no member is live.
+    /// member is not [ready](Client::readiness) or no member is live.
     ///
     /// Views may differ briefly while a member joins or leaves. The recipient of a request for a
     /// key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each
@@ -59,7 +59,7 @@ impl Client {
     }
 
     /// Returns `true` if this member is the [owner](Client::owner) of `key` according to its local
-    /// view. A member owns no keys until it has joined.
+    /// view. A member that is not [ready](Client::readiness) owns no keys.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -111,9 +111,9 @@ impl Among {
     ) -> Result<Vec<Member>, Stopped> {
         let (key, filter) = (hash(key.as_ref()), self.filter.clone());
         let owners = move |node: &Node| {
-            // Until it has joined, a member sees only itself and would therefore own every key.
+            // A member that is not ready may see only itself, and would therefore own every key.
             let view = node.view();
-            let ranked = rank(key, view.live_members().filter(|_| view.joined()));
+            let ranked = rank(key, view.live_members().filter(|_| view.is_ready()));
             let members = ranked.filter_map(|id| view.member(&id)).map(Member::from);
             members.filter(|member| filter(member)).take(count).collect()
         };
@@ -149,7 +149,7 @@ impl Live {
     ) -> Option<&Member> {
         let key = hash(key.as_ref());
         let live = self.members.values().chain(Some(&self.me).filter(|me| me.state.is_live()));
-        live.filter(|member| self.joined && filter(member))
+        live.filter(|member| self.is_ready && filter(member))
             .max_by_key(|member| (weight(key, &member.id), member.id))
     }
 }

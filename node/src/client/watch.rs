@@ -28,9 +28,9 @@ pub struct Live {
     pub members: Arc<BTreeMap<MemberId, Member>>,
     /// The local member. It owns no keys while its state is not live.
     pub me: Member,
-    /// Whether the local member has [joined](Client::joined).
-    pub joined: bool,
-    /// Changes to `members` since the previous snapshot, in order. Empty if only `me` or `joined`
+    /// Whether the local member is [ready](Client::readiness).
+    pub is_ready: bool,
+    /// Changes to `members` since the previous snapshot, in order. Empty if only `me` or `is_ready`
     /// has changed. The first snapshot reports every member as added.
     pub changes: Vec<Change>,
 }
@@ -57,7 +57,7 @@ pub enum Change {
 #[must_use = "a watch does nothing unless polled"]
 pub struct Watch {
     me: Member,
-    joined: bool,
+    is_ready: bool,
     client: WeakClient,
     events: Subscription<Event>,
     members: Arc<BTreeMap<MemberId, Member>>,
@@ -97,14 +97,14 @@ impl Client {
         let snapshot = move |node: &crate::proto::Node| {
             let view = node.view();
             let me = Member::in_view(view.me(), &view, State::Expired);
-            (events.subscribe(), live_members(node), me, view.joined())
+            (events.subscribe(), live_members(node), me, view.is_ready())
         };
-        let (events, members, me, joined) = self.query(snapshot).await?;
+        let (events, members, me, is_ready) = self.query(snapshot).await?;
         let members: BTreeMap<_, _> =
             members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
         let (client, members) = (self.downgrade(), Arc::new(members));
-        Ok(Watch { me, joined, client, events, members, changes, refresh: None, is_due: true })
+        Ok(Watch { me, is_ready, client, events, members, changes, refresh: None, is_due: true })
     }
 }
 
@@ -115,12 +115,12 @@ pub(super) fn live_members(node: &crate::proto::Node) -> Vec<Member> {
     others.filter_map(|id| view.member(&id)).map(Member::from).collect()
 }
 
-/// All known members, and whether the local member has joined.
+/// All known members, and whether the local member is ready.
 type Reloaded = (Vec<Member>, bool);
 
-/// Returns all members, regardless of state, sorted by id, and whether the local member has joined.
+/// Returns all members, regardless of state, sorted by id, and whether the local member is ready.
 fn all_members(node: &crate::proto::Node) -> Reloaded {
-    (node.view().members().map(Member::from).collect(), node.view().joined())
+    (node.view().members().map(Member::from).collect(), node.view().is_ready())
 }
 
 impl Watch {
@@ -138,9 +138,9 @@ impl Watch {
                 let members = ready!(refresh.poll_unpin(cx));
                 self.refresh = None;
                 match members {
-                    Ok((members, joined)) => {
+                    Ok((members, is_ready)) => {
                         self.replace(members);
-                        self.is_due |= joined != std::mem::replace(&mut self.joined, joined);
+                        self.is_due |= is_ready != std::mem::replace(&mut self.is_ready, is_ready);
                     }
                     Err(Stopped) => return Poll::Ready(None),
                 }
@@ -168,7 +168,7 @@ impl Watch {
                     return Poll::Ready(Some(Live {
                         members: self.members.clone(),
                         me: self.me.clone(),
-                        joined: self.joined,
+                        is_ready: self.is_ready,
                         changes,
                     }));
                 }
@@ -180,6 +180,7 @@ impl Watch {
     /// latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
         if member.id == self.me.id {
+            self.is_ready &= !member.state.is_gone();
             self.is_due |= *member != std::mem::replace(&mut self.me, member.clone());
             return;
         }

@@ -2,6 +2,7 @@
 //! both against a running member.
 
 use super::sample::MetricsSample;
+use ifrit_core::view::Readiness;
 use ifrit_core::view::{RoundTrips, State};
 use prometheus_client::metrics::MetricType;
 
@@ -110,9 +111,12 @@ pub const METRICS: &[Metric] = &[
     ),
     gauge("uptime", "", "Time since this member started", |s| number(s.uptime.as_secs_f64()))
         .with_unit("seconds"),
-    gauge("joined", "", "1 if this member has joined the network, 0 otherwise", |s| {
-        number(f64::from(s.joined))
-    }),
+    gauge(
+        "joined",
+        "",
+        "1 if this member is ready: it has joined the network, and is neither expired nor revoked",
+        |s| number(f64::from(s.readiness == Readiness::Ready)),
+    ),
     gauge(
         "unconfirmed",
         "",

@@ -3,7 +3,7 @@
 use crate::proto::{Counters, Node, Offence, Queue};
 use ifrit_core::{
     MemberId, Mono,
-    view::{Counters as CoreCounters, Monitored, State},
+    view::{Counters as CoreCounters, Monitored, Readiness, State},
 };
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ pub struct MetricsSample {
     pub me: MemberId,
     /// Time since the member started.
     pub uptime: Duration,
-    /// Whether the member has joined the network.
-    pub joined: bool,
+    /// Whether the member is currently part of the network.
+    pub readiness: Readiness,
     /// Whether the member joined with too few contacts to be sure that one is correct.
     pub unconfirmed: bool,
     /// Number of members in each state, in the order of [`State::ALL`].
@@ -54,7 +54,7 @@ impl MetricsSample {
         Self {
             me,
             uptime: now.since(Mono(0)),
-            joined: view.joined(),
+            readiness: view.readiness(),
             unconfirmed: view.unconfirmed(),
             states: view.tally(),
             digest_age: now.since(view.digest_since()),

@@ -22,7 +22,7 @@ impl Node {
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| me.addrs.first().copied()),
             live: view.live(),
-            is_settled: view.joined() && !view.unconfirmed(),
+            is_settled: view.is_ready() && !view.unconfirmed(),
             joins_within: is_joining.then(|| view.params().delta * 4),
         };
         if let Some(request) = self.ca.poll(now, status) {
@@ -101,7 +101,7 @@ impl Node {
             self.ca.log_isolation();
         }
         let known: BTreeSet<SocketAddr> = view.members().flat_map(|member| member.addrs).collect();
-        let is_settled = view.joined() && !view.unconfirmed();
+        let is_settled = view.is_ready() && !view.unconfirmed();
         if !is_settled || contacts.addrs.iter().any(|addr| !known.contains(addr)) {
             self.set_contacts(now, contacts);
         }

@@ -11,6 +11,7 @@ mod messages;
 mod notes;
 mod partition;
 mod patience;
+mod readiness;
 mod revoked;
 mod rings;
 mod succession;

@@ -132,7 +132,7 @@ pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::
         listens: client.local_addr().to_string(),
         pid: std::process::id(),
         uptime_ms: now.mono.0 / 1_000_000,
-        joined: client.query(|node| node.view().joined()).await?,
+        joined: client.query(|node| node.view().is_ready()).await?,
         rings: network.rings,
         patience_ms: network.patience_ms,
         warnings: client.warnings().iter().map(ToString::to_string).collect(),

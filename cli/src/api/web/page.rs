@@ -88,7 +88,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
             h1 { (name) }
             p.soft {
                 code { (sample.me) } " · network " code { (snapshot.network) } " · "
-                @if !sample.joined { "not joined yet" } @else if sample.unconfirmed { "joined, not confirmed yet" } @else { "joined" }
+                (sample.readiness) @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready { ", not confirmed yet" }
                 " · up " (format_duration(sample.uptime))
             }
             ul.tiles {

@@ -64,7 +64,7 @@ pub(super) fn render(frame: &mut Frame<'_>, state: &State) {
 fn header(state: &State) -> Vec<Line<'static>> {
     let me = state.members.iter().find(|row| row.me);
     let id = me.map_or_else(String::new, label);
-    let joined = if state.metric("ifrit_joined") > 0.0 { "joined" } else { "not joined yet" };
+    let joined = if state.metric("ifrit_joined") > 0.0 { "joined" } else { "not ready" };
     let uptime = Duration::from_secs_f64(state.metric("ifrit_uptime_seconds").max(0.0));
     let mut counts = vec![Span::raw(format!(" {} members:", state.members.len()))];
     for name in ["live", "accused", "down", "degraded", "left", "expired", "revoked", "remembered"]

@@ -7,6 +7,7 @@ use super::{
 use crate::limits::LogThrottle;
 use ifrit_core::MemberId;
 use quinn_proto::{ConnectionError, TransportErrorCode};
+use rustls::AlertDescription;
 use std::time::Instant;
 
 #[derive(Default)]
@@ -15,6 +16,7 @@ pub(super) struct LinkLog {
     failed_dials: LogThrottle,
     malformed: LogThrottle,
     identity_in_use: LogThrottle,
+    rejected: LogThrottle,
 }
 
 impl LinkLog {
@@ -25,6 +27,15 @@ impl LinkLog {
         // not a failure and must not count against the throttle.
         let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
         let (addr, reason) = (link.remote_addr(), describe_close(error));
+        // This is only the peer's claim, so it has no effect on readiness.
+        if is_rejection(error)
+            && let Some(suppressed) = self.rejected.check(at)
+        {
+            return tracing::warn!(
+                %addr, %reason, suppressed,
+                "a peer rejected this member's certificate: if others do too, check this machine's clock and that it can reach the CA"
+            );
+        }
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
             (Stage::Handshake, true) if !is_cancelled => {
                 (&mut self.failed_accepts, "incoming handshake failed")
@@ -60,5 +71,21 @@ impl LinkLog {
         if let Some(suppressed) = self.malformed.check(at) {
             tracing::warn!(?member, suppressed, "closing link: peer sent invalid frames");
         }
+    }
+}
+
+/// Returns `true` if the peer closed a link because it does not accept the local certificate.
+fn is_rejection(error: &ConnectionError) -> bool {
+    use AlertDescription::{BadCertificate, CertificateExpired, CertificateUnknown};
+    match error {
+        ConnectionError::ApplicationClosed(close) => {
+            close.error_code == CloseReason::Expired.code()
+        }
+        ConnectionError::ConnectionClosed(close) => {
+            [BadCertificate, CertificateExpired, CertificateUnknown]
+                .into_iter()
+                .any(|alert| close.error_code == TransportErrorCode::crypto(alert.into()))
+        }
+        _ => false,
     }
 }

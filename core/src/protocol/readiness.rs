@@ -1,0 +1,104 @@
+//! Tracks whether the local member can rely on its view (R14, R16).
+
+use super::Protocol;
+use crate::{
+    api::action::Notification,
+    id::MemberId,
+    time::{Mono, Now, Wall},
+};
+use core::{fmt, time::Duration};
+use serde::{Deserialize, Serialize};
+
+/// Whether the local member is currently part of the network. Displays as a sentence.
+///
+/// Only the CA's signature or the member's own certificate can end readiness. Peers cannot, so the
+/// last survivor of a cluster stays ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Readiness {
+    /// The member has joined, and its certificate is valid.
+    Ready,
+    /// The member has not joined yet, or is rejoining after its certificate had expired.
+    Joining,
+    /// The member's certificate has expired by more than the max clock skew, according to the local
+    /// clock. The member rejoins if the certificate is renewed.
+    Expired,
+    /// The CA has revoked the member. This is permanent.
+    Revoked,
+    /// The member has left, or is leaving.
+    Left,
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Ready => "joined",
+            Self::Joining => "not joined yet",
+            Self::Expired => "this member's certificate has expired",
+            Self::Revoked => "the CA has revoked this member",
+            Self::Left => "this member has left",
+        })
+    }
+}
+
+/// The state of the local member's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Validity {
+    Valid,
+    Expired,
+    /// Valid again, but the view has not been compared with a peer's since.
+    Renewed,
+}
+
+impl Protocol {
+    pub(super) fn readiness(&self) -> Readiness {
+        match self.validity {
+            _ if self.membership.is_revoked(&self.me) => Readiness::Revoked,
+            _ if self.own.is_leaving() => Readiness::Left,
+            Validity::Expired => Readiness::Expired,
+            Validity::Valid if self.bootstrap.has_joined() => Readiness::Ready,
+            Validity::Valid | Validity::Renewed => Readiness::Joining,
+        }
+    }
+
+    /// Returns the last instant at which peers with the same clock accept the local certificate.
+    fn accepted_until(&self) -> Wall {
+        let certificate = &self.membership.peer(self.my_ix).certificate;
+        certificate.not_after + self.membership.params().max_clock_skew
+    }
+
+    /// Returns the time at which the local certificate expires, unless it already has.
+    pub(super) fn next_own_expiry(&self) -> Option<Mono> {
+        let remaining = self.accepted_until().since(self.now.wall) + Duration::from_millis(1);
+        (self.validity != Validity::Expired).then(|| self.now.mono + remaining)
+    }
+
+    /// Detects the expiry of the local certificate, and the rejoin that follows its renewal.
+    pub(super) fn poll_validity(&mut self, now: Now) {
+        if now.wall > self.accepted_until() {
+            if core::mem::replace(&mut self.validity, Validity::Expired) != Validity::Expired {
+                self.bootstrap.forget_member_count();
+                self.out.notify(Notification::Expired { member: self.me });
+            }
+            return;
+        }
+        if self.validity == Validity::Expired {
+            self.validity =
+                if self.bootstrap.has_joined() { Validity::Renewed } else { Validity::Valid };
+            self.membership.mark_all_changed();
+        }
+        if self.validity == Validity::Renewed && self.has_rejoined() {
+            self.validity = Validity::Valid;
+            self.out.notify(Notification::Joined { unconfirmed: self.bootstrap.is_unconfirmed() });
+        }
+    }
+
+    fn has_rejoined(&self) -> bool {
+        let has_same_view = |peer: &MemberId| {
+            self.membership.ix(peer).is_some_and(|ix| self.membership.is_live(ix))
+                && (self.view().agrees_with(peer) == Some(true)
+                    || self.sync.is_complete(peer) && self.requests.is_idle(peer))
+        };
+        self.bootstrap.is_only_member() || self.links.peers().any(has_same_view)
+    }
+}

@@ -1,0 +1,118 @@
+//! Readiness ends with expiry or revocation, and with nothing else (R14, R16).
+
+use super::{converged, revoked::start_again, s};
+use ifrit_core::{
+    Command, Mono, Notification, Wall,
+    view::{Readiness, State},
+};
+use ifrit_sim::{Setup, World};
+
+fn readiness(world: &World, node: usize) -> Readiness {
+    world.member(node).view().readiness()
+}
+
+/// Returns a network with a max clock skew of 10 s.
+fn short_lease(members: usize, seed: u64) -> World {
+    let mut setup = Setup::new(members, seed).rings(7);
+    setup.spec.lease = Some(s(160));
+    let mut world = World::new(setup);
+    for node in 0..members {
+        world.start(node);
+    }
+    world.converge_within(s(30));
+    world
+}
+
+#[test]
+fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
+    let mut world = short_lease(8, 1);
+    world.renew_certificate(3, s(40));
+    world.run_for(s(49));
+    assert_eq!(readiness(&world, 3), Readiness::Ready);
+    world.run_for(s(31));
+    assert_eq!(readiness(&world, 3), Readiness::Expired);
+    assert_eq!(world.sees(3, 3).unwrap().state, State::Expired);
+    assert_eq!(world.removals(Mono(0)), [], "it should not conclude that its peers have crashed");
+
+    world.partition(&[vec![3]], false);
+    world.renew_certificate(3, s(3600));
+    world.run_for(s(1));
+    assert_eq!(readiness(&world, 3), Readiness::Joining, "a certificate alone is no evidence");
+    world.heal();
+    world.converge_within(s(60));
+    world.run_until_condition(s(15), |world| readiness(world, 3) == Readiness::Ready).unwrap();
+}
+
+#[test]
+fn r14_revoked_member_is_not_ready() {
+    let mut world = converged(5, 7, 1);
+    let list = world.pki().revoke(1, &[world.id(2)]);
+    // The revoked member receives the list first, and must still pass it on.
+    world.command(2, Command::SetRevocations(list.signed().bytes().to_vec())).unwrap();
+    assert_eq!(readiness(&world, 2), Readiness::Revoked);
+    world.run_for(s(2));
+    assert_eq!(world.sees(0, 2).unwrap().state, State::Revoked);
+}
+
+#[test]
+fn r16_last_survivor_stays_ready() {
+    let mut world = converged(5, 7, 1);
+    for node in 1..5 {
+        world.crash(node);
+    }
+    world.run_for(s(120));
+    assert_eq!((world.live_view(0).len(), readiness(&world, 0)), (1, Readiness::Ready));
+}
+
+#[test]
+fn r16_last_member_to_leave_does_not_restart_as_the_first() {
+    let mut world = converged(4, 7, 1);
+    for node in 0..4 {
+        world.leave(node);
+        world.run_for(s(2));
+    }
+    let member = start_again(&world, 3, world.disk(3)).unwrap();
+    assert_eq!(member.view().readiness(), Readiness::Joining);
+    // The same holds after another restart.
+    let mut disk = world.disk(3);
+    disk.records.clear();
+    member.view().snapshot(&mut disk.records);
+    assert_eq!(start_again(&world, 3, disk).unwrap().view().readiness(), Readiness::Joining);
+}
+
+/// Returns the number of correct members that are reported down while certificates of the shortest
+/// lifetime expire. Half of the clocks are ahead by the max clock skew.
+fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed: u64) -> usize {
+    let (mut world, victim) = (short_lease(10, seed), 0);
+    let [nearest, next] = [-1, -2].map(|steps| world.along(0, victim, steps));
+    let params = *world.pki().params();
+    let skew = params.max_clock_skew();
+    for node in (0..10).filter(|node| node % 2 == usize::from(!is_victim_ahead)) {
+        world.skew(node, skew.as_millis() as i64);
+    }
+    // Either the accuser itself expires, or the member that its accusation skips.
+    let accuser = if is_accuser_expiring { nearest } else { next };
+    world.mark_byzantine(nearest);
+    world.mark_byzantine(accuser);
+    // The CA backdates certificates by the max clock skew.
+    let (now, lifetime) = (world.wall(), params.certificate_lifetime_min());
+    let (scalar, id) = (world.scalar(nearest), world.id(nearest));
+    let der = world.pki().renew(&scalar, id, Wall(now.0 - skew.as_millis() as u64), now + lifetime);
+    world.command(nearest, Command::SetCertificate(der)).unwrap();
+    // Accuse only once the members whose clock is ahead have removed the expiring member.
+    world.run_for(lifetime + s(1) / 2);
+    for _ in 0..30 {
+        world.accuse_to_all(accuser, victim, 0);
+        world.run_for(s(1) / 2);
+    }
+    let expired = Notification::Expired { member: id };
+    assert!(world.observations().iter().filter(|seen| seen.notice == expired).count() >= 9);
+    world.removals(Mono(0)).len()
+}
+
+#[test]
+fn r9_expiry_at_max_clock_skew_removes_no_correct_member() {
+    for seed in 0..8 {
+        assert_eq!(removals_around_expiry(seed & 1 == 0, seed & 2 == 0, seed), 0, "seed {seed}");
+    }
+}
