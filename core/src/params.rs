@@ -132,9 +132,7 @@ impl NetworkParams {
             || u64::from(LEASE_S) * u64::from(spec.members.max(10_000)) / 10_000,
             |lease| lease.as_secs(),
         );
-        let default_patience =
-            || Timings::of(spec.preset).patience.max(min_patience(spec.members, spec.preset));
-        let patience = spec.patience.unwrap_or_else(default_patience);
+        let patience = spec.patience.unwrap_or_else(|| default_patience(spec.members, spec.preset));
         let params = Self {
             id,
             rings,
@@ -173,11 +171,29 @@ impl NetworkParams {
     }
 
     /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only
-    /// the patience may change: a note determines the rings on which its owner can be accused and
-    /// when its lease expires, and members with different ring counts or leases would disagree on
-    /// both.
+    /// the patience and the preset may change: a note determines the rings on which its owner can be
+    /// accused and when its lease expires, and members with different ring counts or leases would
+    /// disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
-        *self == Self { patience_ms: self.patience_ms, ..*former }
+        *self == Self { patience_ms: self.patience_ms, preset: self.preset, ..*former }
+    }
+
+    /// Returns these parameters with another preset or patience. A new preset brings its default
+    /// patience, unless one is given.
+    ///
+    /// # Errors
+    /// Returns [`ParamsError::Patience`] if the patience does not suit the preset.
+    pub fn with_timing(
+        mut self,
+        preset: Option<Preset>,
+        patience: Option<Duration>,
+    ) -> Result<Self, ParamsError> {
+        let preset = preset.filter(|preset| *preset != self.preset);
+        let default = preset.map(|preset| default_patience(self.members, preset));
+        let patience = patience.or(default).unwrap_or_else(|| self.patience());
+        self.preset = preset.unwrap_or(self.preset);
+        self.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+        self.check().map(|()| self)
     }
 
     /// Returns the longest pause that a healthy member can survive without being reported down
@@ -389,6 +405,10 @@ pub fn push_time(members: u32, preset: Preset) -> Duration {
 /// Returns the number of hops that a push needs to reach `members`, plus one.
 fn hops(members: u32) -> u32 {
     (0..32).find(|hops| FAN_OUT.saturating_pow(*hops) >= members).unwrap_or(32) + 1
+}
+
+fn default_patience(members: u32, preset: Preset) -> Duration {
+    Timings::of(preset).patience.max(min_patience(members, preset))
 }
 
 /// Returns the minimum patience, at which the rebuttal timeout equals four push times: one each for

@@ -216,6 +216,9 @@ pub enum Notification {
         /// Time at which trust in the old root expires.
         until: Wall,
     },
+    /// The CA has reissued the root ([`View::root`](crate::protocol::view::View::root)) to change
+    /// the patience or the preset. Certificates are unaffected.
+    TimingChanged,
     /// The addresses or tags of a live member, possibly the local one, have changed.
     Updated {
         /// The member.
@@ -404,6 +407,7 @@ impl Notification {
             | Self::ClockWrong { .. }
             | Self::EpochOverrun { .. }
             | Self::RootRotated { .. }
+            | Self::TimingChanged
             | Self::Stalled { .. }
             | Self::Message { .. }
             | Self::Sent { .. }

@@ -303,7 +303,9 @@ impl NotificationCounts {
             Notification::Left { .. } => &mut self.left,
             Notification::Expired { .. } => &mut self.expired,
             Notification::Revoked { .. } => &mut self.revoked,
-            Notification::RootRotated { .. } => &mut self.root_rotated,
+            Notification::RootRotated { .. } | Notification::TimingChanged => {
+                &mut self.root_rotated
+            }
             Notification::Updated { .. } => &mut self.updated,
             Notification::AccusedMyself { .. } => &mut self.accused_myself,
             Notification::Equivocation { .. } => &mut self.equivocation,

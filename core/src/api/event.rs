@@ -171,8 +171,8 @@ pub enum Command {
     #[doc(hidden)]
     SetProtocolMinor(u16),
     /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
-    /// during a handshake. Rejected with [`Refused::WrongCertificate`] unless the current root has
-    /// cross-signed it.
+    /// during a handshake, or that the CA returned. Rejected with [`Refused::WrongCertificate`]
+    /// unless it is a successor or a later issue of the current root.
     SetRoot(Vec<u8>),
     /// Updates the values that this member publishes (R18). The changes are applied atomically, so
     /// peers never see a partial update. The resulting set may be at most

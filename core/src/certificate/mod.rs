@@ -54,7 +54,8 @@ pub struct Root {
     pub not_before: Wall,
     /// End of the validity period.
     pub not_after: Wall,
-    /// SHA-256 of the DER encoding, as used in invites and printed by `openssl x509 -fingerprint`.
+    /// SHA-256 of the key's `SubjectPublicKeyInfo` (RFC 7469), as used in invites. It does not change
+    /// when the root is [reissued](Root::reissue).
     pub fingerprint: Hash,
     der: Arc<[u8]>,
     /// DER-encoded subject, which is the issuer of every member certificate.
@@ -135,7 +136,7 @@ impl Root {
             generation: fields.generation,
             not_before: fields.not_before,
             not_after: fields.not_after,
-            fingerprint: hash(b"", &[der]),
+            fingerprint: hash(b"", &[profile::KEY_PREFIX, &fields.key.0]),
             der: der.into(),
             open: open::is_open(&fields.params.id, &fields.key).then_some(fields.validity),
             subject: fields.subject,

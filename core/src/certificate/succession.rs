@@ -1,6 +1,6 @@
 //! Root rotation (PROTOCOL.md, "Identity").
 //!
-//! The network id and all parameters except the patience stay the same. Like every root, the new
+//! The network id and all parameters except the timing stay the same. Like every root, the new
 //! root is self-signed. The old root issues a *cross certificate* for the new root's name and key.
 //! Until the cross certificate expires, certificates from both roots are valid, and members renew
 //! theirs. After that, plus the max clock skew, certificates from the old root are invalid
@@ -10,6 +10,9 @@
 //! new root to members that trust the old one. It proves nothing to members that trust the new
 //! root, because anyone can create an "old" root and sign with it. Those members accept a bundle
 //! only in a revocation list signed by the new root, or from the CA during enrolment.
+//!
+//! To change only the timing (patience and preset), the CA *reissues* its root with the same key and
+//! name and a later start time. Certificates and invites stay valid, so there is no transition.
 
 use super::{
     CertificateError, Root,
@@ -101,7 +104,7 @@ impl Root {
             return Err(OtherNetwork);
         }
         if !self.params.can_replace(&former.params) {
-            return Err(Profile("successor root changes parameters other than the patience"));
+            return Err(Profile("successor root changes parameters other than the timing"));
         }
         if self.is_open() || former.is_open() {
             return Err(Profile("open networks do not support root rotation"));
@@ -133,7 +136,7 @@ impl Root {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
         planted!(AnySuccessor => return Self::from_bundle(bundle, verifier).ok());
-        if *former != *self.der {
+        if !self.has_key_of(former) {
             return None;
         }
         let (root, envelope) = Self::unverified(root).ok()?;
@@ -147,7 +150,7 @@ impl Root {
         let signed = || {
             let (root, rest) = Envelope::split(bundle)?;
             let (former, cross) = Envelope::split(rest)?;
-            if *former != *self.der || !matches!(Self::unverified(root), Err(NewerVersion)) {
+            if !self.has_key_of(former) || !matches!(Self::unverified(root), Err(NewerVersion)) {
                 return None;
             }
             let envelope = Envelope::open(cross).ok()?;
@@ -157,19 +160,46 @@ impl Root {
         signed() == Some(true)
     }
 
-    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with
-    /// updated information about its former root. The caller must check that the returned root
-    /// signed the enclosing message; otherwise the former key alone could forge a later expiry.
+    /// Returns the first certificate in `bundle` if it is a later issue of this root. The former root
+    /// is kept, because the rest of the bundle is not authenticated.
+    pub fn reissue(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
+        let (root, envelope) = Self::unverified(Envelope::split(bundle)?.0).ok()?;
+        let is_reissue = root.supersedes(self)
+            && root.subject == self.subject
+            && root.params.can_replace(&self.params)
+            && !self.is_open();
+        (is_reissue && root.is_signed(&envelope, verifier))
+            .then(|| Self { former: self.former.clone(), ..root })
+    }
+
+    /// Returns `true` if both roots have the same key, and this one is the later issue.
+    pub fn supersedes(&self, other: &Self) -> bool {
+        self.key == other.key && (self.not_before, self.der()) > (other.not_before, other.der())
+    }
+
+    /// Returns `true` if `der` is any issue of this root. Does not verify its signature.
+    fn has_key_of(&self, der: &[u8]) -> bool {
+        *der == *self.der || Self::unverified(der).is_ok_and(|(root, _)| root.key == self.key)
+    }
+
+    /// Returns the root to trust after receiving `bundle`: a successor, or the latest issue of this
+    /// root with updated information about its former root. The caller must check that the returned
+    /// root signed the enclosing message; otherwise the former key alone could forge a later expiry.
     pub(crate) fn apply_bundle(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         if bundle == self.bundle() {
             return Some(self.clone());
         }
-        let same_root = || {
-            let (root, rest) = Envelope::split(bundle)?;
-            let (former, _) = Envelope::split(rest)?;
-            let fits = self.former().is_none_or(|known| *former == *known.root.der);
-            if *root == *self.der && fits { Self::from_bundle(bundle, verifier).ok() } else { None }
-        };
-        self.successor(bundle, verifier).or_else(same_root)
+        if !self.has_key_of(Envelope::split(bundle)?.0) {
+            return self.successor(bundle, verifier);
+        }
+        let mut root = self.reissue(bundle, verifier).unwrap_or_else(|| self.clone());
+        match (Self::from_bundle(bundle, verifier).ok()?.former, self.former()) {
+            (Some(theirs), Some(known)) if theirs.root.key != known.root.key => return None,
+            (Some(theirs), known) if known.is_none_or(|known| known.cross != theirs.cross) => {
+                root.former = Some(theirs);
+            }
+            _ => {}
+        }
+        Some(root)
     }
 }

@@ -189,10 +189,10 @@ impl Membership {
         }
     }
 
-    /// Applies the CA's change to the patience, which peers may not have seen yet (R14). For two
+    /// Applies the CA's change to the timing, which peers may not have seen yet (R14). For two
     /// rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits
     /// for rebuttals as long as the longer patience allows.
-    pub(crate) fn change_patience(&mut self, network: &NetworkParams, now: Mono) {
+    pub(crate) fn change_timing(&mut self, network: &NetworkParams, now: Mono) {
         let (old, new) = (self.params, Params::derive(network));
         let (delta, rebuttal_timeout) =
             (old.delta.min(new.delta), old.rebuttal_timeout.max(new.rebuttal_timeout));
@@ -207,7 +207,7 @@ impl Membership {
     }
 
     /// Ends the transition period after a patience change, once it has elapsed.
-    pub(super) fn settle_patience(&mut self, now: Mono) {
+    pub(super) fn settle_timing(&mut self, now: Mono) {
         if let Some((_, params)) = self.pending_params.take_if(|(at, _)| *at <= now) {
             self.params = params;
             self.update_all_timers();

@@ -281,7 +281,7 @@ impl Membership {
         if was_outage && !self.is_outage() {
             self.mark_self_changed();
         }
-        self.settle_patience(now);
+        self.settle_timing(now);
     }
 
     fn remove_down(&mut self, ix: Ix) {

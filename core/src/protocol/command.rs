@@ -100,9 +100,10 @@ impl Protocol {
         }
     }
 
-    /// Validates a successor root, which must be cross-signed by the current root (R14).
+    /// Validates a successor or reissue of the root, which the current root must have signed (R14).
     fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
-        let root = self.trust.root().successor(bundle, self.trust.verifier());
+        let (root, verifier) = (self.trust.root(), self.trust.verifier());
+        let root = root.successor(bundle, verifier).or_else(|| root.reissue(bundle, verifier));
         root.ok_or(Refused::WrongCertificate)
     }
 
@@ -160,7 +161,7 @@ impl Protocol {
             }
             Command::SetRoot(bundle) => {
                 let root = self.validate_root(&bundle)?;
-                self.rotate_root(root, now);
+                self.set_root(root, now);
             }
             Command::SetValues(changes) => self.set_values(changes, now.mono),
             Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),

@@ -54,6 +54,7 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use readiness::Validity;
+use revocations::root_notification;
 use view::View;
 
 /// The protocol state machine for one member of the network.
@@ -205,12 +206,9 @@ impl Protocol {
         let (certificate, revoked) = config.check(&me, &stored, now)?;
         let Config { root, addrs, tags, seeds, recovery, verifier } = config;
         let (id, network, mono) = (certificate.id, root.params, now.mono);
-        let rotated = match root.former() {
-            Some(former) if root != configured => Some(former.until),
-            _ => None,
-        };
+        let new_root = (root != configured).then(|| root_notification(&configured, &root));
         if network != configured.params {
-            membership.change_patience(&network, mono);
+            membership.change_timing(&network, mono);
         }
         let mut rng = seed.child("core").rng();
         let mut signer = me.signer;
@@ -278,8 +276,8 @@ impl Protocol {
             member.remembered = Remembered::empty();
             member.values.set_complete();
         }
-        if let Some(until) = rotated {
-            member.out.notify(Notification::RootRotated { until });
+        if let Some(notification) = new_root {
+            member.out.notify(notification);
         }
         let Self { membership, trust, .. } = &mut member;
         let previous_run =

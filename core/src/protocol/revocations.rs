@@ -40,7 +40,7 @@ impl Protocol {
         now: Now,
     ) {
         if root != *self.trust.root() {
-            self.rotate_root(root, now);
+            self.set_root(root, now);
         }
         if !self.membership.needs_list(&list, now.wall) {
             return;
@@ -94,23 +94,37 @@ impl Protocol {
         });
     }
 
-    /// Switches to a new trusted root, and attributes all stored certificates to the former root.
-    /// `root` may also be the current root with updated information about the former root.
-    pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
-        let Some(until) = root.former().map(|former| former.until) else { return };
-        // If the root is unchanged, only the former root's expiry can differ.
-        let is_next = root.der() != self.trust.root().der();
+    /// Switches to a new trusted root. After a rotation, all stored certificates are attributed to
+    /// the former root. `root` may also be a reissue of the current root, or differ only in its
+    /// information about the former root.
+    pub(super) fn set_root(&mut self, root: Root, now: Now) {
+        let current = self.trust.root();
+        let is_next = root.key != current.key;
+        let notification = root_notification(current, &root);
         if is_next {
             self.membership.retire_lists();
         }
-        if is_next || self.trust.root().former().is_some() {
+        if let Notification::RootRotated { until } = notification
+            && (is_next || current.former().is_some())
+        {
             self.membership.rotate_root(until, is_next, now);
             self.links.rotate_root(until, is_next, self.membership.params(), now);
         }
-        if root.params != *self.trust.network() {
-            self.membership.change_patience(&root.params, now.mono);
+        if root.params != current.params {
+            self.membership.change_timing(&root.params, now.mono);
         }
         self.trust.set_root(root);
-        self.out.notify(Notification::RootRotated { until });
+        self.out.notify(notification);
+    }
+}
+
+/// Returns the notification for a change from the root `old` to a different one.
+pub(super) fn root_notification(old: &Root, new: &Root) -> Notification {
+    let until = |root: &Root| root.former().map(|former| former.until);
+    match until(new) {
+        Some(end) if new.key != old.key || until(old) != Some(end) => {
+            Notification::RootRotated { until: end }
+        }
+        Some(_) | None => Notification::TimingChanged,
     }
 }

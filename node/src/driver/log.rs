@@ -39,6 +39,7 @@ impl EventLog {
                 debug!(event = kind, suppressed, "{event}");
             }
             Event::Joined { .. }
+            | Event::TimingChanged { .. }
             | Event::Restarted { .. }
             | Event::Left { .. }
             | Event::Down { .. }

@@ -141,7 +141,6 @@ pub(crate) struct Driver<R: Runtime> {
     alarm: Alarm,
     node_state: NodeState,
     phase: Phase,
-    leave_timeout: Duration,
     shutdown_waiters: Vec<oneshot::Sender<ShutdownOutcome>>,
     outcome: ShutdownOutcome,
 }
@@ -161,8 +160,6 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) limits: Limits,
     pub(crate) has_cancelled_calls: Arc<AtomicBool>,
     pub(crate) trace: Option<TraceWriter>,
-    /// The network's Δ.
-    pub(crate) delta: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -231,7 +228,6 @@ impl<R: Runtime> Driver<R> {
             alarm: Alarm::default(),
             node_state: NodeState::Waiting(Some(Mono(0))),
             phase: Phase::Running,
-            leave_timeout: config.delta + LEAVE_MARGIN,
             shutdown_waiters: Vec::new(),
         }
     }
@@ -658,7 +654,7 @@ impl<R: Runtime> Driver<R> {
             self.node_state = NodeState::Busy;
             return;
         } else {
-            self.phase = Phase::Leaving(now.mono + self.leave_timeout);
+            self.phase = Phase::Leaving(now.mono + self.node.view().params().delta + LEAVE_MARGIN);
             self.node_state = NodeState::Busy;
         }
         if !unfinished.is_empty() {

@@ -111,7 +111,6 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
         limits: Limits::default(),
         has_cancelled_calls: Arc::default(),
         trace: None,
-        delta,
     };
     // Send a request without a timeout. Its handshake gets stuck because the socket is never
     // writable.

@@ -3,10 +3,7 @@
 
 use super::{DEADLINE, EnrolError};
 use crate::pki::authority::SERVICE_NAME;
-use ifrit_core::{
-    Wall,
-    crypto::{Hash, hash},
-};
+use ifrit_core::{Wall, crypto::Hash};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore,
     SignatureScheme,
@@ -142,7 +139,10 @@ impl ServerCertVerifier for PinnedRoot {
         ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = intermediates.iter().find(|cert| hash(b"", &[cert]) == self.fingerprint);
+        let root = intermediates.iter().find(|cert| {
+            ifrit_core::certificate::Root::parse(cert, &crate::pki::RingVerifier)
+                .is_ok_and(|root| root.fingerprint == self.fingerprint)
+        });
         let root = root.ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(root.clone().into_owned())?;

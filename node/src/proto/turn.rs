@@ -388,7 +388,7 @@ impl Node {
             (Notification::Misbehaviour { peer, kind }, _) => {
                 self.offenders.record(*peer, Offence::Core(*kind))
             }
-            (Notification::RootRotated { .. }, _) => {
+            (Notification::RootRotated { .. } | Notification::TimingChanged, _) => {
                 self.ca.on_root_rotated(now.mono);
                 self.on_root_rotated();
             }

@@ -82,7 +82,8 @@ pub enum Event {
         member: Member,
     },
     /// A member was removed because it has been down for a long time or its certificate has
-    /// expired.
+    /// expired. If it is the local member, it is not [ready](ifrit_core::view::Readiness) until
+    /// its certificate has been renewed and [`Event::Joined`] follows.
     Expired {
         /// The member.
         member: Member,
@@ -114,6 +115,11 @@ pub enum Event {
         /// Time at which certificates issued by the old root expire, in milliseconds since the Unix
         /// epoch.
         until_ms: u64,
+    },
+    /// The CA has changed the network's patience or preset.
+    TimingChanged {
+        /// The new patience in milliseconds.
+        patience_ms: u32,
     },
     /// The local member has been accused. It rebuts the accusation automatically.
     AccusedMyself {
@@ -301,6 +307,9 @@ impl Event {
             Notification::RootRotated { until: Wall(until_ms) } => {
                 Self::RootRotated { until_ms: *until_ms }
             }
+            Notification::TimingChanged => {
+                Self::TimingChanged { patience_ms: view.root().params.patience_ms }
+            }
             Notification::AccusedMyself { accusation } => {
                 Self::AccusedMyself { evidence: (&**accusation).into() }
             }
@@ -358,6 +367,7 @@ impl Event {
             | Self::Slow { member, .. } => Some(member),
             Self::Joined { .. }
             | Self::RootRotated { .. }
+            | Self::TimingChanged { .. }
             | Self::AccusedMyself { .. }
             | Self::IdentityInUse { .. }
             | Self::ClockWrong { .. }
@@ -414,6 +424,10 @@ impl fmt::Display for Event {
             Self::ValuesChanged { member } => {
                 write!(f, "{} has published new values", name(member))
             }
+            Self::TimingChanged { patience_ms } => write!(
+                f,
+                "the network has a new root certificate with the same key; its patience is {patience_ms} ms"
+            ),
             Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
             Self::AccusedMyself { evidence } => {
                 write!(

@@ -5,7 +5,10 @@ use super::{
     s,
     succession::{submit, succession_list},
 };
-use ifrit_core::{Mono, Notification};
+use ifrit_core::{
+    Command, Mono, Notification,
+    params::{Params, Preset},
+};
 use ifrit_sim::{Setup, World, world::Observation};
 use std::time::Duration;
 
@@ -148,4 +151,29 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
         assert_eq!(world.observations().iter().filter(is_slow).count(), 1, "{member}");
         assert_eq!(world.member(member).counters().accusations, 0, "{member}");
     }
+}
+
+#[test]
+fn r14_preset_can_change_back_and_forth_without_a_removal() {
+    let mut world = World::converged(Setup::new(12, 1).rings(7));
+    let lan = *world.pki().params();
+    let wan = lan.with_timing(Some(Preset::Wan), None).unwrap();
+    let lists =
+        [(1, wan), (2, lan), (3, wan)].map(|(n, params)| (world.pki().reissue(n, &params), params));
+    world.crash(5);
+    world.run_for(s(10));
+    let since = world.now();
+    for (list, params) in &lists {
+        world.command(0, Command::SetRevocations(list.signed().bytes().to_vec())).unwrap();
+        world.run_for(s(60));
+        for node in world.running() {
+            assert_eq!(*world.member(node).view().params(), Params::derive(params), "{node}");
+        }
+    }
+    // A replayed list changes nothing, and a member that was offline throughout catches up.
+    world.command(0, Command::SetRevocations(lists[1].0.signed().bytes().to_vec())).unwrap();
+    world.start(5);
+    world.converge_within(s(30));
+    assert!((0..12).all(|node| world.member(node).view().root().params == wan));
+    assert_eq!(world.removals(since), []);
 }

@@ -44,7 +44,7 @@ pub(crate) fn mark(state: &str) -> char {
 pub(crate) fn style_of(state: &str) -> Style {
     match state {
         "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
-        "left" | "updated" | "values-changed" | "watching" => DIM,
+        "left" | "updated" | "timing-changed" | "values-changed" | "watching" => DIM,
         "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
         | "seeds-unreachable" => WARN,
         _ => BAD,

@@ -158,7 +158,6 @@ impl<R: Runtime> Builder<R> {
             limits,
             has_cancelled_calls: has_cancelled_calls.clone(),
             trace,
-            delta: network.delta(),
         });
         let member = LocalMember {
             id,

@@ -97,7 +97,7 @@ impl Authority {
         self.successor_with(&self.root.params, key, not_before, not_after, until)
     }
 
-    /// Like [`Authority::successor`], but with new parameters. Only the patience may change.
+    /// Like [`Authority::successor`], but with new parameters. Only the timing may change.
     ///
     /// # Errors
     /// In addition to the errors of [`Authority::successor`], returns [`AuthorityError::Params`] if
@@ -118,6 +118,25 @@ impl Authority {
         let former = Root::parse(self.root.der(), &P256Verifier)?;
         let root = Root::parse(&root, &P256Verifier)?.with_former(former, &cross, &P256Verifier)?;
         Ok(Self { key, root })
+    }
+
+    /// Reissues the root with the same key and new parameters. Only the timing may change. The new
+    /// root is valid from `not_before`, or from just after the start of this one if that is later.
+    ///
+    /// # Errors
+    /// Returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`] if
+    /// any other parameter changes or the network is open.
+    pub fn reissue(
+        &self,
+        params: &NetworkParams,
+        not_before: Wall,
+    ) -> Result<Self, AuthorityError> {
+        params.check()?;
+        let not_before = not_before.max(self.root.not_before + Duration::from_secs(1));
+        let der = root(params, self.root.generation, &self.key, not_before, self.root.not_after);
+        let root = self.root.reissue(&der, &P256Verifier);
+        let root = root.ok_or(CertificateError::Profile("only the timing of a root can change"))?;
+        Ok(Self { key: self.key.clone(), root })
     }
 
     /// Opens an authority from its key and the [bundle](Root::bundle) of its root.

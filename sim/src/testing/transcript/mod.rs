@@ -271,6 +271,7 @@ impl Transcript {
             Notification::Left { member } => format!("{} has left", name(member)),
             Notification::Expired { member } => format!("{}'s lease has expired", name(member)),
             Notification::Revoked { member } => format!("{} is revoked", name(member)),
+            Notification::TimingChanged => "the timing has changed".to_owned(),
             Notification::RootRotated { until } => {
                 format!("root rotated; the previous root is trusted until {}", until.0)
             }

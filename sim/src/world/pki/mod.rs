@@ -192,6 +192,16 @@ impl Pki {
         next.expect("validity dates are consistent")
     }
 
+    /// Returns the revocation list with which the CA announces a reissued root that has `params`.
+    ///
+    /// # Panics
+    /// Panics if anything but the timing changes, or if `sequence` is 0.
+    pub fn reissue(&self, sequence: u64, params: &NetworkParams) -> Revocations {
+        let next = self.authority.reissue(params, WALL_START + Duration::from_secs(sequence));
+        let next = next.expect("only the timing changes");
+        sign_list(&next, sequence, &[], next.root().bundle())
+    }
+
     /// Like [`succeed`](Self::succeed), but with the given key, as an attacker who stole the CA key
     /// would do.
     ///
