@@ -83,11 +83,11 @@ pub use self::{
     clock::Clock,
     proto::{
         AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR,
-        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaRequest, CaResponse, Contacts,
-        Counters, Failure, History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence,
-        Offenders, Output, Queue, Received, RequestError, RequestId, RequestToken, Requests, Save,
-        Sent, Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
-        Unfinished, Verdict, WaitFor, Wills,
+        CODE_FORBIDDEN, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaRequest,
+        CaResponse, Contacts, Counters, Failure, History, Input, Node, NodeConfig, NodeError,
+        NodeEvent, Offence, Offenders, Output, Queue, Received, RequestError, RequestId,
+        RequestToken, Requests, Save, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
+        Transition, TransportCounters, Unfinished, Verdict, WaitFor, Wills,
     },
     types::{
         addr::{dialable, host_of},

@@ -9,7 +9,7 @@ use crate::{
         },
         model::{
             AccusationRow, ExplainRow, MonitorRow, PastRow,
-            text::{event_summary, ring_list, short, style_of, tags},
+            text::{event_summary, name, ring_list, roles, short, style_of, tags},
         },
     },
     output::{BAD, BOLD, DIM, Out, format_ms, paint},
@@ -59,8 +59,11 @@ fn describe(row: &ExplainRow) -> String {
     );
     field("epoch", member.epoch.to_string());
     field("addresses", addrs(&member.addrs));
-    if let Some(name) = &member.name {
-        field("name", name.clone());
+    if member.name.is_some() {
+        field("name", name(member));
+    }
+    if !member.roles.is_empty() {
+        field("roles", roles(member));
     }
     if !tags(member).is_empty() {
         field("tags", tags(member));

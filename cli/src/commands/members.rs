@@ -25,12 +25,15 @@ use std::{collections::BTreeMap, net::SocketAddr};
 Examples:
   ifrit members --dir node1
   ifrit members --dir node1 --state down,degraded
-  ifrit members --dir node1 --tag role=db --tag zone
+  ifrit members --dir node1 --role db --tag zone=eu
   ifrit members --dir node1 --json | jq -r 'select(.state == \"down\").id'
 
 States: `live`; `accused` (still live, but must rebut an accusation); `down`; `degraded` (reports poor \
 connectivity of its own); `left`; `expired`; `revoked`; `remembered` (known only from this agent's saved \
 state).
+
+The CA attests the roles, and the names marked `(attested)`. Any member can declare any other name or \
+tag.
 
 RTT is shown only for members that this agent monitors. Use `ifrit ping` for any other member.")]
 pub(crate) struct MembersArgs {
@@ -42,6 +45,9 @@ pub(crate) struct MembersArgs {
     /// Print only members in these states (comma-separated).
     #[arg(long, value_delimiter = ',', value_parser = State::ALL.map(State::as_str))]
     pub(crate) state: Vec<String>,
+    /// Print only members with this attested role. If repeated, all roles must match.
+    #[arg(long)]
+    pub(crate) role: Vec<String>,
     /// Print only members with this tag. If repeated, all tags must match.
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub(crate) tag: Vec<String>,
@@ -52,7 +58,9 @@ pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     let wanted = |row: &MemberRow| {
         let is_in_state = args.state.is_empty() || args.state.contains(&row.state);
-        is_in_state && args.tag.iter().all(|tag| tags::matches(&row.tags, tag))
+        is_in_state
+            && args.role.iter().all(|role| row.roles.contains(role))
+            && args.tag.iter().all(|tag| tags::matches(&row.tags, tag))
     };
     while let Some(response) = responses.next()? {
         match response {
@@ -70,17 +78,19 @@ fn describe(rows: &[MemberRow], full: bool) -> String {
         let id = if full { &row.id } else { short(&row.id) };
         let cells = [
             format!("{id}{}", if row.me { " (this agent)" } else { "" }),
-            row.name.clone().unwrap_or_default(),
+            text::name(row),
             row.state_and_cause(),
             format_ms(row.state_age_ms),
             row.rtt_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms")),
             row.epoch.to_string(),
             row.addrs.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" "),
+            text::roles(row),
             text::tags(row),
         ];
         (cells, if row.state == "live" { Style::new() } else { style_of(&row.state) })
     };
-    let header = ["MEMBER", "NAME", "STATE", "SINCE", "RTT", "EPOCH", "ADDRESSES", "TAGS"];
+    let header =
+        ["MEMBER", "NAME", "STATE", "SINCE", "RTT", "EPOCH", "ADDRESSES", "ROLES", "DECLARED TAGS"];
     format!("{}\n\n{}", table(header, rows.iter().map(line)), tally(rows))
 }
 

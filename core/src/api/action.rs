@@ -219,7 +219,7 @@ pub enum Notification {
     /// The CA has reissued the root ([`View::root`](crate::protocol::view::View::root)) to change
     /// the patience or the preset. Certificates are unaffected.
     TimingChanged,
-    /// The addresses or tags of a live member, possibly the local one, have changed.
+    /// The addresses, tags or grant of a live member, possibly the local one, have changed.
     Updated {
         /// The member.
         member: MemberId,

@@ -15,10 +15,12 @@
 //! | extended key usage | absent | absent, or server and client authentication |
 //! | subject alternative name | absent | one URI, `ifrit://NETWORK/ID` |
 //! | [`PARAMS_OID`] | the [`NetworkParams`] | ignored |
+//! | [`GRANT_OID`] | ignored | optional, not critical: the [`Grant`] |
 //! | any other critical extension | rejected as a later version | rejected |
 //!
 //! See [`Root::from_bundle`] for root rotation.
 
+mod grant;
 mod open;
 mod params;
 mod profile;
@@ -37,6 +39,7 @@ use alloc::{format, string::String, sync::Arc};
 use core::time::Duration;
 use profile::Envelope;
 
+pub use grant::{GRANT_MAX, GRANT_OID, Grant, GrantError, MEMBER_NAME_MAX, is_member_name};
 pub use open::{OPEN_SERIAL, open_id, open_signer};
 pub use params::{NETWORK_PARAMS_LEN, PARAMS_OID};
 pub use succession::FormerRoot;
@@ -81,6 +84,8 @@ pub struct Certificate {
     envelope: Envelope,
     /// The offset of the key in `der`.
     key_at: u16,
+    /// The offset and length of the grant in `der`.
+    grant_at: (u16, u16),
     /// Whether the certificate was issued by the former root.
     by_former: bool,
 }
@@ -177,7 +182,8 @@ impl Certificate {
             hash: hash(HASH_RECORD, &[envelope.tbs(der)]),
             der: der.into(),
             envelope,
-            key_at: key_at(der, &fields.key)?,
+            key_at: offset_of(der, &fields.key.0)?,
+            grant_at: (offset_of(der, &fields.grant)?, fields.grant.len() as u16),
             by_former: false,
         };
         Ok(match root.former() {
@@ -204,6 +210,7 @@ impl Certificate {
         Self {
             id,
             key_at: 0,
+            grant_at: (0, 0),
             not_before: Wall(0),
             not_after,
             hash: hash(HASH_RECORD, &[&id.0]),
@@ -235,6 +242,13 @@ impl Certificate {
         PublicKey(key)
     }
 
+    /// Returns the name and roles that the CA attests. A malformed grant is treated as empty, so that
+    /// members of different versions still agree that the certificate is valid.
+    pub fn grant(&self) -> Grant {
+        let (at, len) = self.grant_at;
+        Grant::decode(&self.der[at.into()..][..len.into()]).unwrap_or_default()
+    }
+
     /// Returns the part signed by the CA.
     pub fn tbs(&self) -> &[u8] {
         self.envelope.tbs(&self.der)
@@ -261,9 +275,9 @@ impl Certificate {
     }
 }
 
-/// Returns the offset of `key` in `der`, which avoids storing the key twice.
-fn key_at(der: &[u8], key: &PublicKey) -> Result<u16, CertificateError> {
-    let at = der.windows(key.0.len()).position(|window| window == key.0);
+/// Returns the offset of `field` in `der`, which avoids storing the field twice.
+fn offset_of(der: &[u8], field: &[u8]) -> Result<u16, CertificateError> {
+    let at = (0..der.len()).find(|at| der[*at..].starts_with(field));
     at.and_then(|at| u16::try_from(at).ok()).ok_or(CertificateError::Malformed)
 }
 
@@ -282,6 +296,12 @@ fn is_valid_at(not_before: Wall, not_after: Wall, now: Wall, max_clock_skew: Dur
 /// Returns a [`CertificateError`] if `der` is not a certificate.
 pub fn expiry_of(der: &[u8]) -> Result<Wall, CertificateError> {
     profile::not_after(Envelope::open(der)?.tbs(der))
+}
+
+/// Returns the id in a member certificate of the network of `root`, regardless of its issuer and
+/// without verifying it.
+pub fn claimed_id(der: &[u8], root: &Root) -> Option<MemberId> {
+    profile::claimed_id(Envelope::open(der).ok()?.tbs(der), root)
 }
 
 /// Returns the URI used in a member certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52

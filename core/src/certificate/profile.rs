@@ -1,6 +1,6 @@
 //! Field-by-field validation of the certificate profile.
 
-use super::{CertificateError, PARAMS_OID, Root};
+use super::{CertificateError, GRANT_OID, PARAMS_OID, Root};
 use crate::{
     crypto::{PublicKey, Signature},
     id::MemberId,
@@ -188,6 +188,8 @@ pub(super) fn cross(tbs: &[u8]) -> Result<CrossFields, CertificateError> {
 pub(super) struct MemberFields {
     /// Whether the certificate was issued by the former root.
     pub(super) by_former: bool,
+    /// The encoded grant, or nothing.
+    pub(super) grant: alloc::vec::Vec<u8>,
     pub(super) id: MemberId,
     pub(super) key: PublicKey,
     pub(super) not_before: Wall,
@@ -198,7 +200,7 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
     let tbs = Tbs::parse(tbs)?;
     let issuer = encode(tbs.0.issuer())?;
     let by_former = root.former().is_some_and(|former| issuer == *former.root.subject);
-    let mut id = None;
+    let (mut id, mut grant) = (None, &[][..]);
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
@@ -211,6 +213,9 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
                 return Err(Profile("extended key usage is not server and client authentication"));
             }
             EXTENDED_KEY_USAGE => {}
+            oid if oid.arcs().eq(GRANT_OID) && !extension.critical => {
+                grant = <&OctetStringRef>::from_der(value).map_or(&[], OctetStringRef::as_bytes);
+            }
             _ => reject_if_critical(extension)?,
         }
     }
@@ -224,7 +229,13 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
         let has_root_dates = tbs.validity()? == **validity;
         super::open::check(&id, &key, has_root_dates, tbs.is_plain(super::OPEN_SERIAL)?)?;
     }
-    Ok(MemberFields { by_former, id, key, not_before, not_after })
+    Ok(MemberFields { by_former, grant: grant.to_vec(), id, key, not_before, not_after })
+}
+
+pub(super) fn claimed_id(tbs: &[u8], root: &Root) -> Option<MemberId> {
+    let tbs = Tbs::parse(tbs).ok()?;
+    let name = tbs.extensions().iter().find(|extension| extension.extn_id == ALTERNATIVE_NAME)?;
+    member_id(name.extn_value.as_bytes(), root).ok()
 }
 
 /// Extracts the member id from a `SubjectAltName` with exactly one URI.

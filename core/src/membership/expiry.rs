@@ -142,6 +142,7 @@ impl Membership {
         self.live -= usize::from(self.is_live(ix));
         self.remove_down(ix);
         self.doubts.remove(&ix);
+        self.names.remove(ix, &self.roster[ix].certificate);
         self.roster.remove(ix);
         self.mark_all_changed();
         self.notifications.push(notification);

@@ -9,6 +9,7 @@ mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod joining;
+mod names;
 mod oracle;
 mod roster;
 pub(crate) mod shared;
@@ -24,7 +25,10 @@ pub(crate) use sorted::Sorted;
 pub(crate) use touched::Touched;
 pub(crate) use verdict::AccusationCheck;
 
-use self::shared::{NoInterning, RecordInterner};
+use self::{
+    names::Names,
+    shared::{NoInterning, RecordInterner},
+};
 use crate::{
     api::action::Notification,
     certificate::Certificate,
@@ -59,6 +63,7 @@ pub(crate) struct Membership {
     /// Parameters that apply after a patience change, and the time at which they take effect (R14).
     pending_params: Option<(Mono, Params)>,
     roster: Roster,
+    names: Names,
     rings: Rings,
     tree: Trie,
     /// Record interner shared by the members in this process.
@@ -137,6 +142,7 @@ impl Membership {
             params: Params::derive(network),
             pending_params: None,
             roster: Roster::default(),
+            names: Names::default(),
             rings: Rings::new(network.id, network.rings),
             tree: Trie::default(),
             store: Arc::new(NoInterning),
@@ -411,13 +417,31 @@ impl Membership {
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
         let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
         mark!(R14Renewed);
-        let peer = &mut self.roster[ix];
-        peer.certificate = certificate;
-        peer.certificate_since = now.mono;
-        peer.renewed = true;
+        self.set_certificate(ix, certificate, now.mono);
         self.set_expiry(ix, until, now.mono);
         self.judge_pending(now.mono);
         self.stale_leaves.insert(ix);
+    }
+
+    fn set_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Mono) {
+        let peer = &mut self.roster[ix];
+        let old = core::mem::replace(&mut peer.certificate, certificate);
+        if old.der() == peer.certificate.der() {
+            return;
+        }
+        peer.certificate_since = now;
+        peer.renewed = true;
+        if old.grant() != peer.certificate.grant() {
+            self.names.remove(ix, &old);
+            self.names.insert(ix, &peer.certificate);
+            let (member, epoch) = (old.id, peer.note.epoch());
+            self.notifications.push(Notification::Updated { member, epoch });
+        }
+    }
+
+    /// Returns `true` if the certificate of any known member has this name, ignoring ASCII case.
+    pub(crate) fn is_name_attested(&self, name: &str) -> bool {
+        self.names.contains(name)
     }
 
     /// Marks certificates as issued by the former root, which is trusted until `until` (R14).
@@ -454,6 +478,7 @@ impl Membership {
             certificate_since: now,
             renewed: false,
         });
+        self.names.insert(ix, &self.roster[ix].certificate);
         self.newcomers.push(ix);
         self.expiries.insert((until, ix));
         self.live += usize::from(status.is_live());
@@ -500,13 +525,9 @@ impl Membership {
         let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
         let has_restarted = note.run() != peer.note.run();
         let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
-        if certificate.der() != peer.certificate.der() {
-            peer.certificate_since = now;
-            peer.renewed = true;
-        }
-        peer.certificate = certificate;
         peer.note = note;
         peer.note_since = now;
+        self.set_certificate(ix, certificate, now);
         self.set_expiry(ix, until, now);
         if self.is_in_doubt(ix, now) {
             self.doubts.insert(ix, now);

@@ -3,7 +3,7 @@
 use super::{Protocol, readiness::Validity};
 pub use super::{load::Load, readiness::Readiness};
 use crate::{
-    certificate::Root,
+    certificate::{Certificate, Grant, Root},
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
     membership::{
@@ -120,6 +120,8 @@ pub struct MemberView {
     pub addrs: Vec<SocketAddr>,
     /// The member's advertised tags.
     pub tags: Vec<u8>,
+    /// The name and roles in the member's certificate.
+    pub grant: Grant,
 }
 
 /// The accusations against a member.
@@ -309,6 +311,22 @@ impl View<'_> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.der())
     }
 
+    /// Returns the local member's certificate.
+    pub fn own_certificate(&self) -> &Certificate {
+        &self.0.membership.peer(self.0.my_ix).certificate
+    }
+
+    /// Returns the name and roles in a member's certificate, or an empty grant if the member is
+    /// unknown. O(log N).
+    pub fn grant(&self, id: &MemberId) -> Grant {
+        self.0.membership.by_id(id).map(|peer| peer.certificate.grant()).unwrap_or_default()
+    }
+
+    /// Returns `true` if the CA has granted `name` to any known member, ignoring ASCII case. O(log N).
+    pub fn is_name_attested(&self, name: &str) -> bool {
+        self.0.membership.is_name_attested(name)
+    }
+
     /// Returns the expiry time of a member's certificate. O(log N).
     pub fn certificate_expiry(&self, id: &MemberId) -> Option<Wall> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.not_after)
@@ -486,6 +504,7 @@ impl View<'_> {
             run: peer.note.run(),
             addrs,
             tags: tags.to_vec(),
+            grant: peer.certificate.grant(),
         }
     }
 
@@ -500,6 +519,7 @@ impl View<'_> {
             mask: Mask::all(self.0.membership.params().rings),
             addrs: Vec::new(),
             tags: Vec::new(),
+            grant: Grant::default(),
         }
     }
 

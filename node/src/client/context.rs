@@ -1,10 +1,13 @@
 //! The context passed to handlers: the sender of a message and a handle to the local member.
 
 use super::{Client, Shared, Stopped};
-use crate::{driver::inbox::Call, proto::Node};
+use crate::{
+    driver::inbox::{Call, Peer},
+    proto::{CODE_FORBIDDEN, Failure, Node},
+};
 use async_channel::WeakSender;
 use futures_channel::oneshot;
-use ifrit_core::MemberId;
+use ifrit_core::{MemberId, certificate::Grant};
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},
@@ -62,10 +65,29 @@ impl fmt::Debug for WeakClient {
 pub struct Context {
     /// The sender of the message, authenticated by its certificate.
     pub from: MemberId,
+    /// The name and roles in the sender's certificate.
+    pub grant: Grant,
     client: WeakClient,
 }
 
 impl Context {
+    /// Checks that the CA has granted the sender `role`.
+    ///
+    /// ```
+    /// # use ifrit_node::client::{Bytes, Context, Failure};
+    /// async fn restock(context: Context, item: Bytes) -> Result<Bytes, Failure> {
+    ///     context.require_role("admin")?;
+    ///     Ok(item)
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] with [`CODE_FORBIDDEN`] if the sender lacks the role.
+    pub fn require_role(&self, role: &str) -> Result<(), Failure> {
+        let forbidden = || Failure::new(CODE_FORBIDDEN, format!("the role {role} is required"));
+        self.grant.has_role(role).then_some(()).ok_or_else(forbidden)
+    }
+
     /// Returns a client for the local member, for sending requests or inspecting the view.
     ///
     /// Do not keep the client after the handler returns: a stored [`Client`] keeps the member
@@ -95,7 +117,7 @@ impl ClientSlot {
         self.0.get().cloned().unwrap_or_else(none)
     }
 
-    pub(super) fn context(&self, from: MemberId) -> Context {
-        Context { from, client: self.client() }
+    pub(super) fn context(&self, from: Peer) -> Context {
+        Context { from: from.id, grant: from.grant, client: self.client() }
     }
 }

@@ -99,9 +99,8 @@ impl Handlers {
         let client = self.client.clone();
         self.list.push(Registration::Stream(
             self.name(),
-            Arc::new(move |halves| {
-                let stream = MessageStream::new(halves);
-                handler(client.context(stream.peer()), stream).boxed()
+            Arc::new(move |(from, halves)| {
+                handler(client.context(from), MessageStream::new(halves)).boxed()
             }),
         ));
         self

@@ -44,9 +44,9 @@ pub use crate::{
     limits::Limits,
     pki::identity::Identity,
     proto::{
-        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
-        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, StreamError, Unfinished,
-        Verdict,
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
+        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError,
+        StreamError, Unfinished, Verdict,
     },
     types::{
         event::{DownReason, Event, Evidence},
@@ -58,6 +58,7 @@ pub use crate::{
 pub use bytes::Bytes;
 pub use ifrit_core::{
     MemberId, RecoveryPolicy, SendError,
+    certificate::{Grant, GrantError},
     crypto::Signature,
     records::Cause,
     view::{Explanation, Readiness, State, View},
@@ -288,7 +289,10 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        self.query(|node| node.view().members().map(Member::from).collect()).await
+        self.query(|node| {
+            node.view().members().map(|member| Member::new(member, &node.view())).collect()
+        })
+        .await
     }
 
     /// Returns the member with the given id, or `None` if it is unknown or has expired.
@@ -296,7 +300,10 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
-        self.query(move |node| node.view().member(&id).map(Member::from)).await
+        self.query(move |node| {
+            node.view().member(&id).map(|member| Member::new(member, &node.view()))
+        })
+        .await
     }
 
     /// Explains a member's state, including the signed evidence. Returns `None` if the member has

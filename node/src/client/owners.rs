@@ -74,12 +74,25 @@ impl Client {
     /// ```
     /// # use ifrit_node::client::{Client, Stopped};
     /// # async fn example(me: Client) -> Result<(), Stopped> {
-    /// let shards = me.among(|member| member.tag("role") == Some("stock"));
+    /// let shards = me.among(|member| member.tag("zone") == Some("eu"));
     /// let owner = shards.owner("apples").await?;
     /// # Ok(()) }
     /// ```
     pub fn among(&self, filter: impl Fn(&Member) -> bool + Send + Sync + 'static) -> Among {
         Among { client: self.clone(), filter: Arc::new(filter) }
+    }
+
+    /// Restricts key ownership to the members to which the CA has granted `role`.
+    ///
+    /// ```
+    /// # use ifrit_node::client::{Client, Stopped};
+    /// # async fn example(me: Client) -> Result<(), Stopped> {
+    /// let owner = me.with_role("db").owner("apples").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn with_role(&self, role: impl Into<String>) -> Among {
+        let role = role.into();
+        self.among(move |member| member.has_role(&role))
     }
 }
 
@@ -114,7 +127,8 @@ impl Among {
             // A member that is not ready may see only itself, and would therefore own every key.
             let view = node.view();
             let ranked = rank(key, view.live_members().filter(|_| view.is_ready()));
-            let members = ranked.filter_map(|id| view.member(&id)).map(Member::from);
+            let members =
+                ranked.filter_map(|id| view.member(&id)).map(|member| Member::new(member, &view));
             members.filter(|member| filter(member)).take(count).collect()
         };
         self.client.query(owners).await

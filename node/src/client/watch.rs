@@ -112,7 +112,7 @@ impl Client {
 pub(super) fn live_members(node: &crate::proto::Node) -> Vec<Member> {
     let (view, me) = (node.view(), node.view().me());
     let others = view.live_members().filter(|id| *id != me);
-    others.filter_map(|id| view.member(&id)).map(Member::from).collect()
+    others.filter_map(|id| view.member(&id)).map(|member| Member::new(member, &view)).collect()
 }
 
 /// All known members, and whether the local member is ready.
@@ -120,7 +120,8 @@ type Reloaded = (Vec<Member>, bool);
 
 /// Returns all members, regardless of state, sorted by id, and whether the local member is ready.
 fn all_members(node: &crate::proto::Node) -> Reloaded {
-    (node.view().members().map(Member::from).collect(), node.view().is_ready())
+    let view = node.view();
+    (view.members().map(|member| Member::new(member, &view)).collect(), view.is_ready())
 }
 
 impl Watch {

@@ -52,7 +52,7 @@ impl HandlerPool {
 
     /// Starts a job, or fails if a concurrency limit is reached.
     pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) -> Result<(), Failure> {
-        let from = job.message.0;
+        let from = job.message.0.id;
         let available = self.limits.handlers.saturating_sub(self.running);
         let running = self.members.get(&from).map_or(0, |usage| usage.running);
         if running < fair_share(self.limits.handlers_per_member, available, 2) {
@@ -70,8 +70,8 @@ impl HandlerPool {
 
     fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, Job { id, handler, message }: Job) {
         let (cancel, mut cancelled) = oneshot::channel();
-        self.jobs.insert(id, (message.0, Some(cancel)));
-        self.members.entry(message.0).or_default().running += 1;
+        self.jobs.insert(id, (message.0.id, Some(cancel)));
+        self.members.entry(message.0.id).or_default().running += 1;
         self.running += 1;
         let (runtime, limit) = (tasks.runtime.clone(), self.limits.handler_timeout);
         // The panic message is not sent, because the caller is remote.
@@ -129,20 +129,25 @@ impl HandlerPool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::driver::inbox::Peer;
     use crate::driver::testing::ImmediateRuntime;
     use bytes::Bytes;
     use std::sync::Arc;
 
     const PEER: MemberId = MemberId([1; 32]);
 
+    fn peer(id: MemberId) -> Peer {
+        Peer { id, grant: Default::default() }
+    }
+
     fn stuck(id: u64, from: u8) -> Job {
         let handler = Arc::new(|_| pending().boxed());
-        Job { id: JobId::Reply(id), handler, message: (MemberId([from; 32]), Bytes::new()) }
+        Job { id: JobId::Reply(id), handler, message: (peer(MemberId([from; 32])), Bytes::new()) }
     }
 
     fn call_now(handler: AsyncFn<Message, HandlerResult>) -> HandlerResult {
         let (tasks, results) = Tasks::new(ImmediateRuntime, None);
-        let job = Job { id: JobId::Reply(0), handler, message: (PEER, "hi".into()) };
+        let job = Job { id: JobId::Reply(0), handler, message: (peer(PEER), "hi".into()) };
         let mut pool = HandlerPool::new(Limits::default());
         pool.start(&tasks, job).unwrap();
         let Ok(TaskResult::Responded { response, .. }) = results.try_recv() else {
@@ -169,8 +174,8 @@ mod tests {
 
     #[test]
     fn handler_receives_sender_and_body() {
-        let echo = |(from, body)| {
-            assert_eq!(from, PEER);
+        let echo = |(from, body): Message| {
+            assert_eq!(from.id, PEER);
             async { Ok(body) }.boxed()
         };
         assert_eq!(call_now(Arc::new(echo)), Ok("hi".into()));

@@ -15,7 +15,7 @@ use async_channel::Sender;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
-use ifrit_core::{MemberId, Mono, Now, SendError};
+use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 /// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
@@ -75,14 +75,27 @@ pub(crate) enum Call {
 
 /// A type-erased async function.
 pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Send + Sync>;
-/// A sender and its message.
-pub(crate) type Message = (MemberId, Bytes);
+/// The sender of a request, message or stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) id: MemberId,
+    pub(crate) grant: Grant,
+}
+
+impl Peer {
+    pub(crate) fn new(id: MemberId, node: &Node) -> Self {
+        Self { id, grant: node.view().grant(&id) }
+    }
+}
+
+/// A request or message body, and its sender.
+pub(crate) type Message = (Peer, Bytes);
 
 /// An application handler, and what it handles.
 #[derive(Clone)]
 pub(crate) enum Registration {
     Request(Name, AsyncFn<Message, HandlerResult>),
-    Stream(Name, AsyncFn<StreamHalves>),
+    Stream(Name, AsyncFn<(Peer, StreamHalves)>),
     Broadcast(Name, AsyncFn<Broadcast>),
     Message(AsyncFn<Message>),
     Gossip(AsyncFn<Message, HandlerResult>),

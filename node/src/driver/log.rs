@@ -107,6 +107,8 @@ mod tests {
         let member = |n: u8| {
             let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
             Member {
+                name_attested: false,
+                roles: Default::default(),
                 id,
                 state: State::Degraded,
                 name: None,

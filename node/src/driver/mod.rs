@@ -43,7 +43,7 @@ use crate::driver::inbox::ShutdownOutcome;
 use self::{
     events::Publisher,
     handler::{HandlerPool, Job},
-    inbox::{AsyncFn, Call, HandlerResult, JobId, Message, Observer, Shutdown, TaskResult},
+    inbox::{AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, TaskResult},
     log::EventLog,
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
@@ -64,9 +64,10 @@ use crate::{
     types::{event::Event, name::Name},
 };
 use async_channel::{Receiver, Sender};
+use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
-use ifrit_core::{Command, Inbox, Mono, Now, Refused};
+use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use std::{
     pin::Pin,
     sync::{
@@ -461,7 +462,7 @@ impl<R: Runtime> Driver<R> {
             NodeEvent::Message { from, body } => {
                 // Without a handler, the inbox is closed.
                 if let Some(worker) = &mut self.registry.messages {
-                    worker.push((from, body));
+                    worker.push((Peer::new(from, &self.node), body));
                 }
                 self.run_message_handler(now);
             }
@@ -485,8 +486,9 @@ impl<R: Runtime> Driver<R> {
         now: Now,
         id: JobId,
         (handler, name): (Option<AsyncFn<Message, HandlerResult>>, &Name),
-        message: Message,
+        (from, body): (MemberId, Bytes),
     ) {
+        let message = (Peer::new(from, &self.node), body);
         let started = match handler {
             Some(handler) => self.handlers.start(&self.tasks, Job { id, handler, message }),
             None => {

@@ -3,7 +3,7 @@
 
 use super::{
     inbox::{
-        AsyncFn, Batch, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamReply,
+        AsyncFn, Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamReply,
         TaskResult,
     },
     registry::Registry,
@@ -224,7 +224,9 @@ impl StreamMux {
                 _ = reply.send(result.map(|()| self.register(id, peer, false)));
             }
             StreamEvent::Incoming { id, from, name } => {
-                if let Err(code) = self.accept(tasks, registry.streams.get(&name), id, from) {
+                if let Err(code) =
+                    self.accept(tasks, registry.streams.get(&name), id, Peer::new(from, node))
+                {
                     let mut stream = node.stream(now, id);
                     stream.reset(code);
                     stream.stop(code);
@@ -276,10 +278,11 @@ impl StreamMux {
     fn accept<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
-        handler: Option<&AsyncFn<StreamHalves>>,
+        handler: Option<&AsyncFn<(Peer, StreamHalves)>>,
         id: StreamId,
-        from: MemberId,
+        peer: Peer,
     ) -> Result<(), u32> {
+        let from = peer.id;
         let handler = handler.cloned().ok_or(CODE_NO_HANDLER)?;
         let running = self.running.get(&from).copied().unwrap_or(0);
         if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {
@@ -291,7 +294,7 @@ impl StreamMux {
         let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
         let handling = Handling {
             abort,
-            call: Box::pin(async move { _ = call_caught(&handler, stream).await }),
+            call: Box::pin(async move { _ = call_caught(&handler, (peer, stream)).await }),
         };
         spawn(tasks, handling, TaskResult::StreamHandled { from });
         Ok(())

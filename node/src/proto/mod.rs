@@ -24,10 +24,10 @@ pub(crate) use self::transport::Transport;
 pub use self::{
     api::{Input, Output, Save, WaitFor},
     app::{
-        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
-        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received, RequestError,
-        RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent, StreamId,
-        Target, Unfinished, Verdict,
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
+        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received,
+        RequestError, RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent,
+        StreamId, Target, Unfinished, Verdict,
     },
     ca::Contacts,
     ca::{CaRequest, CaResponse, CheckInOutcome},

@@ -23,7 +23,7 @@ use strum::{IntoStaticStr, VariantNames};
 ///
 /// fn log(event: &Event) {
 ///     match event {
-///         Event::Up { member } => println!("{} serves {:?}", member.id, member.tag("role")),
+///         Event::Up { member } => println!("{} serves {:?}", member.id, member.roles),
 ///         Event::Down { member, reason } => println!("{} is down: {reason}", member.id),
 ///         event => println!("{event}"),
 ///     }

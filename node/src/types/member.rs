@@ -6,22 +6,33 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::SocketAddr,
+};
 
 /// A member as seen in the local view. Serialises as a JSON object with these fields, and displays
 /// as a sentence.
 ///
-/// The name, addresses and tags are self-reported. Only the [`id`](Self::id) proves the member's
-/// identity.
+/// The CA attests the id, the [roles](Self::roles) and, if [`name_attested`](Self::name_attested)
+/// is set, the name. Everything else is self-declared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The member's id, authenticated by its certificate.
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
-    /// The member's name, if any.
+    /// The name in the member's certificate, or else the name that it declares. A declared name is
+    /// omitted while another member in the view has it in its certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Whether `name` comes from the certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub name_attested: bool,
+    /// The roles in the member's certificate.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub roles: BTreeSet<String>,
     /// The member's advertised addresses.
     pub addrs: Vec<SocketAddr>,
     /// The member's tags, by key.
@@ -41,9 +52,9 @@ impl Member {
     ///
     /// ```
     /// # let member: ifrit_node::Member = serde_json::from_str(&format!(
-    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"role":"db"}},"epoch":1}}"#, "a".repeat(52))).unwrap();
-    /// assert!(member.tag("role") == Some("db") && member.tag("zone").is_none());
-    /// assert_eq!(member.to_string(), "m-aaaaaaaa is live at 10.0.0.7:8301 role=db");
+    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"zone":"eu"}},"epoch":1}}"#, "a".repeat(52))).unwrap();
+    /// assert!(member.tag("zone") == Some("eu") && member.tag("rack").is_none());
+    /// assert_eq!(member.to_string(), "m-aaaaaaaa is live at 10.0.0.7:8301 zone=eu");
     /// ```
     pub fn tag(&self, key: &str) -> Option<&str> {
         self.tags.get(key).map(String::as_str)
@@ -56,27 +67,28 @@ impl Member {
             id,
             state,
             name: None,
+            name_attested: false,
+            roles: BTreeSet::new(),
             addrs: Vec::new(),
             tags: BTreeMap::new(),
             epoch: 0,
             run: 0,
         };
-        view.member(&id).map_or_else(placeholder, Self::from)
+        view.member(&id).map_or_else(placeholder, |member| Self::new(member, view))
     }
-}
 
-impl From<MemberView> for Member {
-    fn from(view: MemberView) -> Self {
-        let Tags { name, tags } = Tags::decode(&view.tags).unwrap_or_default();
-        Self {
-            id: view.id,
-            state: view.state,
-            name,
-            addrs: view.addrs,
-            tags,
-            epoch: view.epoch,
-            run: view.run,
-        }
+    /// Decodes a member of `view`.
+    pub fn new(member: MemberView, view: &View<'_>) -> Self {
+        let MemberView { id, state, addrs, epoch, run, grant, tags, .. } = member;
+        let Tags { name: declared, tags } = Tags::decode(&tags).unwrap_or_default();
+        let name_attested = grant.name.is_some();
+        let name = grant.name.or_else(|| declared.filter(|name| !view.is_name_attested(name)));
+        Self { id, state, name, name_attested, roles: grant.roles, addrs, tags, epoch, run }
+    }
+
+    /// Returns `true` if the CA has granted the member this role.
+    pub fn has_role(&self, role: &str) -> bool {
+        self.roles.contains(role)
     }
 }
 
@@ -90,6 +102,7 @@ impl fmt::Display for Member {
         if let Some(addr) = self.addrs.first() {
             write!(f, " at {addr}")?;
         }
+        self.roles.iter().try_for_each(|role| write!(f, " [{role}]"))?;
         self.tags.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
     }
 }

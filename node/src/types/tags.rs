@@ -1,16 +1,18 @@
 //! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them
 //! as opaque bytes.
 
-use ifrit_core::limits::TAGS_MAX;
+use ifrit_core::{
+    certificate::{MEMBER_NAME_MAX, is_member_name},
+    limits::TAGS_MAX,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt::Write};
 
 /// Reserved key under which the name is stored.
 const NAME: &str = "name";
-/// Maximum length of a name in characters. Longer names would break table layouts.
-const NAME_MAX: usize = 64;
 
-/// A member's name and tags, visible to all members.
+/// The name and tags that a member declares, visible to all members. They prove nothing: use a
+/// [`Grant`](ifrit_core::certificate::Grant) for names and roles that others rely on.
 ///
 /// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id
 /// prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use
@@ -41,7 +43,7 @@ pub struct Tags {
 pub enum TagError {
     /// The name contains invalid characters, is too long, or looks like an id.
     #[error(
-        "invalid name {0:?}: use a-z, A-Z, 0-9, `-`, `_` and `.`, at most {NAME_MAX} characters, and do not begin with m-"
+        "invalid name {0:?}: use a-z, A-Z, 0-9, `-`, `_` and `.`, at most {MEMBER_NAME_MAX} characters, and do not begin with m-"
     )]
     Name(String),
     /// The key is empty or reserved, or contains invalid characters.
@@ -89,7 +91,7 @@ impl Tags {
     pub fn encode(&self) -> Result<Vec<u8>, TagError> {
         let mut text = String::new();
         if let Some(name) = &self.name {
-            if !is_name(name) {
+            if !is_member_name(name) {
                 return Err(TagError::Name(name.clone()));
             }
             let _ = writeln!(text, "{NAME}={name}");
@@ -115,7 +117,7 @@ impl Tags {
         let text = std::str::from_utf8(bytes).ok()?;
         let pair = |line: &str| {
             let (key, value) = line.split_once('=')?;
-            let is_valid = if key == NAME { is_name(value) } else { is_value(value) };
+            let is_valid = if key == NAME { is_member_name(value) } else { is_value(value) };
             (is_key(key) && is_valid).then(|| (key.to_owned(), value.to_owned()))
         };
         let mut tags = text.lines().map(pair).collect::<Option<BTreeMap<_, _>>>()?;
@@ -143,12 +145,6 @@ fn is_plain(text: &str) -> bool {
 /// another tag or column.
 fn is_value(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| is_unprintable(c) || c.is_whitespace())
-}
-
-/// Returns `true` if `text` is a valid name. A name must not look like an id, because tools print
-/// both in the same position.
-fn is_name(text: &str) -> bool {
-    is_plain(text) && text.len() <= NAME_MAX && !text.to_ascii_lowercase().starts_with("m-")
 }
 
 /// Returns `true` if `c` can control a terminal or is invisible. This covers control and format

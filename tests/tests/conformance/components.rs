@@ -160,7 +160,7 @@ pub(crate) async fn own_tags_are_read_back_and_changed_singly<D: Driver>() {
     member.remove_tag("old").await.expect("member is running");
     cluster
         .wait_for_all::<D>("tags", move |view| {
-            let member = view.member(&id).map(ifrit_node::Member::from);
+            let member = view.member(&id).map(|member| ifrit_node::Member::new(member, &view));
             member.is_some_and(|member| member.tags.keys().eq(["a", "b", "c"]))
         })
         .await;

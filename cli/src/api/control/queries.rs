@@ -14,7 +14,7 @@ use ifrit_core::{
     MemberId, Refused,
     view::{MemberView, State, View},
 };
-use ifrit_node::{Node, Tags, ca::list_from_pem};
+use ifrit_node::{Member, Node, ca::list_from_pem};
 use ifrit_tokio::{Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
@@ -28,35 +28,36 @@ const PREFIX_MIN: usize = 4;
 const NAMED_MAX: usize = 5;
 
 pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
-    let (me, rings, now) = (client.id(), client.network().rings, client.now().mono);
-    let look = |node: &Node| {
+    let now = client.now().mono;
+    let rows = move |node: &Node| {
         let view = node.view();
-        (view.members().collect::<Vec<_>>(), view.monitored().collect::<Vec<_>>(), revoked(&view))
+        // Both are sorted by id.
+        let mut watched = view.monitored().peekable();
+        let row = |member: MemberView| {
+            while watched.next_if(|watched| watched.id < member.id).is_some() {}
+            let trip = watched
+                .next_if(|watched| watched.id == member.id)
+                .map(|watched| watched.round_trip);
+            let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
+            MemberRow { rtt_ms: trip, ..MemberRow::new(&member, &view, now) }
+        };
+        view.members().chain(revoked(&view)).map(row).collect()
     };
-    let (members, watched, revoked) = client.query(look).await?;
-    // Both are sorted by id.
-    let mut watched = watched.into_iter().peekable();
-    let row = |member: &MemberView| {
-        while watched.next_if(|watched| watched.id < member.id).is_some() {}
-        let trip =
-            watched.next_if(|watched| watched.id == member.id).map(|watched| watched.round_trip);
-        let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
-        MemberRow { rtt_ms: trip, ..MemberRow::new(member, me, rings, now) }
-    };
-    let revoked = revoked.iter().map(|member| MemberRow::new(member, me, rings, now));
-    Ok(members.iter().map(row).chain(revoked).collect())
+    Ok(client.query(rows).await?)
 }
 
 pub(super) async fn explain(client: &Client, member: &str) -> anyhow::Result<ExplainRow> {
     let id = resolve(client, member).await?;
-    let why = client.explain(id).await?;
-    if client.query(move |node| node.view().state_of(&id) == Some(State::Revoked)).await? {
-        let why = why.unwrap_or(MemberReport { now: None, history: Vec::new() });
-        let row = ExplainRow::new(id, &why, client.id(), client.network().rings, client.now().mono);
-        return Ok(row.revoked());
-    }
-    let why = why.ok_or_else(|| unknown(member))?;
-    Ok(ExplainRow::new(id, &why, client.id(), client.network().rings, client.now().mono))
+    let (why, now) = (client.explain(id).await?, client.now().mono);
+    let row = move |node: &Node| {
+        let view = node.view();
+        if view.state_of(&id) == Some(State::Revoked) {
+            let why = why.unwrap_or(MemberReport { now: None, history: Vec::new() });
+            return Some(ExplainRow::new(id, &why, &view, now).revoked());
+        }
+        why.map(|why| ExplainRow::new(id, &why, &view, now))
+    };
+    client.query(row).await?.ok_or_else(|| unknown(member))
 }
 
 /// Sends a text to a member and waits for its reply.
@@ -171,8 +172,8 @@ fn revoked(view: &View<'_>) -> Vec<MemberView> {
 }
 
 /// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced
-/// may have had the same name, so live ones come first. A name proves nothing, so only one live
-/// member may have it.
+/// may have had the same name, so live ones come first. A declared name proves nothing, so only
+/// one live member may have it. It never matches if another member's certificate has that name.
 async fn resolve(client: &Client, text: &str) -> anyhow::Result<MemberId> {
     find(client, text, None).await
 }
@@ -188,9 +189,7 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> anyhow::Re
         let view = node.view();
         for member in view.members().chain(revoked(&view)) {
             let begins = prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
-            let has_name = || {
-                Tags::decode(&member.tags).is_some_and(|own| own.name.as_deref() == Some(&*name))
-            };
+            let has_name = || Member::new(member.clone(), &view).name.as_deref() == Some(&*name);
             if begins || has_name() {
                 found.add(&member, begins, last == Some(member.id));
             }
@@ -309,6 +308,7 @@ mod tests {
     #[test]
     fn of_members_with_one_name_the_live_ones_are_meant_and_never_revoked_ones() {
         let member = |n, state| MemberView {
+            grant: Default::default(),
             id: MemberId([n; 32]),
             state,
             since: Mono(0),

@@ -4,6 +4,7 @@ use crate::output::{format_ms, timestamp};
 use ifrit_core::Mono;
 use ifrit_tokio::{DownReason, Event, Evidence, MemberId, PastEvent};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 pub(super) fn ms(later: Mono, earlier: Mono) -> u64 {
     later.since(earlier).as_millis().try_into().unwrap_or(u64::MAX)
@@ -36,6 +37,12 @@ pub(crate) struct EventRow {
     /// The member's name, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Whether the name comes from the member's certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) name_attested: bool,
+    /// The roles in the member's certificate.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) roles: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) epoch: Option<u64>,
     /// The accusation that caused the event.
@@ -72,6 +79,8 @@ impl From<&Event> for EventRow {
             event: event.kind().to_owned(),
             member: member.map(|member| member.id.to_string()).or_else(accused),
             name: member.and_then(|member| member.name.clone()),
+            name_attested: member.is_some_and(|member| member.name_attested),
+            roles: member.map(|member| member.roles.clone()).unwrap_or_default(),
             epoch: epoch(event),
             evidence: event.evidence().cloned(),
             detail: detail(event),

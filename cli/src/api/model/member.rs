@@ -3,11 +3,14 @@
 use super::event::{PastRow, ms};
 use ifrit_core::{
     MemberId, Mono,
-    view::{MemberView, State, StoredAccusation},
+    view::{MemberView, State, StoredAccusation, View},
 };
-use ifrit_tokio::{Evidence, MemberReport, Tags};
+use ifrit_tokio::{Evidence, Member, MemberReport};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 /// A member in the agent's view.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -30,6 +33,15 @@ pub(crate) struct MemberRow {
     pub(crate) raw_tags: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Whether the name comes from the member's certificate. Otherwise it is self-declared.
+    #[serde(default)]
+    pub(crate) name_attested: bool,
+    /// The roles in the member's certificate.
+    #[serde(default)]
+    pub(crate) roles: BTreeSet<String>,
+    /// Whether the certificate is ephemeral.
+    #[serde(default)]
+    pub(crate) ephemeral: bool,
     /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
@@ -39,19 +51,25 @@ pub(crate) struct MemberRow {
 }
 
 impl MemberRow {
-    pub(crate) fn new(view: &MemberView, me: MemberId, rings: u8, now: Mono) -> Self {
-        let Tags { name, tags } = Tags::decode(&view.tags).unwrap_or_default();
+    pub(crate) fn new(member: &MemberView, view: &View<'_>, now: Mono) -> Self {
+        let Member { name, name_attested, roles, tags, addrs, .. } =
+            Member::new(member.clone(), view);
         Self {
-            id: view.id.to_string(),
-            me: view.id == me,
-            state: view.state.to_string(),
-            cause: view.cause.as_ref().map(ToString::to_string),
-            state_age_ms: ms(now, view.since),
-            epoch: view.epoch,
-            disabled_rings: (0..rings).filter(|ring| !view.mask.enabled(*ring)).collect(),
-            addrs: view.addrs.clone(),
-            raw_tags: view.tags.escape_ascii().to_string(),
+            id: member.id.to_string(),
+            me: member.id == view.me(),
+            state: member.state.to_string(),
+            cause: member.cause.as_ref().map(ToString::to_string),
+            state_age_ms: ms(now, member.since),
+            epoch: member.epoch,
+            disabled_rings: (0..view.params().rings)
+                .filter(|ring| !member.mask.enabled(*ring))
+                .collect(),
+            addrs,
+            raw_tags: member.tags.escape_ascii().to_string(),
             name,
+            name_attested,
+            roles,
+            ephemeral: member.grant.ephemeral,
             tags,
             rtt_ms: None,
         }
@@ -96,10 +114,10 @@ impl ExplainRow {
     pub(crate) fn new(
         id: MemberId,
         explanation: &MemberReport,
-        me: MemberId,
-        rings: u8,
+        view: &View<'_>,
         now: Mono,
     ) -> Self {
+        let rings = view.params().rings;
         let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
         let Some(explanation) = &explanation.now else {
             let member = MemberRow::forgotten(id);
@@ -107,7 +125,7 @@ impl ExplainRow {
         };
         let watcher = |(ring, id): &(u8, MemberId)| MonitorRow { ring: *ring, id: id.to_string() };
         Self {
-            member: MemberRow::new(&explanation.suspicion.member, me, rings, now),
+            member: MemberRow::new(&explanation.suspicion.member, view, now),
             rings,
             stays_down_ms: explanation.suspicion.quarantined_until.map(|until| ms(until, now)),
             down_in_ms: explanation.suspicion.deadline.map(|deadline| ms(deadline, now)),

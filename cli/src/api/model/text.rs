@@ -25,6 +25,16 @@ pub(crate) fn tags(row: &MemberRow) -> String {
     tags.join(" ")
 }
 
+/// Returns the member's name, marked if the CA attests it.
+pub(crate) fn name(row: &MemberRow) -> String {
+    let mark = if row.name_attested { " (attested)" } else { "" };
+    format!("{}{mark}", row.name.as_deref().unwrap_or_default())
+}
+
+pub(crate) fn roles(row: &MemberRow) -> String {
+    row.roles.iter().map(String::as_str).collect::<Vec<_>>().join(",")
+}
+
 /// Returns the member's name, falling back to its short id.
 pub(crate) fn label(row: &MemberRow) -> String {
     row.name.clone().unwrap_or_else(|| short(&row.id).to_owned())

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     api::model::{
         MemberRow, PastRow,
-        text::{label, mark, short, tags},
+        text::{label, mark, name, roles, short, tags},
     },
     output::{bytes, format_duration, format_ms},
 };
@@ -111,16 +111,17 @@ fn members(snapshot: &Snapshot) -> Markup {
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
     html! {
         div.scroll { table {
-            thead { tr { th { "Member" } th { "Id" } th { "State" } th.n { "Since" } th.n { "Round trip" } th { "Addresses" } th { "Tags" } } }
+            thead { tr { th { "Member" } th { "Id" } th { "State" } th.n { "Since" } th.n { "Round trip" } th { "Addresses" } th { "Roles" } th { "Declared tags" } } }
             tbody {
                 @for row in shown {
                     tr {
-                        td { (row.name.as_deref().unwrap_or("")) @if row.me { " (this agent)" } }
+                        td { (name(row)) @if row.me { " (this agent)" } }
                         td { code title=(row.id) { (short(&row.id)) } }
                         td class={ "state " (row.state) } { (mark(&row.state)) " " (row.state_and_cause()) }
                         td.n { (format_ms(row.state_age_ms)) }
                         td.n { @if let Some(ms) = row.rtt_ms { (format!("{ms:.2} ms")) } @else { "–" } }
                         td { @for addr in &row.addrs { (addr) " " } }
+                        td { (roles(row)) }
                         td { (tags(row)) }
                     }
                 }

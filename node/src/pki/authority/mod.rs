@@ -11,7 +11,7 @@ use self::key::{DeterministicKey, SubjectKey};
 use der::{Encode, asn1::OctetString};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
-    certificate::{CertificateError, PARAMS_OID, Root, member_uri},
+    certificate::{CertificateError, GRANT_OID, Grant, GrantError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     params::{NetworkParams, NetworkSpec, ParamsError},
 };
@@ -176,6 +176,26 @@ impl Authority {
         self.sign(&self.member_params(&id, not_before, not_after, serial), key)
     }
 
+    /// Like [`Authority::issue`], but also attests the member's name and roles.
+    ///
+    /// # Errors
+    /// Returns a [`GrantError`] if the grant is invalid.
+    pub fn issue_with(
+        &self,
+        key: &PublicKey,
+        id: MemberId,
+        (not_before, not_after): (Wall, Wall),
+        serial: u64,
+        grant: &Grant,
+    ) -> Result<Vec<u8>, GrantError> {
+        let (mut params, grant) =
+            (self.member_params(&id, not_before, not_after, serial), grant.encode()?);
+        if !grant.is_empty() {
+            params.custom_extensions = vec![extension(&GRANT_OID.map(u64::from), &grant)];
+        }
+        Ok(self.sign(&params, key))
+    }
+
     /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI,
     /// so it cannot be used as a member certificate.
     pub fn issue_service(
@@ -241,13 +261,16 @@ fn root(
     not_before: Wall,
     not_after: Wall,
 ) -> Vec<u8> {
-    // The value is wrapped in an OCTET STRING so that other tools can print the certificate.
-    let value = OctetString::new(&network.encode()[..]).and_then(|value| value.to_der());
-    let value = value.expect("network parameters have a small, fixed size");
     let mut params = ca_params(&network.id, generation, not_before, not_after);
-    params.custom_extensions =
-        vec![CustomExtension::from_oid_content(&PARAMS_OID.map(u64::from), value)];
+    params.custom_extensions = vec![extension(&PARAMS_OID.map(u64::from), &network.encode())];
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
+}
+
+/// Returns a non-critical extension. The value is wrapped in an OCTET STRING so that other tools can
+/// print the certificate.
+fn extension(oid: &[u64], value: &[u8]) -> CustomExtension {
+    let value = OctetString::new(value).and_then(|value| value.to_der());
+    CustomExtension::from_oid_content(oid, value.expect("extension values are small"))
 }
 
 /// Returns the parameters of a root certificate or cross-certificate. Each generation has a

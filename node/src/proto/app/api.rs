@@ -109,6 +109,8 @@ pub const CODE_DROPPED: u32 = 0xffff_ff04;
 pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
 /// The [`Failure::code`] of an error that a handler propagated with `?`.
 pub const CODE_ERROR: u32 = 0xffff_ff06;
+/// [`Failure::code`] used when the caller's certificate lacks a required role.
+pub const CODE_FORBIDDEN: u32 = 0xffff_ff07;
 
 /// Displays the library's error codes as words, and the application's as numbers.
 struct Code(u32);
@@ -122,6 +124,7 @@ impl fmt::Display for Code {
             CODE_TIMEOUT => "handler timed out",
             CODE_DROPPED => "dropped before it was finished",
             CODE_TOO_LARGE => "message too large",
+            CODE_FORBIDDEN => "forbidden",
             CODE_ERROR => "handler error",
             code => return write!(f, "code {code}"),
         })
