@@ -5,7 +5,12 @@ use super::{
     BODY_MAX,
     service::{Response, Service},
 };
-use std::io::{self, Read, Write};
+use std::{
+    io::{self, Read, Write},
+    net::TcpStream,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// Maximum size of a request head. Members send about 150 bytes, and browsers also stay below this
 /// limit.
@@ -14,6 +19,41 @@ const HEAD_MAX: usize = 16 * 1024;
 const HEAD_END: &[u8] = b"\r\n\r\n";
 /// Maximum number of headers. Browsers send about 20.
 const HEADERS_MAX: usize = 64;
+
+/// A TCP stream with an overall deadline, which a slow peer cannot extend.
+pub(super) struct TimedStream {
+    stream: Arc<TcpStream>,
+    deadline: Instant,
+}
+
+impl TimedStream {
+    pub(super) fn new(stream: Arc<TcpStream>, timeout: Duration) -> Self {
+        Self { stream, deadline: Instant::now() + timeout }
+    }
+
+    fn remaining(&self) -> io::Result<Duration> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
+    }
+}
+
+impl Read for TimedStream {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.stream.set_read_timeout(Some(self.remaining()?))?;
+        (&*self.stream).read(bytes)
+    }
+}
+
+impl Write for TimedStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.set_write_timeout(Some(self.remaining()?))?;
+        (&*self.stream).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        (&*self.stream).flush()
+    }
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {

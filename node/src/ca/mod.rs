@@ -10,6 +10,7 @@
 mod database;
 mod error;
 mod heard;
+#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
 mod http;
 mod invites;
 mod issue;

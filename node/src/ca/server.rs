@@ -3,9 +3,15 @@
 //! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
-use super::{Ca, error::CaError, http, service::Service, tls::server_config};
+use super::{
+    Ca,
+    error::CaError,
+    http::{self, TimedStream},
+    service::Service,
+    tls::server_config,
+};
 use crate::{
-    enrol::{CHECK_IN_PATH, https::TimedStream},
+    enrol::CHECK_IN_PATH,
     limits::{
         CONTACTS_MAX,
         connections::{ConnectionLimiter, ConnectionPermit},

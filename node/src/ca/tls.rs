@@ -30,14 +30,11 @@ pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustl
         root.not_after,
         u64::from_be_bytes(serial),
     );
-    // The cross certificate chains the new root to the previous root, for members that do not trust
-    // the new root yet. Other members ignore it.
-    let mut chain = vec![CertificateDer::from(leaf)];
-    if let Some(former) = root.former() {
-        chain.push(CertificateDer::from(former.cross().to_vec()));
-        chain.push(CertificateDer::from(former.root.der().to_vec()));
+    // Members that trust an earlier root follow the cross certificates. Other members ignore them.
+    let mut chain = vec![CertificateDer::from(leaf), root.der().to_vec().into()];
+    for former in root.former().into_iter() {
+        chain.extend([former.cross(), former.root.der()].map(|der| der.to_vec().into()));
     }
-    chain.push(CertificateDer::from(root.der().to_vec()));
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8(&key)));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)

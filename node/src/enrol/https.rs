@@ -1,12 +1,15 @@
-//! Minimal HTTPS client that sends a single request over TLS 1.3 to a server pinned by its root
-//! fingerprint.
+//! Sends a single request over TLS 1.3 to a CA that is pinned by its root's fingerprint, directly or
+//! through an HTTP proxy.
 
-use super::{DEADLINE, EnrolError};
-use crate::pki::authority::SERVICE_NAME;
-use ifrit_core::{Wall, crypto::Hash};
+use super::{error::EnrolError, proxy};
+use crate::{
+    limits::{CA_REQUEST_TIMEOUT, LINEAGE_MAX},
+    pki::{RingVerifier, authority::SERVICE_NAME},
+};
+use ifrit_core::{Wall, certificate::Root, crypto::Hash};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore,
-    SignatureScheme,
+    SignatureScheme, StreamOwned,
     client::{
         Resumption, WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -15,19 +18,28 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
+    fmt,
     io::{self, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
+};
+use ureq::{
+    Agent,
+    unversioned::{
+        resolver::DefaultResolver,
+        transport::{
+            Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers,
+            NextTimeout, TcpConnector, Transport, TransportAdapter,
+        },
+    },
 };
 
-/// Connection timeout for each address.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of resolved addresses to try.
-const CONNECT_ATTEMPTS_MAX: usize = 4;
-/// Maximum size of a response, including headers. A full revocation list takes 55 kB in base64, and
-/// everything else about 3 kB.
-const RESPONSE_MAX: usize = 64 * 1024;
+/// Timeout for connecting, including the proxy and the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum size of a response body. Each of its four revocation lists takes up to 60 kB in base64,
+/// and everything else up to 90 kB.
+const RESPONSE_MAX: u64 = 512 * 1024;
 
 /// Sends a `POST` request, and returns the status and body of the response.
 pub(super) fn post(
@@ -37,73 +49,93 @@ pub(super) fn post(
     body: &[u8],
     now: Wall,
 ) -> Result<(u16, Vec<u8>), EnrolError> {
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: {SERVICE_NAME}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
-         Connection: close\r\n\r\n",
-        body.len()
-    );
-    exchange(ca, fingerprint, &[head.as_bytes(), body].concat(), now)
+    let proxy = proxy::from_env(ca)?;
+    let via = proxy.as_ref().map(|proxy| format!("{}:{}", proxy.host(), proxy.port()));
+    let config = Agent::config_builder()
+        .proxy(proxy)
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_global(Some(CA_REQUEST_TIMEOUT))
+        .build();
+    let tls = PinnedTls { fingerprint: *fingerprint, now };
+    let connector =
+        ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
+    let agent = Agent::with_parts(config, connector, DefaultResolver::default());
+    let request = agent.post(format!("https://{ca}{path}")).content_type("application/json");
+    let response = request.send(body).and_then(|mut response| {
+        let body = response.body_mut().with_config().limit(RESPONSE_MAX).read_to_vec()?;
+        Ok((response.status().as_u16(), body))
+    });
+    response.map_err(|error| classify_error(ca, via, error))
 }
 
-fn exchange(
-    ca: &str,
-    fingerprint: &Hash,
-    request: &[u8],
+/// Wraps a connection in TLS. The client's own TLS support cannot pin a root by its fingerprint.
+#[derive(Debug)]
+struct PinnedTls {
+    fingerprint: Hash,
     now: Wall,
-) -> Result<(u16, Vec<u8>), EnrolError> {
-    let to_error = |error: io::Error| classify_error(ca, error);
-    let mut stream = connect(ca).map_err(to_error)?;
-    let mut tls = client(fingerprint, now).map_err(|error| to_error(io::Error::other(error)))?;
-    let mut stream = rustls::Stream::new(&mut tls, &mut stream);
-    stream.write_all(request).and_then(|()| stream.flush()).map_err(to_error)?;
-    read_response(&mut stream).map_err(to_error)
 }
 
-/// A TCP stream with an overall deadline, which a slow peer cannot extend.
-pub(crate) struct TimedStream {
-    stream: Arc<TcpStream>,
-    deadline: Instant,
-}
+impl<In: Transport> Connector<In> for PinnedTls {
+    type Out = Either<In, TlsTransport>;
 
-impl TimedStream {
-    pub(crate) fn new(stream: Arc<TcpStream>, timeout: Duration) -> Self {
-        Self { stream, deadline: Instant::now() + timeout }
-    }
-
-    fn remaining(&self) -> io::Result<Duration> {
-        let remaining = self.deadline.saturating_duration_since(Instant::now());
-        if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
-    }
-}
-
-impl Read for TimedStream {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(self.remaining()?))?;
-        (&*self.stream).read(bytes)
-    }
-}
-
-impl Write for TimedStream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.set_write_timeout(Some(self.remaining()?))?;
-        (&*self.stream).write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        (&*self.stream).flush()
-    }
-}
-
-fn connect(ca: &str) -> io::Result<TimedStream> {
-    let mut last_error =
-        io::Error::new(io::ErrorKind::NotFound, "host name did not resolve to any address");
-    for addr in ca.to_socket_addrs()?.take(CONNECT_ATTEMPTS_MAX) {
-        match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
-            Ok(stream) => return Ok(TimedStream::new(stream.into(), DEADLINE)),
-            Err(error) => last_error = error,
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        chained: Option<In>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        let transport = chained.ok_or(ureq::Error::ConnectionFailed)?;
+        if !details.needs_tls() {
+            return Ok(Some(Either::A(transport))); // the connection to the proxy
         }
+        let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
+        socket.set_timeout(details.timeout);
+        let mut tls = client(&self.fingerprint, self.now).map_err(io::Error::other)?;
+        tls.complete_io(&mut socket)?;
+        let config = details.config;
+        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
+        Ok(Some(Either::B(TlsTransport { stream: StreamOwned::new(tls, socket), buffers })))
     }
-    Err(last_error)
+}
+
+struct TlsTransport {
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+    buffers: LazyBuffers,
+}
+
+impl fmt::Debug for TlsTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsTransport").finish_non_exhaustive()
+    }
+}
+
+impl Transport for TlsTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, len: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..len])?;
+        Ok(self.stream.flush()?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        let len = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(len);
+        Ok(len > 0)
+    }
+
+    /// A connection is never reused.
+    fn is_open(&mut self) -> bool {
+        false
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
 }
 
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
@@ -121,8 +153,7 @@ fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Err
     ClientConnection::new(Arc::new(config), name)
 }
 
-/// Trusts only the root with the given fingerprint, which the server must present, and certificates
-/// that webpki validates against that root.
+/// Trusts only the root with the given fingerprint and its successors.
 #[derive(Debug)]
 struct PinnedRoot {
     fingerprint: Hash,
@@ -139,20 +170,15 @@ impl ServerCertVerifier for PinnedRoot {
         ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = intermediates.iter().find(|cert| {
-            ifrit_core::certificate::Root::parse(cert, &crate::pki::RingVerifier)
-                .is_ok_and(|root| root.fingerprint == self.fingerprint)
-        });
-        let root = root.ok_or(CertificateError::UnknownIssuer)?;
+        let root = current_root(intermediates, &self.fingerprint)
+            .ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
-        roots.add(root.clone().into_owned())?;
+        roots.add(root.der().to_vec().into())?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
                 .build()
                 .map_err(|error| rustls::Error::General(error.to_string()))?;
-        // If the root has been rotated, the cross-certificate chains the service's certificate to
-        // the pinned root.
-        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, self.now)
+        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, self.now)
     }
 
     fn verify_tls12_signature(
@@ -179,107 +205,45 @@ impl ServerCertVerifier for PinnedRoot {
     }
 }
 
-/// Reads an HTTP response, which must have a `Content-Length`. No other HTTP features are
-/// supported.
-fn read_response(stream: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
-    let mut bytes = Vec::new();
-    let mut chunk = [0; 4096];
-    loop {
-        if let Some(response) = parse_response(&bytes)? {
-            return Ok(response);
-        }
-        if bytes.len() > RESPONSE_MAX {
-            return Err(invalid("response is too large"));
-        }
-        match stream.read(&mut chunk)? {
-            0 => return Err(invalid("response is truncated")),
-            len => bytes.extend_from_slice(&chunk[..len]),
-        }
+/// Returns the first root in `chain` if it descends from the pinned root. Each root is followed by
+/// its cross certificate and the root that signed it. The expiry of a cross certificate ends trust in
+/// the older root, not in the newer one, so it is ignored.
+fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root> {
+    let (first, older) = chain.split_first()?;
+    let current = Root::parse(first, &RingVerifier).ok()?;
+    let (mut root, mut older) = (current.clone(), older.chunks_exact(2).take(LINEAGE_MAX + 1));
+    while root.fingerprint != *fingerprint {
+        let [cross, former] = older.next()? else { return None };
+        let former = Root::parse(former, &RingVerifier).ok()?;
+        root.with_former(former.clone(), cross, &RingVerifier).ok()?;
+        root = former;
     }
+    Some(current)
 }
 
-/// Parses an HTTP response. Returns `None` if it is incomplete.
-fn parse_response(bytes: &[u8]) -> io::Result<Option<(u16, Vec<u8>)>> {
-    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
-        return Ok(None);
+/// Converts an HTTP, socket or TLS error into an [`EnrolError`].
+fn classify_error(ca: &str, proxy: Option<String>, error: ureq::Error) -> EnrolError {
+    use CertificateError::{
+        Expired, ExpiredContext, NotValidYet, NotValidYetContext, UnknownIssuer,
     };
-    let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid("invalid HTTP response"))?;
-    let mut lines = head.split("\r\n");
-    let status =
-        lines.next().and_then(|line| line.strip_prefix("HTTP/1.")?.get(2..5)?.parse().ok());
-    let status = status.ok_or_else(|| invalid("invalid HTTP response"))?;
-    let len = lines
-        .filter_map(|line| line.split_once(':'))
-        .find(|(name, _)| name.eq_ignore_ascii_case("content-length"))
-        .and_then(|(_, len)| len.trim().parse::<usize>().ok())
-        .filter(|len| *len <= RESPONSE_MAX)
-        .ok_or_else(|| invalid("missing or invalid Content-Length"))?;
-    let body = &bytes[end + 4..];
-    Ok(body.get(..len).map(|body| (status, body.to_vec())))
-}
-
-fn invalid(message: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, message)
-}
-
-/// Converts a socket or TLS error into an [`EnrolError`].
-fn classify_error(ca: &str, error: io::Error) -> EnrolError {
     let ca = ca.to_owned();
-    let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match tls {
-        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            EnrolError::WrongFingerprint { ca }
-        }
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-        )) => {
+    if let ureq::Error::Protocol(_) | ureq::Error::BodyExceedsLimit(_) = error {
+        return EnrolError::Malformed { ca, what: error.to_string() };
+    }
+    let error = error.into_io();
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => EnrolError::WrongFingerprint { ca },
+        Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
             EnrolError::Clock("the CA's certificate is not yet valid: this machine's clock is behind".into())
         }
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. },
-        )) => EnrolError::Clock(
+        Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => EnrolError::Clock(
             "the CA's certificate has expired: the network is too old, or this machine's clock is ahead"
                 .into(),
         ),
         Some(error) => EnrolError::Malformed { ca, what: error.to_string() },
-        None if error.kind() == io::ErrorKind::InvalidData => {
-            EnrolError::Malformed { ca, what: error.to_string() }
+        None => {
+            let via = proxy.map(|proxy| format!(" through the proxy {proxy} (see HTTPS_PROXY and NO_PROXY)"));
+            EnrolError::Unreachable { ca: ca + &via.unwrap_or_default(), source: error }
         }
-        None if error.kind() == io::ErrorKind::WouldBlock => {
-            EnrolError::Unreachable { ca, source: io::ErrorKind::TimedOut.into() }
-        }
-        None => EnrolError::Unreachable { ca, source: error },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn response_must_be_complete_and_within_size_limit() {
-        let complete = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}rest";
-        assert_eq!(
-            read_response(&mut &complete[..]).expect("valid response"),
-            (200, b"{}".to_vec())
-        );
-        for (bytes, expected) in [
-            (&b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}"[..], "response is truncated"),
-            (b"", "response is truncated"),
-            (b"HTTP/1.1 200 OK\r\n\r\n", "missing or invalid Content-Length"),
-            (
-                b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n",
-                "missing or invalid Content-Length",
-            ),
-            (b"SSH-2.0\r\n\r\n", "invalid HTTP response"),
-            (b"HTTP/1.\xc3\xa4\xc3\xa4\xc3\xa4\r\n\r\n", "invalid HTTP response"),
-        ] {
-            assert_eq!(read_response(&mut &bytes[..]).expect_err(expected).to_string(), expected);
-        }
-        let endless = io::repeat(b'x');
-        assert_eq!(
-            read_response(&mut { endless }).expect_err("input is unbounded").to_string(),
-            "response is too large"
-        );
     }
 }

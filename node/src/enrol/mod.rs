@@ -7,17 +7,16 @@
 //! in the invite, and must have issued the service's certificate. No data, and in particular not
 //! the invite's secret, is sent until this check has passed.
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the clock is used only for socket deadlines, not for protocol time"
-)]
-pub(crate) mod https;
+mod error;
+mod https;
 mod open;
 pub(crate) mod protocol;
+mod proxy;
 #[cfg(all(test, feature = "ca"))]
 mod tests;
 
 pub use self::{
+    error::EnrolError,
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
     protocol::CHECK_IN_PATH,
 };
@@ -32,7 +31,7 @@ use crate::{
     pki::{
         authority::generate_csr,
         identity::{Identity, IdentityError, generate_key},
-        invite::{Invite, InviteError, base32},
+        invite::{Invite, base32},
     },
     proto::{CaOutcome, CaRequest, CaRequestKind, CaResponse, Contacts},
     store::{Store, StoreError, load_existing_key, save_key},
@@ -42,10 +41,7 @@ use ifrit_core::{
     crypto::{Hash, P256Signer},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
-
-/// Timeout for an exchange with the CA, measured from when the connection is established.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 /// The result of an enrolment.
 #[derive(Clone, Debug)]
@@ -56,85 +52,8 @@ pub struct Enrolment {
     pub contacts: Contacts,
 }
 
-/// An enrolment error. The generated key remains in the directory, so if the response was lost,
-/// retrying with the same invite yields the same certificate.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum EnrolError {
-    /// The invite could not be parsed.
-    #[error(transparent)]
-    Invite(#[from] InviteError),
-    /// The CA is unreachable or timed out.
-    #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
-    Unreachable {
-        /// The CA's address.
-        ca: String,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// The CA at this address has a different root.
-    #[error(
-        "the root of the CA at {ca} does not match the invite: request a new invite; if the problem persists, \
-             the connection to the CA is being intercepted"
-    )]
-    WrongFingerprint {
-        /// The CA's address.
-        ca: String,
-    },
-    /// A certificate is not valid according to the local clock.
-    #[error("{0}")]
-    Clock(String),
-    /// The CA never issued this invite, or has since deleted it.
-    #[error("unknown invite (it may be too old or belong to another CA): request a new one")]
-    UnknownInvite,
-    /// The invite has expired.
-    #[error("the invite has expired: request a new one")]
-    ExpiredInvite,
-    /// The invite has reached its usage limit.
-    #[error("the invite has been used up: request a new one")]
-    ExhaustedInvite,
-    /// The operator has withdrawn the invite.
-    #[error("the invite has been withdrawn: request a new one")]
-    WithdrawnInvite,
-    /// This machine has sent too many invalid requests.
-    #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
-    RateLimited,
-    /// The certificate cannot be renewed, because it is not a member's current certificate.
-    #[error(
-        "the certificate cannot be renewed (expired or not issued by this CA): enrol again with an invite"
-    )]
-    NotRenewable,
-    /// The CA has revoked this member.
-    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
-    Revoked,
-    /// The CA rejected the request for another reason.
-    #[error("the CA rejected the request: {0}")]
-    Refused(String),
-    /// The server is not an Ifrit CA.
-    #[error("the server at {ca} is not an Ifrit CA: {what}")]
-    Malformed {
-        /// The server's address.
-        ca: String,
-        /// Description of the problem.
-        what: String,
-    },
-    /// The CA's response does not contain a valid identity.
-    #[error("invalid identity in the CA's response: {0}")]
-    Identity(IdentityError),
-    /// Writing to the directory failed.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-impl EnrolError {
-    /// Returns `true` if the error is transient, so that retrying the same call may succeed.
-    pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::RateLimited)
-    }
-}
-
 impl CaRequest {
-    /// Sends the request to the CA. Blocks on DNS and for up to [`DEADLINE`] on the CA, so **call
+    /// Sends the request to the CA. Blocks on DNS and for up to [`CA_REQUEST_TIMEOUT`](crate::limits::CA_REQUEST_TIMEOUT) on the CA, so **call
     /// it on another thread**: a member whose event loop is blocked is reported down.
     pub fn perform(self) -> CaResponse {
         let Self { ca, identity, kind, now } = self;

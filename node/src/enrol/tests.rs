@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ca::{self, Server, wall},
-    pki::{ROOT_VALIDITY, root_pem},
+    pki::{InviteError, ROOT_VALIDITY, root_pem},
     store::ROOT_FILE,
 };
 use ifrit_core::{certificate::Root, params::NetworkSpec};

@@ -329,6 +329,13 @@ pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members
 /// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
+
+/// Timeout for an entire exchange with the CA.
+pub const CA_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Number of root rotations, besides the last one, across which the CA proves its descent. A member
+/// that has missed more needs an invite.
+pub const LINEAGE_MAX: usize = 16;
 /// Maximum delay before a new member's first check-in with the CA.
 pub const FIRST_CHECK_IN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Time after which a node warns that the result of an output has not been reported. It exceeds

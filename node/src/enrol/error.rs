@@ -1,0 +1,89 @@
+//! Errors of enrolment and renewal.
+
+use crate::{
+    pki::{identity::IdentityError, invite::InviteError},
+    store::StoreError,
+};
+use std::io;
+
+/// An enrolment error. The generated key remains in the directory, so if the response was lost,
+/// retrying with the same invite yields the same certificate.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EnrolError {
+    /// The invite could not be parsed.
+    #[error(transparent)]
+    Invite(#[from] InviteError),
+    /// The CA is unreachable or timed out.
+    #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
+    Unreachable {
+        /// The CA's address.
+        ca: String,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// `HTTPS_PROXY` is not the URL of an HTTP proxy.
+    #[error(
+        "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT; to bypass it, add the CA to NO_PROXY"
+    )]
+    Proxy,
+    /// The CA at this address has a different root.
+    #[error(
+        "the root of the CA at {ca} does not match the invite: request a new invite; if the problem persists, \
+             the connection to the CA is being intercepted"
+    )]
+    WrongFingerprint {
+        /// The CA's address.
+        ca: String,
+    },
+    /// A certificate is not valid according to the local clock.
+    #[error("{0}")]
+    Clock(String),
+    /// The CA never issued this invite, or has since deleted it.
+    #[error("unknown invite (it may be too old or belong to another CA): request a new one")]
+    UnknownInvite,
+    /// The invite has expired.
+    #[error("the invite has expired: request a new one")]
+    ExpiredInvite,
+    /// The invite has reached its usage limit.
+    #[error("the invite has been used up: request a new one")]
+    ExhaustedInvite,
+    /// The operator has withdrawn the invite.
+    #[error("the invite has been withdrawn: request a new one")]
+    WithdrawnInvite,
+    /// This machine has sent too many invalid requests.
+    #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
+    RateLimited,
+    /// The certificate cannot be renewed, because it is not a member's current certificate.
+    #[error(
+        "the certificate cannot be renewed (expired or not issued by this CA): enrol again with an invite"
+    )]
+    NotRenewable,
+    /// The CA has revoked this member.
+    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
+    Revoked,
+    /// The CA rejected the request for another reason.
+    #[error("the CA rejected the request: {0}")]
+    Refused(String),
+    /// The server is not an Ifrit CA.
+    #[error("the server at {ca} is not an Ifrit CA: {what}")]
+    Malformed {
+        /// The server's address.
+        ca: String,
+        /// Description of the problem.
+        what: String,
+    },
+    /// The CA's response does not contain a valid identity.
+    #[error("invalid identity in the CA's response: {0}")]
+    Identity(IdentityError),
+    /// Writing to the directory failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl EnrolError {
+    /// Returns `true` if the error is transient, so that retrying the same call may succeed.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::RateLimited)
+    }
+}
