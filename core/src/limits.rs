@@ -347,3 +347,9 @@ pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
 pub const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
+
+/// Maximum size of an encoded [`Grant`](crate::certificate::Grant) in bytes. Every member stores every certificate.
+pub const GRANT_MAX: usize = 256;
+
+/// Maximum length of a member name. Longer names would break table layouts.
+pub const MEMBER_NAME_MAX: usize = 64;

@@ -1,16 +1,11 @@
 //! The name and roles that the CA attests in a member certificate (PROTOCOL.md, "Identity").
 
+use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 /// OID of the non-critical extension that holds a [`Grant`].
 pub const GRANT_OID: [u32; 4] = [2, 25, 0x4966_7274, 1];
-
-/// Maximum size of an encoded [`Grant`] in bytes. Every member stores every certificate.
-pub const GRANT_MAX: usize = 256;
-
-/// Maximum length of a member name. Longer names would break table layouts.
-pub const MEMBER_NAME_MAX: usize = 64;
 
 /// Maximum length of a role, which must fit in a DNS label.
 const ROLE_MAX: usize = 63;

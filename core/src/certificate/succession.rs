@@ -136,7 +136,9 @@ impl Root {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
         planted!(AnySuccessor => return Self::from_bundle(bundle, verifier).ok());
-        if !self.has_key_of(former) {
+        let is_other_issue =
+            || Self::parse(former, verifier).is_ok_and(|root| root.key == self.key);
+        if *former != *self.der && !is_other_issue() {
             return None;
         }
         let (root, envelope) = Self::unverified(root).ok()?;

@@ -90,6 +90,13 @@ impl Sync {
         self.peers.remove(peer);
     }
 
+    /// Discards the results of past comparisons, which may predate a period of isolation.
+    pub(crate) fn discard_results(&mut self) {
+        for (_, peer) in self.peers.iter_mut() {
+            (peer.digest, peer.is_complete) = (None, false);
+        }
+    }
+
     /// Records the digest carried by a peer's ping or pong.
     pub(crate) fn on_digest(&mut self, from: &MemberId, digest: ShortHash) {
         if let Some(peer) = self.peers.get_mut(from) {

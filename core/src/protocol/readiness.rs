@@ -85,6 +85,7 @@ impl Protocol {
         if self.validity == Validity::Expired {
             self.validity =
                 if self.bootstrap.has_joined() { Validity::Renewed } else { Validity::Valid };
+            self.sync.discard_results();
             self.membership.mark_all_changed();
         }
         if self.validity == Validity::Renewed && self.has_rejoined() {

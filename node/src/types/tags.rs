@@ -1,10 +1,7 @@
 //! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them
 //! as opaque bytes.
 
-use ifrit_core::{
-    certificate::{MEMBER_NAME_MAX, is_member_name},
-    limits::TAGS_MAX,
-};
+use ifrit_core::{certificate::is_member_name, limits::MEMBER_NAME_MAX, limits::TAGS_MAX};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt::Write};
 

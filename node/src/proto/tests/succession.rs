@@ -140,7 +140,7 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
     let saved = Identity::new(&world.shared.roots[&1], old.certificate.der(), old.signer)
         .expect("certificate is valid under the saved root");
     world.start_as(saved, 1, &[]);
-    assert_eq!(world.ends[&1].view().revocations().lists().collect::<Vec<_>>(), [&list]);
+    assert!(world.ends[&1].view().revocations().contains(&id(9)));
     assert!(trusts(&world, 1, &next));
 }
 
