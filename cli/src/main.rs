@@ -32,7 +32,7 @@ fn main() -> ExitCode {
         let filter = wanted.unwrap_or_else(|| level.parse().expect("default log level is valid"));
         Logging::start(&filter, LogFormat::Text);
     }
-    match cli.command.run(out) {
+    let code = match cli.command.run(out) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -40,5 +40,7 @@ fn main() -> ExitCode {
             out.error(&error, code);
             ExitCode::from(code)
         }
-    }
+    };
+    output::stream::flush();
+    code
 }

@@ -1,4 +1,4 @@
-//! Handling of Ctrl-C, SIGTERM and SIGHUP.
+//! Handling of Ctrl-C, SIGTERM, SIGHUP and stray signals.
 
 use anyhow::Context;
 use std::time::Duration;
@@ -20,7 +20,9 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
+    /// Starts listening, and ignores stray signals from now on.
     pub(crate) fn new() -> anyhow::Result<Self> {
+        ignore_stray_signals().context("failed to install signal handlers")?;
         let interrupt = signal(SignalKind::interrupt()).context("failed to listen for Ctrl-C")?;
         let terminate = signal(SignalKind::terminate()).context("failed to listen for SIGTERM")?;
         Ok(Self { interrupt, terminate, last: None })
@@ -39,6 +41,24 @@ impl Signals {
             }
         }
     }
+}
+
+/// Ignores the signals that terminate a process by default, although they neither ask it to stop nor
+/// report a fault. Log rotation sends SIGUSR1, for example. Must be called within a runtime.
+pub(crate) fn ignore_stray_signals() -> std::io::Result<()> {
+    use rustix::process::Signal as S;
+    let named = [S::USR1, S::USR2, S::ALARM, S::VTALARM, S::PROF, S::IO, S::XCPU, S::XFSZ];
+    for number in named.map(S::as_raw) {
+        // The handler stays installed after its listener is dropped.
+        drop(signal(SignalKind::from_raw(number))?);
+    }
+    #[cfg(target_os = "linux")]
+    for number in libc::SIGRTMIN()..=libc::SIGRTMAX() {
+        drop(signal(SignalKind::from_raw(number))?);
+    }
+    #[cfg(target_os = "linux")]
+    drop(signal(SignalKind::from_raw(libc::SIGPWR))?);
+    Ok(())
 }
 
 /// Listener for SIGHUP. While it exists, SIGHUP does not terminate the process.

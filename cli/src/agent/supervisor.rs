@@ -34,8 +34,8 @@ const SUPERVISOR_PID_VAR: &str = "_IFRIT_SUPERVISOR";
 /// Signal that the kernel sends to the agent when its supervisor exits.
 const PARENT_DEATH_SIGNAL: (Signal, SignalKind) = (Signal::USR1, SignalKind::user_defined1());
 /// Signals that the supervisor forwards to the agent. systemd's watchdog sends `ABORT`.
-const FORWARDED_SIGNALS: [Signal; 6] =
-    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM, Signal::USR2];
+const FORWARDED_SIGNALS: [Signal; 5] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM];
 /// Maximum length of a systemd notification.
 const NOTIFICATION_MAX: usize = 4096;
 
@@ -114,6 +114,7 @@ fn start(systemd: Option<&Relay>) -> io::Result<Child> {
 }
 
 fn listen_for_signals() -> io::Result<mpsc::Receiver<Signal>> {
+    super::signals::ignore_stray_signals()?;
     let (sender, received) = mpsc::channel(FORWARDED_SIGNALS.len());
     for number in FORWARDED_SIGNALS {
         let (mut signals, sender) =
@@ -189,7 +190,7 @@ fn oom_kills() -> Option<u64> {
 }
 
 /// Listener that detects the death of the agent's supervisor.
-pub(crate) struct Watch(Option<Signals>);
+pub(crate) struct Watch(Option<(Signals, u32)>);
 
 impl Watch {
     pub(crate) fn new() -> anyhow::Result<Self> {
@@ -199,15 +200,18 @@ impl Watch {
         // On other platforms, the agent keeps running if its supervisor is killed.
         #[cfg(any(target_os = "linux", target_os = "freebsd"))]
         rustix::process::set_parent_process_death_signal(Some(PARENT_DEATH_SIGNAL.0))?;
-        anyhow::ensure!(supervisor_pid == parent_id().to_string(), "the supervisor has exited");
-        Ok(Self(Some(signals)))
+        let parent = parent_id();
+        anyhow::ensure!(supervisor_pid == parent.to_string(), "the supervisor has exited");
+        Ok(Self(Some((signals, parent))))
     }
 
     /// Completes when the supervisor is killed, which is the only way it can exit before the agent.
     pub(crate) async fn killed(&mut self) {
-        match &mut self.0 {
-            Some(signals) => _ = signals.recv().await,
-            None => pending().await,
+        let Some((signals, supervisor)) = &mut self.0 else { return pending().await };
+        // Anyone may send the signal. The kernel also sends it whenever the supervisor's thread that
+        // is the current parent exits, and only the last of those changes the parent's PID.
+        while parent_id() == *supervisor {
+            signals.recv().await;
         }
     }
 }

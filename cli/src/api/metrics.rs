@@ -38,8 +38,15 @@ async fn handle(request: Request, started: Started) -> Response {
     }
 }
 
+/// Takes a snapshot of the member's metrics and those of the process.
+pub(crate) async fn sample(client: &Client) -> anyhow::Result<MetricsSample> {
+    let mut sample = client.sample().await?;
+    sample.dropped_log_lines = crate::output::stream::dropped_log_lines();
+    Ok(sample)
+}
+
 async fn metrics(client: &Client) -> Response {
-    match timeout(RESPONSE_TIMEOUT, client.sample()).await {
+    match timeout(RESPONSE_TIMEOUT, sample(client)).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
             Ok(text) => Response::new(StatusCode::OK, OPEN_METRICS, text),
             Err(error) => Response::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),

@@ -2,8 +2,9 @@
 
 pub(crate) mod error;
 pub(crate) mod parameters;
+pub(crate) mod stream;
 
-use self::error::format_error;
+use self::{error::format_error, stream::Stream};
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
@@ -11,7 +12,6 @@ use ifrit_node::is_unprintable;
 use serde::Serialize;
 use std::{
     fmt,
-    io::Write,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -55,36 +55,28 @@ impl Out {
     pub(crate) fn json_line(self, value: &impl Serialize) -> anyhow::Result<()> {
         let mut line = serde_json::to_vec(value)?;
         line.push(b'\n');
-        let mut stdout = std::io::stdout().lock();
-        stdout.write_all(&line)?;
-        Ok(stdout.flush()?)
+        Ok(Stream::Stdout.write_line(&line)?)
     }
 
     /// Prints a line of text, stripping colours if stdout is not a terminal.
     pub(crate) fn text(self, text: impl fmt::Display) -> anyhow::Result<()> {
-        let mut stdout = anstream::stdout().lock();
-        writeln!(stdout, "{text}")?;
-        Ok(stdout.flush()?)
+        Ok(Stream::Stdout.write_text(text)?)
     }
 
     /// Prints an error to stderr, escaping any text supplied by peers. Write errors are ignored, as
     /// there is nowhere left to report them.
     pub(crate) fn error(self, error: &anyhow::Error, exit: u8) {
-        let _ = if self.json {
-            writeln!(
-                std::io::stderr(),
-                "{}",
-                serde_json::json!({ "error": format_error(error), "exit": exit })
-            )
+        let _ = Stream::Stderr.write_text(if self.json {
+            serde_json::json!({ "error": format_error(error), "exit": exit }).to_string()
         } else {
-            writeln!(
-                anstream::stderr(),
-                "{}: {}",
-                paint(BAD.bold(), "error"),
-                sanitise(&format_error(error))
-            )
-        };
+            format!("{}: {}", paint(BAD.bold(), "error"), sanitise(&format_error(error)))
+        });
     }
+}
+
+/// Prints a warning to stderr. Write errors are ignored, as there is nowhere left to report them.
+pub(crate) fn warn(text: impl fmt::Display) {
+    let _ = Stream::Stderr.write_text(format_args!("warning: {text}"));
 }
 
 /// Wraps `text` in the escape codes for `style`.

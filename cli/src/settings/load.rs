@@ -64,7 +64,7 @@ impl<S: Settings> Loaded<S> {
             arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();
         let known = || names.iter().filter_map(|name| name.strip_prefix(prefix)).chain(["CONFIG"]);
         if std::env::var_os(format!("{prefix}LOG")).is_some() {
-            eprintln!("warning: unknown setting {prefix}LOG; use RUST_LOG");
+            crate::output::warn(format_args!("unknown setting {prefix}LOG; use RUST_LOG"));
         }
         for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
             // Skip the CA's variables, which also start with the agent's prefix.
@@ -74,7 +74,9 @@ impl<S: Settings> Loaded<S> {
             let suggestion =
                 key.and_then(|key| nearest(key, known()).filter(|suggestion| *suggestion != key));
             if let Some(suggestion) = suggestion {
-                eprintln!("warning: unknown setting {name}; did you mean `{prefix}{suggestion}`?");
+                crate::output::warn(format_args!(
+                    "unknown setting {name}; did you mean `{prefix}{suggestion}`?"
+                ));
             }
         }
     }

@@ -156,6 +156,12 @@ pub const METRICS: &[Metric] = &[
         |s| number(s.delta.as_secs_f64()),
     )
     .with_unit("seconds"),
+    counter(
+        "log_lines_dropped",
+        "",
+        "Log lines lost because the output was blocked or broken",
+        |s| count(s.dropped_log_lines),
+    ),
     counter("accusations_made", "", "Accusations signed by this member", |s| {
         count(s.core.accusations)
     }),

@@ -43,6 +43,8 @@ pub struct MetricsSample {
     pub offences: Vec<(MemberId, Offence, u64)>,
     /// Total number of offences by all other peers.
     pub other_offences: u64,
+    /// Log lines that the process dropped. 0 unless the owner of the log writer sets it.
+    pub dropped_log_lines: u64,
 }
 
 impl MetricsSample {
@@ -72,6 +74,7 @@ impl MetricsSample {
                 .map(|(peer, kind, count)| (*peer, kind, count))
                 .collect(),
             other_offences: node.offenders().others(),
+            dropped_log_lines: 0,
         }
     }
 }

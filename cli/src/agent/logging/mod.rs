@@ -2,7 +2,10 @@
 
 pub(crate) mod recent;
 
-use crate::settings::values::{LogFilter, LogFormat};
+use crate::{
+    output::stream::Stream,
+    settings::values::{LogFilter, LogFormat},
+};
 use anyhow::Context;
 use recent::Recent;
 use tracing_subscriber::{
@@ -18,11 +21,9 @@ impl Logging {
     /// Installs the global subscriber. Must be called at most once per process.
     pub(crate) fn start(filter: &LogFilter, format: LogFormat) -> Self {
         let (filter, handle) = reload::Layer::new(filter.filter());
-        let colours =
-            anstream::AutoStream::choice(&std::io::stderr()) != anstream::ColorChoice::Never;
         let lines = tracing_subscriber::fmt::layer()
-            .with_writer(std::io::stderr.and(Recent))
-            .with_ansi(colours);
+            .with_writer((|| Stream::Stderr).and(Recent))
+            .with_ansi(Stream::Stderr.has_colours());
         let lines = match format {
             LogFormat::Text => lines.boxed(),
             LogFormat::Json => lines.json().with_span_list(false).boxed(),

@@ -101,7 +101,12 @@ impl Agent {
                 writer.write(&Response::Reply(reply)).await
             }
             Request::Metrics => {
-                writer.write_all(client.sample().await?.values(), Response::Figure).await
+                writer
+                    .write_all(
+                        crate::api::metrics::sample(client).await?.values(),
+                        Response::Figure,
+                    )
+                    .await
             }
             Request::RoundTrips => {
                 writer.write_all(queries::round_trips(client).await?, Response::Watched).await
