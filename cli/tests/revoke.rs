@@ -171,8 +171,7 @@ fn serials(world: &World, ca: &Ca, id: &str) -> Vec<u64> {
 #[test]
 fn r14_agents_renew_their_certificates() {
     let world = World::new();
-    let mut ca = Ca::init(&world, "ca");
-    ca.start(&world, &["--cert-lifetime", "6s"]);
+    let mut ca = Ca::with_short_certificates(&world, "ca").serve(&world);
     let agents = start_agents(&world, &ca, &["a", "b"]);
     let monitor =
         Process::start(&world, "monitor", &["monitor", "--json", "--dir", agents[0].dir()]);

@@ -2,7 +2,7 @@
 // in DIR. On its first start, it enrols with the invite in `IFRIT_JOIN`. It sends a request to each
 // member that comes up, and responds to theirs. It can be killed and restarted at any time.
 use ifrit_node::{
-    Clock, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, enrol::enrol,
+    Clock, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, enrol::obtain_identity,
     ifrit_core::Notification, store::Store,
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
@@ -33,10 +33,9 @@ fn run() -> Result<std::convert::Infallible, Box<dyn Error>> {
     let (clock, addrs) = (Clock::system(), vec![socket.local_addr()?]);
 
     let mut store = Store::open(dir.as_ref())?;
-    if store.identity()?.is_none() {
-        let invite = std::env::var("IFRIT_JOIN").map_err(|_| "set IFRIT_JOIN to an invite")?;
-        enrol(&invite, &mut store, &addrs, clock.now().wall)?;
-    }
+    let invite = std::env::var("IFRIT_JOIN").ok();
+    obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall)
+        .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
     let config =
         NodeConfig { addrs, seeds: seeds.to_vec(), ..store.node_config(clock.now().wall)? };
     let (me, mut node) = (config.identity.id(), Node::new(config, clock.origin(), clock.now())?);

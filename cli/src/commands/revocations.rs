@@ -12,7 +12,7 @@ use crate::{
     output::{BAD, DIM, Out, error::bad_input, paint, timestamp},
 };
 use clap::Args;
-use ifrit_node::ca::list_from_pem;
+use ifrit_node::{ca::lists_from_pem, pki::pem};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -48,12 +48,13 @@ pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
 }
 
 pub(crate) fn import(dir: &Path, list: String) -> anyhow::Result<RevocationsRow> {
-    if list_from_pem(&list).is_none() {
-        return Err(bad_input(
-            "the file contains no revocation list: export one with `ifrit ca revocations --out FILE`",
-        ));
-    }
-    query_agent(dir, Some(list))
+    let lists = lists_from_pem(&list).ok_or_else(|| {
+        bad_input("the file contains no revocation list: export one with `ifrit ca revocations --out FILE`")
+    })?;
+    // One request per list keeps each within the control socket's limit.
+    lists.iter().try_fold(RevocationsRow::default(), |_, list| {
+        query_agent(dir, Some(pem("IFRIT REVOCATIONS", list)))
+    })
 }
 
 fn query_agent(dir: &Path, import: Option<String>) -> anyhow::Result<RevocationsRow> {

@@ -26,9 +26,9 @@ pub(crate) struct AgentSettings {
     pub(crate) dir: Option<PathBuf>,
     /// Invite from `ifrit ca invite`, or @FILE to read it from a file
     ///
-    /// Not needed once the agent has enrolled. Keep it secret: anyone who has it can join the
-    /// network. Command lines are visible to all local users, so prefer a file or the environment
-    /// variable.
+    /// An enrolled agent uses the invite only if its certificate can no longer be renewed. Keep it
+    /// secret: anyone who has it can join the network. Command lines are visible to all local users,
+    /// so prefer a file or the environment variable.
     #[arg(long, value_name = "@FILE", help_heading = "Identity")]
     pub(crate) join: Option<Secret>,
     /// Address of the CA, if it has changed since the invite was created
@@ -105,11 +105,12 @@ pub(crate) struct AgentSettings {
 
     /// Leave the network when stopped by Ctrl-C or SIGTERM
     ///
-    /// By default the agent stops without leaving, so a prompt restart goes unnoticed by its peers.
-    #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = false,
+    /// By default only ephemeral members leave. Others stop without leaving, so a prompt restart goes
+    /// unnoticed by their peers.
+    #[arg(long, value_name = "true|false", help_heading = "Behaviour",
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true)]
-    pub(crate) leave_on_stop: bool,
+    pub(crate) leave_on_stop: Option<bool>,
     /// Notify peers immediately, with the cause, if the agent crashes or is killed
     ///
     /// The agent then runs as the child of a supervisor process, which holds no key, forwards
@@ -122,7 +123,7 @@ pub(crate) struct AgentSettings {
     /// Path of the control socket for `ifrit members` and other tools, instead of control.sock in
     /// the directory
     ///
-    /// Limited to about 90 bytes. Pass this path to the tools as --dir.
+    /// Pass this path to the tools as --dir.
     #[arg(long, value_name = "PATH", help_heading = "Behaviour")]
     pub(crate) control_socket: Option<PathBuf>,
     /// Time for which an agent stays degraded after its connectivity has recovered
@@ -191,7 +192,12 @@ impl AgentSettings {
         self.join = match std::fs::read_to_string(file) {
             Ok(invite) => Some(Secret(invite)),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
-            Err(_) if is_enrolled => None,
+            Err(error) if is_enrolled => {
+                tracing::warn!(
+                    "continuing without the invite, because {file} is unreadable: {error}"
+                );
+                None
+            }
             Err(error) => {
                 return Err(bad_input(format!("failed to read the invite from {file}: {error}")));
             }

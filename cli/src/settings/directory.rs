@@ -5,8 +5,15 @@ use crate::output::error::bad_input;
 use anyhow::Context;
 use ifrit_node::ca::DATABASE_FILE;
 use std::{
-    fs::Permissions,
-    os::unix::fs::{MetadataExt, PermissionsExt},
+    fs::{File, Permissions},
+    io,
+    os::{
+        fd::AsRawFd,
+        unix::{
+            fs::{MetadataExt, PermissionsExt},
+            net::UnixStream,
+        },
+    },
     path::{Path, PathBuf},
 };
 use tokio::net::UnixListener;
@@ -64,15 +71,29 @@ pub(crate) fn bind_socket(
 ) -> anyhow::Result<(UnixListener, PrivateSocket)> {
     let private = tempfile::Builder::new().prefix(TEMPORARY.0).rand_bytes(4).tempdir_in(dir)?;
     let temporary = private.path().join("s");
-    let listener = UnixListener::bind(&temporary).with_context(|| {
-        format!(
-            "failed to create a control socket in {}: is the path longer than about 90 bytes?",
-            dir.display()
-        )
-    })?;
+    let listener = with_short_path(&temporary, |path| UnixListener::bind(path))
+        .with_context(|| format!("failed to create a control socket in {}", dir.display()))?;
     std::fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
     let inode = std::fs::metadata(&temporary)?.ino();
     std::fs::rename(&temporary, &path)
         .with_context(|| format!("failed to create {}", path.display()))?;
     Ok((listener, PrivateSocket { path, inode }))
+}
+
+/// Connects to the socket at `path`, which may be of any length on Linux.
+pub(crate) fn connect_socket(path: &Path) -> io::Result<UnixStream> {
+    with_short_path(path, |path| UnixStream::connect(path))
+}
+
+/// Calls `open` with a path that fits in a socket address, which is limited to about 100 bytes.
+fn with_short_path<T>(path: &Path, open: impl Fn(&Path) -> io::Result<T>) -> io::Result<T> {
+    match (open(path), path.parent().zip(path.file_name())) {
+        (Err(error), Some((dir, name)))
+            if error.kind() == io::ErrorKind::InvalidInput && cfg!(target_os = "linux") =>
+        {
+            let dir = File::open(dir)?;
+            open(&Path::new(&format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name))
+        }
+        (result, _) => result,
+    }
 }

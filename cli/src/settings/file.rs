@@ -4,8 +4,12 @@ use super::flags::{Settings, arguments};
 use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
+use ifrit_node::store::check_trusted;
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
+
+/// Name of the config file that is read implicitly from the directory.
+const FILE_NAME: &str = "ifrit.toml";
 
 /// Network-wide parameters that users may mistakenly put in the config file.
 const NETWORK_KEYS: [&str; 9] = [
@@ -32,8 +36,11 @@ impl<S: Settings> File<S> {
     /// Reads the file given by `--config`, or `ifrit.toml` in the directory if it exists.
     pub(super) fn find(given: &ArgMatches) -> anyhow::Result<Option<Self>> {
         let named = given.get_one::<PathBuf>("config");
-        let default_path = || Some(given.get_one::<PathBuf>("dir")?.join("ifrit.toml"));
+        let default_path = || Some(given.get_one::<PathBuf>("dir")?.join(FILE_NAME));
         let Some(path) = named.cloned().or_else(default_path) else { return Ok(None) };
+        if let Some(dir) = path.parent().filter(|_| named.is_none() && path.exists()) {
+            check_trusted(dir, &[FILE_NAME]).map_err(|error| bad_input(error.to_string()))?;
+        }
         match std::fs::read_to_string(&path) {
             Ok(text) => Self::read(path, &text).map(Some),
             Err(error) if error.kind() == ErrorKind::InvalidData => {

@@ -30,7 +30,7 @@ fn flags_override_file_and_file_overrides_defaults() {
     let loaded = loaded.expect("valid settings");
     let settings = &loaded.settings;
     assert_eq!((settings.history, settings.events, settings.seed_addr.len()), (7, 9, 1));
-    assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, true));
+    assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, Some(true)));
     assert_eq!(settings.handlers, ifrit_node::limits::Limits::default().handlers);
     assert_eq!(settings.web.expect("web is set").0, ([127, 0, 0, 1], 8391).into());
     let origin = |key: &str| loaded.origins[key].as_str();

@@ -23,7 +23,8 @@ pub(crate) fn write<S: Settings>(loaded: &Loaded<S>) -> String {
         let live = if S::LIVE.contains(&key) { " (reloaded on SIGHUP)" } else { "" };
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let form = format!("\"{}\"", arg.get_value_names().unwrap_or_default().join(" "));
-        let value = values.get(key).map_or_else(|| form.clone(), ToString::to_string);
+        let example = if form == "\"true|false\"" { "true" } else { &form };
+        let value = values.get(key).map_or_else(|| example.to_owned(), ToString::to_string);
         let form = if value == "[]" { format!(", e.g. [{form}]") } else { String::new() };
         let is_set = loaded.origins[key] != DEFAULT && !value.contains(Secret::REDACTED);
         let _ = writeln!(

@@ -96,8 +96,18 @@ pub(crate) struct Ca {
 impl Ca {
     /// Creates a small network with the `local` preset.
     pub(crate) fn init(world: &World, name: &str) -> Self {
+        Self::init_with(world, name, &[])
+    }
+
+    /// Creates a network whose certificates last 8 s, with a max clock skew of 2 s.
+    pub(crate) fn with_short_certificates(world: &World, name: &str) -> Self {
+        Self::init_with(world, name, &["--lease", "32s", "--cert-lifetime", "8s"])
+    }
+
+    fn init_with(world: &World, name: &str, args: &[&str]) -> Self {
         let dir = world.path(name).to_str().unwrap().to_owned();
-        world.ok(&["ca", "init", "--dir", &dir, "--members", "8", "--preset", "local"]);
+        let init = ["ca", "init", "--dir", &dir, "--members", "8", "--preset", "local"];
+        world.ok(&[&init, args].concat());
         Self { dir, port: free_port(), process: None }
     }
 

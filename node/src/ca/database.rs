@@ -10,9 +10,14 @@ use crate::{
         authority::{Authority, ROOT_VALIDITY, backdated},
         identity::{fill_random, generate_key, root_pem},
     },
-    store::{ROOT_FILE, file},
+    store::{ROOT_FILE, check_trusted, file},
 };
-use ifrit_core::{NetworkId, Wall, certificate::Root, crypto::P256Signer, params::NetworkSpec};
+use ifrit_core::{
+    NetworkId, Wall,
+    certificate::{Grant, Root},
+    crypto::P256Signer,
+    params::NetworkSpec,
+};
 use redb::{
     Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
     WriteTransaction,
@@ -27,6 +32,17 @@ use std::{
 /// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
 /// the root.
 pub const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
+/// Default time after its expiry during which a certificate can still be renewed; see
+/// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
+pub const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
+
+/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
+/// Members accept it for one more skew, so it is forgotten within an hour.
+const EPHEMERAL_SKEWS: u32 = 5;
+
+/// Minimum lifetime of an ephemeral certificate, for networks that allow almost no clock skew.
+const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
+
 /// Maximum number of audit log entries. The oldest entries are deleted first.
 pub const AUDIT_MAX: u64 = 100_000;
 
@@ -34,6 +50,8 @@ pub const AUDIT_MAX: u64 = 100_000;
 pub(super) const OPERATOR: &str = "operator";
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+/// Key in [`META`] that is present until members have had time to check in after a restore.
+pub(super) const RESTORED: &str = "restored";
 /// Serial number → [`CertificateRecord`](rows::CertificateRecord).
 pub(super) const ISSUED: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("issued");
 /// Public key → serial number of its latest certificate.
@@ -42,6 +60,8 @@ pub(super) const BY_KEY: TableDefinition<'_, &[u8], u64> = TableDefinition::new(
 pub(super) const INVITES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("invites");
 /// Member ID → [`CheckInRecord`](rows::CheckInRecord).
 pub(super) const CHECK_INS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("heard");
+/// Member ID → [`RevocationRecord`](rows::RevocationRecord).
+pub(super) const REVOKED: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("revoked");
 /// Entry number → JSON; at most [`AUDIT_MAX`] entries.
 pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
 
@@ -72,6 +92,7 @@ impl Ca {
         let authority =
             Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
 
+        check_trusted(dir, &[DATABASE_FILE])?;
         // Check for the root file too, because an open network has a root but no database.
         if dir.join(ROOT_FILE).exists() {
             return Err(CaError::Exists(dir.into()));
@@ -86,10 +107,12 @@ impl Ca {
             let mut meta = write.open_table(META)?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("root", authority.root().der())?;
+            meta.insert("file", file_identity(dir).as_bytes())?;
             write.open_table(ISSUED)?;
             write.open_table(BY_KEY)?;
             write.open_table(INVITES)?;
             write.open_table(CHECK_INS)?;
+            write.open_table(REVOKED)?;
         }
         log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
         write.commit()?;
@@ -109,7 +132,20 @@ impl Ca {
         let ca = Self::from_database(dir, open(dir, false)?)?;
         // A previous process may have exited before writing the root file.
         ca.write_root()?;
+        ca.detect_restore()?;
         Ok(ca)
+    }
+
+    /// Marks the database as restored if it is a copy of the file that was last opened.
+    fn detect_restore(&self) -> Result<(), CaError> {
+        let file = file_identity(&self.dir);
+        if read_meta(&self.db, "file")?.as_deref() == Some(file.as_bytes()) {
+            return Ok(());
+        }
+        let write = self.begin()?;
+        write.open_table(META)?.insert("file", file.as_bytes())?;
+        write.open_table(META)?.insert(RESTORED, &[][..])?;
+        Ok(write.commit()?)
     }
 
     fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
@@ -166,17 +202,51 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is [`MEMBER_VALIDITY`].
     ///
     /// # Errors
-    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
+    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock skew,
+    /// or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
-        let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        match self.root().params.certificate_lifetime_min() {
+            min if lifetime < min => Err(CaError::ShortLifetime(min)),
+            _ => self.set_duration("lifetime", lifetime),
+        }
+    }
+
+    /// Sets the time after its expiry during which a certificate can still be renewed. The default
+    /// is [`RENEWAL_GRACE`]. Ephemeral certificates have no grace period.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
+    pub fn set_grace(&self, grace: Duration) -> Result<(), CaError> {
+        self.set_duration("grace", grace)
+    }
+
+    /// Returns the lifetime of new certificates with this grant.
+    pub(super) fn lifetime(&self, grant: &Grant) -> Result<Duration, CaError> {
+        let (params, lifetime) = (self.root().params, self.duration("lifetime", MEMBER_VALIDITY)?);
+        let max = if grant.ephemeral {
+            (params.max_clock_skew() * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
+        } else {
+            Duration::MAX
+        };
+        Ok(lifetime.min(max).max(params.certificate_lifetime_min()))
+    }
+
+    /// Returns the grace period of certificates with this grant.
+    pub(super) fn grace(&self, grant: &Grant) -> Result<Duration, CaError> {
+        if grant.ephemeral { Ok(Duration::ZERO) } else { self.duration("grace", RENEWAL_GRACE) }
+    }
+
+    fn set_duration(&self, name: &str, value: Duration) -> Result<(), CaError> {
+        // No certificate outlives the root, and the cap keeps all sums in range.
+        let ms = value.min(ROOT_VALIDITY).as_millis() as u64;
         let write = self.begin()?;
-        write.open_table(META)?.insert("lifetime", &ms.to_be_bytes()[..])?;
+        write.open_table(META)?.insert(name, &ms.to_be_bytes()[..])?;
         Ok(write.commit()?)
     }
 
-    pub(super) fn lifetime(&self) -> Result<Duration, CaError> {
-        let Some(ms) = read_meta(&self.db, "lifetime")? else { return Ok(MEMBER_VALIDITY) };
-        let ms = ms.try_into().map_err(|_| CaError::Damaged("lifetime"))?;
+    fn duration(&self, name: &'static str, default: Duration) -> Result<Duration, CaError> {
+        let Some(ms) = read_meta(&self.db, name)? else { return Ok(default) };
+        let ms = ms.try_into().map_err(|_| CaError::Damaged(name))?;
         Ok(Duration::from_millis(u64::from_be_bytes(ms)))
     }
 
@@ -188,6 +258,18 @@ impl Ca {
         let address = read_meta(&self.db, "address")?.map(String::from_utf8);
         address.transpose().map_err(|_| CaError::Damaged("address"))
     }
+}
+
+/// Identifies the database file itself, as opposed to a copy of it.
+fn file_identity(dir: &Path) -> String {
+    let meta = dir.join(DATABASE_FILE).metadata().ok();
+    #[cfg(unix)]
+    let inode = meta.as_ref().map(std::os::unix::fs::MetadataExt::ino);
+    #[cfg(not(unix))]
+    let inode = None::<u64>;
+    let created =
+        meta.and_then(|meta| meta.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok());
+    format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
 }
 
 /// Opens the database. A newly created file is accessible only to its owner.
@@ -225,21 +307,21 @@ pub(super) fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, Ca
     }
 }
 
-/// Appends an audit log entry as part of the transaction that it describes.
+/// Appends an audit log entry as part of the transaction that it describes. Returns its number.
 pub(super) fn log(
     write: &WriteTransaction,
     now: Wall,
     action: &str,
     detail: &str,
     from: &str,
-) -> Result<(), CaError> {
+) -> Result<u64, CaError> {
     let mut table = write.open_table(AUDIT)?;
     let next = table.last()?.map_or(0, |(number, _)| number.value() + 1);
     table.insert(next, &rows::audit(now, action, detail, from)[..])?;
     while table.len()? > AUDIT_MAX {
         table.pop_first()?;
     }
-    Ok(())
+    Ok(next)
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
 //! CA error types.
 
 use super::{DATABASE_FILE, OVERLAP_MIN};
-use crate::pki::authority::{AuthorityError, CsrError};
+use crate::{
+    pki::authority::{AuthorityError, CsrError},
+    store::Untrusted,
+};
+use ifrit_core::{MemberId, certificate::GrantError};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -54,13 +58,39 @@ pub enum CaError {
     /// The ID prefix matches more than one member.
     #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
     Ambiguous(String),
-    /// The revocation list is full.
+    /// The name or a role is invalid.
+    #[error(transparent)]
+    Grant(GrantError),
+    /// An invite with a name allows more than one use.
+    #[error("a name identifies a single member, so its invite can have only one use")]
+    SharedName,
+    /// A member that can still renew its certificate has the name.
+    #[error("member {member} already has the name {name}: if it will not return, revoke it first")]
+    NameOfMember {
+        /// The name.
+        name: String,
+        /// The member that has it.
+        member: MemberId,
+    },
+    /// An open invite has the name.
     #[error(
-        "{} revoked members have unexpired certificates: wait for some to expire, or create a new network with \
-         a shorter certificate lifetime (`--cert-lifetime`)",
-        ifrit_core::limits::REVOKED_MAX
+        "invite {invite} already grants the name {name}: withdraw it first with `ifrit ca uninvite`"
     )]
-    TooManyRevoked,
+    NameOfInvite {
+        /// The name.
+        name: String,
+        /// The ID of the invite.
+        invite: String,
+    },
+    /// The certificate lifetime is shorter than this minimum.
+    #[error(
+        "the certificate lifetime must be at least {} s, because the clocks of this network's members may differ by a \
+         quarter of that; a network with a shorter `--lease` allows less clock skew", .0.as_secs()
+    )]
+    ShortLifetime(Duration),
+    /// Another local user controls the directory or the database.
+    #[error(transparent)]
+    Untrusted(#[from] Untrusted),
     /// The previous root rotation is still in progress.
     #[error("the root was rotated recently: the next rotation must wait")]
     Rotating(Duration),
@@ -97,9 +127,10 @@ pub enum Refusal {
     /// The certificate request is invalid.
     #[error(transparent)]
     Csr(#[from] CsrError),
-    /// The certificate is not currently valid, was not issued by this CA, or does not match the
-    /// key.
-    #[error("renewal requires a valid member certificate and its key")]
+    /// The certificate was not issued by this CA, does not match the key, or is past its grace period.
+    #[error(
+        "renewal requires a member certificate that is valid or within its grace period, and its key"
+    )]
     NotRenewable,
     /// An internal CA error occurred.
     #[error("the CA is currently unable to issue certificates: {0}")]

@@ -10,13 +10,14 @@
 //! when computing the majority that must respond (R16).
 
 use super::{
-    database::{CHECK_INS, Ca},
+    database::{CHECK_INS, Ca, META, RESTORED},
+    ephemeral,
     error::CaError,
     rows::{CheckInRecord, Row},
 };
 use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
 use ifrit_core::{MemberId, RngSeed, Wall};
-use redb::{ReadableTable, WriteTransaction};
+use redb::{ReadableDatabase, ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 /// Maximum time for which a member is assumed to be running without a check-in.
@@ -24,8 +25,13 @@ const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
 /// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
 const GRACE: Duration = Duration::from_secs(30);
 
+/// Time after a restore for which the number of members is reported as unknown, so that a newcomer
+/// does not found a second network. Some member checks in every ten seconds on average.
+const RESTORE_WAIT: Duration = Duration::from_secs(30);
+
 impl Ca {
-    /// Returns contacts for the member with the given ID and address, and removes overdue members.
+    /// Returns contacts for the member with the given ID and address, and removes overdue members
+    /// and ended ephemeral certificates.
     /// Members that have left are included only if no active members remain, since they may have
     /// restarted without checking in yet.
     pub(super) fn contacts(
@@ -36,6 +42,12 @@ impl Ca {
         now: Wall,
     ) -> Result<Contacts, CaError> {
         let started_at = *self.started_at.get_or_init(|| now);
+        ephemeral::forget_due(write, now)?;
+        let mut meta = write.open_table(META)?;
+        if now.since(started_at) >= RESTORE_WAIT {
+            meta.remove(RESTORED)?;
+        }
+        let is_complete = meta.get(RESTORED)?.is_none();
         let mut table = write.open_table(CHECK_INS)?;
         table.retain(|_, row| {
             CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)
@@ -60,7 +72,18 @@ impl Ca {
         if let Some(addr) = addr {
             addrs.remove(&addr);
         }
-        Ok(Contacts { addrs: sample(addrs.into_iter().collect()), others: Some(others) })
+        Ok(Contacts {
+            addrs: sample(addrs.into_iter().collect()),
+            others: is_complete.then_some(others),
+        })
+    }
+
+    /// Returns `true` if the member has checked in on schedule and has not left.
+    pub(super) fn is_in_use(&self, id: &MemberId, now: Wall) -> Result<bool, CaError> {
+        let table = self.db.begin_read()?.open_table(CHECK_INS)?;
+        let Some(row) = table.get(&id.0[..])? else { return Ok(false) };
+        let (row, started_at) = (CheckInRecord::decode(row.value())?, self.started_at.get());
+        Ok(!row.has_left() && row.deadline(started_at.copied().unwrap_or_default()) + GRACE >= now)
     }
 }
 

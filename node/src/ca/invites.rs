@@ -12,6 +12,7 @@ use crate::pki::{
 };
 use ifrit_core::{
     MemberId, Wall,
+    certificate::Grant,
     crypto::{Hash, hash},
     params::Params,
 };
@@ -40,6 +41,9 @@ pub struct InviteRow {
     pub created_ms: u64,
     /// Expiry time, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
+    /// What the invite grants.
+    #[serde(flatten)]
+    pub grant: Grant,
 }
 
 /// State of an invite.
@@ -76,19 +80,44 @@ impl Ca {
         expires: Duration,
         now: Wall,
     ) -> Result<Invite, CaError> {
+        self.invite_with(ca, uses, expires, &Grant::default(), now)
+    }
+
+    /// Like [`Ca::invite`], but the certificates attest a name and roles, or are ephemeral.
+    ///
+    /// # Errors
+    /// Also fails if the grant is invalid, or has a name that is in use or would be shared.
+    pub fn invite_with(
+        &self,
+        ca: &str,
+        uses: u32,
+        expires: Duration,
+        grant: &Grant,
+        now: Wall,
+    ) -> Result<Invite, CaError> {
+        if grant.name.is_some() && uses > 1 {
+            return Err(CaError::SharedName);
+        }
         let mut secret = [0; SECRET_LEN];
         fill_random(&mut secret);
         let invite_hash = secret_hash(&secret);
         let write = self.begin()?;
         prune_invites(&write, now)?;
+        self.check_grant(&write, grant, None, now)?;
         {
             let mut invites = write.open_table(INVITES)?;
             if invites.len()? >= INVITES_MAX {
                 return Err(CaError::TooManyInvites);
             }
             let expires_ms = (now + expires).0;
-            let invite =
-                InviteRecord { uses, left: uses, expires_ms, created_ms: now.0, withdrawn: false };
+            let invite = InviteRecord {
+                uses,
+                left: uses,
+                expires_ms,
+                created_ms: now.0,
+                withdrawn: false,
+                grant: grant.clone(),
+            };
             invites.insert(&invite_hash[..], &invite.encode()[..])?;
         }
         log(
@@ -101,7 +130,14 @@ impl Ca {
         let mut members = self.contacts(&write, None, None, now)?.addrs;
         write.commit()?;
         members.truncate(Params::derive(&self.root().params).contacts.min(INVITE_MEMBERS_MAX));
-        Ok(Invite { ca: ca.into(), fingerprint: self.root().fingerprint, secret, members })
+        let root = self.root();
+        Ok(Invite {
+            ca: ca.into(),
+            network: root.params.id.prefix(),
+            fingerprint: root.fingerprint,
+            secret,
+            members,
+        })
     }
 
     /// Withdraws an invite. Members that have already enrolled with it are unaffected. This
@@ -163,10 +199,44 @@ impl Ca {
         Ok(Some(row(&invite_hash, &InviteRecord::decode(stored.value())?, now)))
     }
 
-    /// Returns `true` if an invite with this secret hash exists. This is a cheap lookup.
-    pub(super) fn has_invite(&self, invite: &Hash) -> Result<bool, CaError> {
+    /// Returns the invite with this secret hash. This is a cheap lookup.
+    pub(super) fn stored_invite(&self, invite: &Hash) -> Result<Option<InviteRecord>, CaError> {
         let table = self.db.begin_read()?.open_table(INVITES)?;
-        Ok(table.get(&invite[..])?.is_some())
+        table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
+    }
+
+    /// Checks that a grant is valid, and that neither an open invite nor a renewable certificate of
+    /// another member than `member` has its name. Scans both tables, but only for a name.
+    pub(super) fn check_grant(
+        &self,
+        write: &WriteTransaction,
+        grant: &Grant,
+        member: Option<MemberId>,
+        now: Wall,
+    ) -> Result<(), CaError> {
+        grant.encode().map_err(CaError::Grant)?;
+        let Some(name) = grant.name.clone() else { return Ok(()) };
+        let has_name = |other: &Grant| {
+            other.name.as_ref().is_some_and(|other| other.eq_ignore_ascii_case(&name))
+        };
+        for entry in write.open_table(INVITES)?.iter()? {
+            let (hash, stored) = entry?;
+            let stored = InviteRecord::decode(stored.value())?;
+            if has_name(&stored.grant) && stored.check(now).is_ok() {
+                return Err(CaError::NameOfInvite { name, invite: short_id(hash.value()) });
+            }
+        }
+        for entry in write.open_table(ISSUED)?.iter()? {
+            let issued = CertificateRecord::decode(entry?.1.value())?;
+            if has_name(&issued.grant)
+                && Some(issued.id()?) != member
+                && self.is_renewable(issued.not_after()?, &issued.grant, now)?
+                && !self.was_revoked(&issued.id()?)?
+            {
+                return Err(CaError::NameOfMember { name, member: issued.id()? });
+            }
+        }
+        Ok(())
     }
 }
 
@@ -178,7 +248,15 @@ fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
         InviteRecord { .. } => InviteState::Open,
     };
     let InviteRecord { uses, left, created_ms, expires_ms, .. } = *stored;
-    InviteRow { id: short_id(invite_hash), state, uses, left, created_ms, expires_ms }
+    InviteRow {
+        id: short_id(invite_hash),
+        state,
+        uses,
+        left,
+        created_ms,
+        expires_ms,
+        grant: stored.grant.clone(),
+    }
 }
 
 fn find(
@@ -206,27 +284,22 @@ fn short_id(invite_hash: &[u8]) -> String {
     base32(&invite_hash[..invite_hash.len().min(5)])
 }
 
-/// Consumes one use of an invite, if it is valid.
+/// Consumes one use of an invite, if it is valid. Returns what it grants.
 pub(super) fn consume_invite(
     write: &WriteTransaction,
     invite: &Hash,
     now: Wall,
-) -> Result<(), Refusal> {
+) -> Result<Grant, Refusal> {
     let mut invites = write.open_table(INVITES).map_err(CaError::from)?;
     let stored = invites
         .get(&invite[..])
         .map_err(CaError::from)?
         .map(|stored| InviteRecord::decode(stored.value()));
     let mut stored = stored.transpose()?.ok_or(Refusal::UnknownInvite)?;
-    if stored.withdrawn {
-        return Err(Refusal::WithdrawnInvite);
-    }
-    if stored.expires_ms < now.0 {
-        return Err(Refusal::ExpiredInvite);
-    }
-    stored.left = stored.left.checked_sub(1).ok_or(Refusal::UsedUpInvite)?;
+    stored.check(now)?;
+    stored.left -= 1;
     invites.insert(&invite[..], &stored.encode()[..]).map_err(CaError::from)?;
-    Ok(())
+    Ok(stored.grant)
 }
 
 fn prune_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {

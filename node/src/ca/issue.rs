@@ -1,31 +1,29 @@
 //! Enrolment, renewal and check-ins: the requests for which the CA checks or issues a certificate.
 
 use super::{
-    database::{BY_KEY, Ca, ISSUED, OPERATOR, log},
+    caller::{Applicant, Caller, latest_record},
+    database::{BY_KEY, Ca, ISSUED, META, OPERATOR, log},
+    ephemeral,
     error::{CaError, Refusal},
     heard::{last_check_in, record_check_in},
-    invites::{consume_invite, id_from_hash, secret_hash},
-    revoke::is_revoked,
+    invites::{consume_invite, id_from_hash},
+    revoke::{is_revoked, records_of},
     rows::{CertificateRecord, Row},
 };
 use crate::{
     limits::FIRST_CHECK_IN_DELAY_MAX,
-    pki::{
-        authority::{backdated, requested_key},
-        identity::fill_random,
-        invite::SECRET_LEN,
-    },
+    pki::{authority::backdated, identity::fill_random, invite::SECRET_LEN},
     proto::Contacts,
 };
 use ifrit_core::{
     MemberId, Wall,
-    certificate::{self, Certificate, CertificateError},
-    crypto::{P256Verifier, PublicKey},
+    certificate::{Certificate, CertificateError, Grant},
+    crypto::PublicKey,
 };
 use redb::{ReadableTable, WriteTransaction};
 use std::{net::SocketAddr, time::Duration};
 
-/// Minimum time between check-ins. Earlier check-ins count against the source's rate limit.
+/// Minimum time between check-ins. Earlier check-ins are answered, but not recorded.
 const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// Maximum number of renewals per certificate lifetime, enforced as a minimum interval between
 /// certificates. Correct members renew less often. An earlier request returns the latest
@@ -62,37 +60,37 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
-        let invite = secret_hash(secret);
-        // Do the cheap check first, so that the signature is verified only for clients that have an
-        // invite.
-        if !self.has_invite(&invite)? {
-            return Err(Refusal::UnknownInvite);
-        }
-        let key = requested_key(csr)?;
+        self.admit(&self.screen(secret, csr, None, now)?, addr, from, now)
+    }
+
+    pub(super) fn admit(
+        &self,
+        Applicant { invite, key, previous }: &Applicant,
+        addr: Option<SocketAddr>,
+        from: &str,
+        now: Wall,
+    ) -> Result<Enrolled, Refusal> {
         let write = self.begin()?;
-        let last = last_issued(&write, &key)?;
-        if let Some(last) = &last
-            && is_revoked(&write, &last.id()?)?
-        {
-            return Err(Refusal::Revoked);
-        }
-        let same = last.as_ref().filter(|last| last.invite == Some(id_from_hash(&invite)));
-        if let Some(last) = same
-            && self.is_from_current_root(last)?
-        {
-            let contacts = self.contacts(&write, Some(&last.id()?), addr, now)?;
-            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
-        }
-        // While a certificate from the previous root is still renewable, replacing it does not
-        // consume the invite. Once expired, it no longer grants access.
-        if !same.is_some_and(|last| self.is_still_valid(last, now)) {
-            consume_invite(&write, &invite, now)?;
-        }
+        let last = last_issued(&write, key)?;
         // A key belongs to exactly one member, so enrolling with a second invite renews that
         // member's certificate.
-        let id = last.map_or_else(|| Ok(new_id()), |last| last.id())?;
-        let certificate =
-            self.issue_in(&write, &key, id, Some(id_from_hash(&invite)), ("enrol", from), now)?;
+        let known = last.as_ref().map(CertificateRecord::id).transpose()?;
+        let id = known.or_else(|| previous.as_ref().map(|old| old.id)).unwrap_or_else(new_id);
+        if is_revoked(&write, &id)? {
+            return Err(Refusal::Revoked);
+        }
+        let invite_id = Some(id_from_hash(invite));
+        let grant = match last.filter(|last| last.invite == invite_id) {
+            Some(last) if self.is_from_current_root(&last)? && now < last.not_after()? => {
+                let contacts = self.contacts(&write, Some(&id), addr, now)?;
+                return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
+            }
+            // Replacing a certificate that is still renewable does not consume the invite.
+            Some(last) if self.is_renewable(last.not_after()?, &last.grant, now)? => last.grant,
+            _ => consume_invite(&write, invite, now)?,
+        };
+        let member = Subject { id, key, invite: invite_id, grant };
+        let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr, now)?;
         if let Some(addr) = addr {
             record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
@@ -107,22 +105,39 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] on failure, leaving the database unchanged.
     pub fn issue(&self, key: &PublicKey, now: Wall) -> Result<Enrolled, CaError> {
+        self.issue_with(key, &Grant::default(), now)
+    }
+
+    /// Like [`Ca::issue`], but attests a name and roles.
+    ///
+    /// # Errors
+    /// Also fails if the grant is invalid or its name is in use.
+    pub fn issue_with(
+        &self,
+        key: &PublicKey,
+        grant: &Grant,
+        now: Wall,
+    ) -> Result<Enrolled, CaError> {
         let write = self.begin()?;
         let id = last_issued(&write, key)?.map_or_else(|| Ok(new_id()), |last| last.id())?;
         if is_revoked(&write, &id)? {
             return Err(CaError::RevokedKey);
         }
-        let certificate = self.issue_in(&write, key, id, None, ("issue", OPERATOR), now)?;
+        self.check_grant(&write, grant, Some(id), now)?;
+        let member = Subject { id, key, invite: None, grant: grant.clone() };
+        let certificate = self.issue_in(&write, member, ("issue", OPERATOR), now)?;
         let contacts = self.contacts(&write, Some(&id), None, now)?;
         write.commit()?;
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Renews a member's certificate, keeping its ID and key (R14).
+    /// Renews a member's certificate, keeping its ID, key and grant (R14).
     ///
     /// # Errors
-    /// Returns [`Refusal::NotRenewable`] unless `old` was issued by this CA and is valid at `now`,
-    /// and `csr` proves possession of its key.
+    /// Returns [`Refusal::NotRenewable`] unless `csr` proves possession of the key, and the member's
+    /// latest certificate is valid or within its [grace period](Ca::set_grace). A certificate that is
+    /// missing from the database must be signed by the current root, or by the former root during
+    /// the overlap. Returns [`Refusal::Revoked`] if the member has been revoked.
     pub fn renew(
         &self,
         old: &[u8],
@@ -130,19 +145,31 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
-        let old = self.authenticate(old, csr, now)?;
+        self.renew_for(&self.authenticate(old, csr, now)?, from, now)
+    }
+
+    pub(super) fn renew_for(
+        &self,
+        caller: &Caller,
+        from: &str,
+        now: Wall,
+    ) -> Result<Enrolled, Refusal> {
         let write = self.begin()?;
-        let last = latest_record(&write, &old)?;
-        let is_recent = now.since(Wall(last.at_ms)) < self.lifetime()? / RENEWALS_PER_LIFETIME;
-        if is_recent && self.is_from_current_root(&last)? {
-            let contacts = self.contacts(&write, Some(&old.id), None, now)?;
-            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
-        }
-        let certificate =
-            self.issue_in(&write, &old.key(), old.id, last.invite, ("renew", from), now)?;
-        let contacts = self.contacts(&write, Some(&old.id), None, now)?;
-        write.commit().map_err(CaError::from)?;
-        Ok(Enrolled { certificate, contacts, is_duplicate: false })
+        let (last, is_recovered) = self.recognise(&write, caller, now)?;
+        let is_duplicate = now.since(Wall(last.at_ms))
+            < self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME
+            && now < last.not_after()?
+            && self.is_from_current_root(&last)?;
+        let certificate = if is_duplicate {
+            last.der()?
+        } else {
+            let member =
+                Subject { id: caller.id, key: &caller.key, invite: last.invite, grant: last.grant };
+            self.issue_in(&write, member, ("renew", from), now)?
+        };
+        let contacts = self.contacts(&write, Some(&caller.id), None, now)?;
+        finish(write, is_recovered || !is_duplicate)?;
+        Ok(Enrolled { certificate, contacts, is_duplicate })
     }
 
     /// Handles a check-in from a member that is reachable at `addr` and will check in again within
@@ -150,9 +177,7 @@ impl Ca {
     /// member, and whether the check-in was too early.
     ///
     /// # Errors
-    /// Returns [`Refusal::NotRenewable`] unless `certificate` was issued by this CA and is
-    /// currently valid, and `csr` proves possession of its key. Returns [`Refusal::Revoked`] if the
-    /// member has been revoked.
+    /// Fails in the same cases as [`Ca::renew`].
     pub fn check_in(
         &self,
         certificate: &[u8],
@@ -161,53 +186,61 @@ impl Ca {
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
-        let verified = self.authenticate(certificate, csr, now)?;
+        self.check_in_for(&self.authenticate(certificate, csr, now)?, addr, interval, now)
+    }
+
+    pub(super) fn check_in_for(
+        &self,
+        caller: &Caller,
+        addr: Option<SocketAddr>,
+        interval: Duration,
+        now: Wall,
+    ) -> Result<(Contacts, bool), Refusal> {
         let write = self.begin()?;
-        latest_record(&write, &verified)?;
-        let last = last_check_in(&write, &verified.id)?;
+        let (_, is_recovered) = self.recognise(&write, caller, now)?;
+        let last = last_check_in(&write, &caller.id)?;
         let is_early =
             last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
-        let contacts = self.contacts(&write, Some(&verified.id), addr, now)?;
+        let contacts = self.contacts(&write, Some(&caller.id), addr, now)?;
         let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
-        if is_early && is_same {
-            // Skip the write. Otherwise, members that check in constantly could delay enrolments by
-            // keeping the disk busy.
-            write.abort().map_err(CaError::from)?;
-            return Ok((contacts, is_early));
-        }
         let known = if interval.is_zero() { last.map(|last| last.addr) } else { None };
-        if let Some(addr) = addr.or(known) {
-            record_check_in(&write, &verified.id, addr, interval, now)?;
+        let addr = addr.or(known).filter(|_| !(is_early && is_same));
+        if let Some(addr) = addr {
+            record_check_in(&write, &caller.id, addr, interval, now)?;
         }
-        write.commit().map_err(CaError::from)?;
+        finish(write, is_recovered || addr.is_some())?;
         Ok((contacts, is_early))
     }
 
-    /// Returns the parsed certificate if it was issued by this CA and is currently valid, and `csr`
-    /// proves possession of its key.
-    pub(super) fn authenticate(
+    /// Returns the record of the caller's latest certificate, and whether it had to be recovered from
+    /// that certificate because the database is older.
+    fn recognise(
         &self,
-        certificate: &[u8],
-        csr: &[u8],
+        write: &WriteTransaction,
+        caller: &Caller,
         now: Wall,
-    ) -> Result<Certificate, Refusal> {
-        let root = self.root();
-        let max_clock_skew = root.params.max_clock_skew();
-        let verified = Certificate::parse(certificate, &root).map_err(|_| Refusal::NotRenewable)?;
-        if !verified.is_current(now, max_clock_skew) || !verified.verify(&root, &P256Verifier) {
+    ) -> Result<(CertificateRecord, bool), Refusal> {
+        let Caller { id, key, unrecorded } = caller;
+        if is_revoked(write, id)? {
+            return Err(Refusal::Revoked);
+        }
+        let last = last_issued(write, key)?;
+        let recorded_until = last.as_ref().map(CertificateRecord::not_after).transpose()?;
+        let Some(certificate) =
+            unrecorded.as_ref().filter(|new| Some(new.not_after) > recorded_until)
+        else {
+            return Ok((last.ok_or(Refusal::NotRenewable)?, false));
+        };
+        // A stolen former key must not bind a second key to an existing member.
+        if certificate.is_issued_by_former() && !records_of(write, id)?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
-        if requested_key(csr)? != verified.key() {
-            return Err(Refusal::NotRenewable);
-        }
-        Ok(verified)
-    }
-
-    fn is_still_valid(&self, issued: &CertificateRecord, now: Wall) -> bool {
-        let root = self.root();
-        let max_clock_skew = root.params.max_clock_skew();
-        let certificate = issued.der().ok().and_then(|der| Certificate::parse(&der, &root).ok());
-        certificate.is_some_and(|certificate| certificate.is_current(now, max_clock_skew))
+        let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
+        let invite = last.and_then(|last| last.invite);
+        let row =
+            CertificateRecord::new(*id, issued, invite, certificate.grant(), certificate.der());
+        self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;
+        Ok((row, true))
     }
 
     /// Returns `true` if the certificate was issued by the current root rather than a previous one.
@@ -222,32 +255,77 @@ impl Ca {
     fn issue_in(
         &self,
         write: &WriteTransaction,
-        key: &PublicKey,
-        id: MemberId,
-        invite: Option<String>,
-        (action, from): (&str, &str),
+        Subject { id, key, invite, grant }: Subject<'_>,
+        audit: (&str, &str),
         now: Wall,
     ) -> Result<Vec<u8>, CaError> {
         let authority = self.authority();
         let root = authority.root();
         // R14: a renewed certificate never expires before the old one. Otherwise, its owner could
         // control which peers see it expire first.
-        let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
-        let last_expiry = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
-        let mut issued = write.open_table(ISSUED)?;
-        // Serial number 1 belongs to the root.
-        let serial = issued.last()?.map_or(1, |(serial, _)| serial.value()) + 1;
-        let not_after = (now + self.lifetime()?).max(last_expiry).min(root.not_after);
-        let not_before = backdated(now, root.params.max_clock_skew_s);
-        let der = authority.issue(key, id, not_before, not_after, serial);
-        let row = CertificateRecord::new(id, now, invite, &der);
-        issued.insert(serial, &row.encode()[..])?;
+        let last_expiry = last_issued(write, key)?.map_or(Ok(now), |last| last.not_after())?;
+        let not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
+        let (not_before, serial) =
+            (backdated(now, root.params.max_clock_skew_s), next_serial(write)?);
+        let der = authority
+            .issue_with(key, id, (not_before, not_after), serial, &grant)
+            .map_err(CaError::Grant)?;
+        self.record(
+            write,
+            serial,
+            key,
+            &CertificateRecord::new(id, now, invite, grant, &der),
+            audit,
+            now,
+        )?;
+        Ok(der)
+    }
+
+    fn record(
+        &self,
+        write: &WriteTransaction,
+        serial: u64,
+        key: &PublicKey,
+        row: &CertificateRecord,
+        (action, from): (&str, &str),
+        now: Wall,
+    ) -> Result<(), CaError> {
+        write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
         write.open_table(BY_KEY)?.insert(&key.0[..], serial)?;
         let by =
             row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
-        log(write, now, action, &format!("{id} serial {serial}{by}"), from)?;
-        Ok(der)
+        let entry = log(write, now, action, &format!("{} serial {serial}{by}", row.id()?), from)?;
+        if row.grant.ephemeral {
+            let end = row.not_after()? + self.root().params.max_clock_skew();
+            ephemeral::forget_at(write, end, serial, key)?;
+            ephemeral::limit_audit(write, entry)?;
+        }
+        Ok(())
     }
+}
+
+/// The member to which a certificate is issued.
+struct Subject<'a> {
+    id: MemberId,
+    key: &'a PublicKey,
+    invite: Option<String>,
+    grant: Grant,
+}
+
+/// Commits only if something has changed, so that repeated requests do not keep the disk busy.
+fn finish(write: WriteTransaction, has_changed: bool) -> Result<(), CaError> {
+    if has_changed { Ok(write.commit()?) } else { Ok(write.abort()?) }
+}
+
+/// Allocates a serial number. Number 1 belongs to the root.
+fn next_serial(write: &WriteTransaction) -> Result<u64, CaError> {
+    let mut meta = write.open_table(META)?;
+    let counted =
+        meta.get("serial")?.and_then(|last| last.value().try_into().ok()).map(u64::from_be_bytes);
+    let recorded = write.open_table(ISSUED)?.last()?.map(|(serial, _)| serial.value());
+    let serial = counted.max(recorded).unwrap_or(1) + 1;
+    meta.insert("serial", &serial.to_be_bytes()[..])?;
+    Ok(serial)
 }
 
 /// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for an ID
@@ -262,24 +340,5 @@ fn last_issued(
     write: &WriteTransaction,
     key: &PublicKey,
 ) -> Result<Option<CertificateRecord>, CaError> {
-    let Some(serial) = write.open_table(BY_KEY)?.get(&key.0[..])?.map(|serial| serial.value())
-    else {
-        return Ok(None);
-    };
-    let issued = write.open_table(ISSUED)?;
-    let row = issued.get(serial)?.ok_or(CaError::Damaged("issued"))?;
-    CertificateRecord::decode(row.value()).map(Some)
-}
-
-/// Returns the record of the member's latest certificate, or an error if the member has been
-/// revoked.
-pub(super) fn latest_record(
-    write: &WriteTransaction,
-    verified: &Certificate,
-) -> Result<CertificateRecord, Refusal> {
-    let last = last_issued(write, &verified.key())?.ok_or(Refusal::NotRenewable)?;
-    if last.id()? != verified.id {
-        return Err(Refusal::NotRenewable);
-    }
-    if is_revoked(write, &verified.id)? { Err(Refusal::Revoked) } else { Ok(last) }
+    latest_record(&write.open_table(BY_KEY)?, &write.open_table(ISSUED)?, key)
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use ifrit_core::{
     MemberId, Wall,
-    certificate::{self, Certificate, CertificateError},
+    certificate::{self, Certificate, CertificateError, Grant},
 };
 use redb::{ReadableDatabase, ReadableTableMetadata};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct IssuedRow {
     /// ID of the member.
     pub id: String,
-    /// Serial number of the certificate.
+    /// Serial number of the certificate. One that was recovered after a restore is listed under a new number.
     pub serial: u64,
     /// Current state of the certificate.
     pub state: CertificateState,
@@ -30,6 +30,13 @@ pub struct IssuedRow {
     pub former: bool,
     /// ID of the invite that the member used, or `None` if the operator enrolled it.
     pub invite: Option<String>,
+    /// Whether the member has checked in on schedule and has not left. A valid certificate counts
+    /// towards the Byzantine share even if it is not in use.
+    #[serde(default)]
+    pub in_use: bool,
+    /// What the certificate grants.
+    #[serde(flatten)]
+    pub grant: Grant,
 }
 
 /// State of an issued certificate.
@@ -52,7 +59,8 @@ pub struct LogRow {
     pub number: u64,
     /// Timestamp, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `revoke`, `rotate`.
+    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `revoke`, `rotate`,
+    /// `timing`, or `recover` for something that a member returned after a restore.
     pub what: String,
     /// The affected member, or other details.
     pub detail: String,
@@ -98,6 +106,8 @@ impl Ca {
                 not_after_ms: not_after.0,
                 former,
                 invite: row.invite,
+                in_use: self.is_in_use(&id, now)?,
+                grant: row.grant,
             })
         })
         .collect()
@@ -105,7 +115,7 @@ impl Ca {
 
     /// Returns the time at which a certificate from this network expires, or stops being accepted
     /// because its root was replaced.
-    pub(super) fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
+    fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
         let end = match Certificate::parse(der, &self.root()) {
             Ok(certificate) => Ok(certificate.not_after),
             // Issued by a root older than the previous one. That rotation also shortened its

@@ -7,7 +7,9 @@
 //!
 //! Members do not need this module. It is only available with the `ca` feature.
 
+mod caller;
 mod database;
+mod ephemeral;
 mod error;
 mod heard;
 #[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
@@ -27,13 +29,15 @@ mod server;
 mod service;
 mod tls;
 
+pub use ifrit_core::certificate::Grant;
+
 pub use self::{
-    database::{AUDIT_MAX, Ca, MEMBER_VALIDITY},
+    database::{AUDIT_MAX, Ca, MEMBER_VALIDITY, RENEWAL_GRACE},
     error::{CaError, Refusal},
     invites::{INVITE_RETENTION, InviteRow, InviteState, invite_id},
     issue::Enrolled,
     lists::{CertificateState, IssuedRow, LogRow},
-    revoke::{list_from_pem, list_to_pem},
+    revoke::{list_to_pem, lists_from_pem},
     rotate::Rotated,
     server::{Builder, ServeError, Server, builder, serve, wall},
     service::{BODY_MAX, BURST, REFILL, Response, Service},

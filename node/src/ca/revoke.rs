@@ -1,95 +1,167 @@
-//! Revocation records, and the signed revocation list that is distributed to members (R14).
+//! Revocation records, and the signed revocation lists that are distributed to members (R14).
 
 use super::{
-    database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, log, read_meta},
+    database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
     error::CaError,
     rows::{CertificateRecord, RevocationRecord, Row},
 };
-use crate::pki::{authority::Authority, identity::pem};
+use crate::pki::{RingVerifier, authority::Authority, identity::pem};
 use data_encoding::BASE64;
 use ifrit_core::{
     MemberId, Wall,
-    records::{RevocationEntry, RevocationFields, Revocations},
+    certificate::Grant,
+    limits::REVOKED_MAX,
+    records::{RevocationEntry, RevocationFields, RevocationSet, Revocations},
 };
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-/// Member ID → [`RevocationRecord`].
-pub(super) const REVOKED: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("revoked");
+/// Sequence number and hash → signed revocation list.
+const LISTS: TableDefinition<'_, (u64, &[u8]), &[u8]> = TableDefinition::new("lists");
+/// Key in [`META`] that is present while the current root has been reissued.
+pub(super) const REISSUED: &str = "reissued";
+
 /// Maximum number of characters stored for a revocation reason.
 const REASON_MAX: usize = 200;
 /// Minimum length of an ID prefix. Shorter prefixes match too many members.
 const PREFIX_MIN: usize = 4;
 
 impl Ca {
-    /// Revokes a member and returns the new revocation list. Members that receive the list remove
-    /// the revoked member immediately and permanently, and no more certificates are issued for its
-    /// key. This operation is idempotent.
+    /// Revokes a member and returns the list that contains it. Members that receive the list remove
+    /// the revoked member immediately, and no more certificates are issued for its key. This
+    /// operation is idempotent, and there is no limit on the number of revocations.
     ///
-    /// The list contains only revoked members that still have an unexpired certificate, since
-    /// expired members are rejected anyway. Its sequence number is the current time in
-    /// milliseconds, or the previous number plus one if that is higher, so a CA restored from a
-    /// backup never reuses a number. However, a restored CA is unaware of revocations made after
-    /// the backup, and its next list would readmit those members. They must be revoked again.
+    /// The member is listed until its last certificate and the grace period have ended. The database
+    /// may be older than that certificate, so the CA assumes that it has just been renewed.
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`], [`CaError::TooManyRevoked`] or a database error. The database
-    /// is left unchanged.
+    /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.
     pub fn revoke(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
-        self.revoke_until(id, reason, None, now)
+        self.revoke_member(id, reason, false, now)
     }
 
-    /// Revokes a member that is missing from the database because it enrolled after the backup from
-    /// which the CA was restored. Its certificate is assumed to have the configured lifetime or the
-    /// default lifetime, whichever is longer.
+    /// Like [`Ca::revoke`], but accepts a member that is missing from the database because it
+    /// enrolled after the backup from which the CA was restored. Its certificate is assumed to have
+    /// the configured lifetime or the default lifetime, whichever is longer.
     ///
     /// # Errors
-    /// Returns [`CaError::TooManyRevoked`] or a database error. The database is left unchanged.
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
     pub fn revoke_unknown(
         &self,
         id: &MemberId,
         reason: &str,
         now: Wall,
     ) -> Result<Revocations, CaError> {
-        let until = (now + self.lifetime()?.max(MEMBER_VALIDITY)).min(self.root().not_after);
-        self.revoke_until(id, reason, Some(until), now)
+        self.revoke_member(id, reason, true, now)
     }
 
-    /// Revokes a member. If `assumed_expiry` is set, a member that is not in the database is
-    /// revoked until that time.
-    fn revoke_until(
+    fn revoke_member(
         &self,
         id: &MemberId,
         reason: &str,
-        assumed_expiry: Option<Wall>,
+        allow_unknown: bool,
         now: Wall,
     ) -> Result<Revocations, CaError> {
         let write = self.begin()?;
-        if is_revoked(&write, id)? {
-            return self.revocations()?.ok_or(CaError::Damaged("revocations"));
-        }
-        let until = self.latest_expiry(&write, id)?.or(assumed_expiry);
-        let until = until.ok_or_else(|| CaError::NoMember(id.to_string()))?;
-        let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
-        let row = RevocationRecord { at_ms: now.0, until_ms: until.0, reason };
-        write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
-        write.open_table(CHECK_INS)?.remove(&id.0[..])?;
-        let list = self.sign_list(&self.authority(), &write, now)?;
-        let suffix =
-            if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
-        log(&write, now, "revoke", &format!("{id}{suffix}"), OPERATOR)?;
-        write.commit()?;
-        Ok(list)
+        let set = if is_revoked(&write, id)? {
+            self.revocations()?
+        } else {
+            let until = match self.usable_until(&write, id, now)? {
+                Some(until) => until,
+                None if allow_unknown => {
+                    let grant = Grant::default();
+                    now + self.lifetime(&grant)?.max(MEMBER_VALIDITY) + self.grace(&grant)?
+                }
+                None => return Err(CaError::NoMember(id.to_string())),
+            };
+            let reason: String =
+                reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+            let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+            insert(&write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
+            log(&write, now, "revoke", &format!("{id}{suffix}"), OPERATOR)?;
+            let set = self.sign_lists(&self.authority(), &write, now)?;
+            write.commit()?;
+            set
+        };
+        let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
+        list.cloned().ok_or(CaError::Damaged("lists"))
     }
 
-    /// Returns the latest revocation list, or `None` if no list has been issued yet.
+    /// Merges a list that a member has returned, because this CA signed it after the backup from
+    /// which it was restored. Returns `false` if the current root did not sign the list.
+    pub(super) fn merge(&self, bytes: &[u8], from: &str, now: Wall) -> Result<bool, CaError> {
+        let root = self.root();
+        let Ok(list) = Revocations::parse(bytes, &root.params) else { return Ok(false) };
+        if !self.revocations()?.needs(&list, now, root.params.max_clock_skew()) {
+            return Ok(true);
+        }
+        if !list.signed().verify(&RingVerifier, &root.key) {
+            return Ok(false);
+        }
+        let write = self.begin()?;
+        for RevocationEntry { id, until } in list.entries() {
+            let known = write
+                .open_table(REVOKED)?
+                .get(&id.0[..])?
+                .map(|row| RevocationRecord::decode(row.value()));
+            let mut row = match known.transpose()? {
+                Some(row) => row,
+                None => {
+                    log(&write, now, "recover", &format!("{id} is revoked"), from)?;
+                    RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
+                }
+            };
+            row.until_ms = row.until_ms.max(until.0);
+            insert(&write, &id, &row)?;
+        }
+        // The restored CA may have renewed a revoked member in the meantime.
+        for entry in write.open_table(ISSUED)?.iter()? {
+            let issued = CertificateRecord::decode(entry?.1.value())?;
+            let id = issued.id()?;
+            let Some(listed) = list.until(&id) else { continue };
+            let until = issued.not_after()? + self.grace(&issued.grant)?;
+            let row = write
+                .open_table(REVOKED)?
+                .get(&id.0[..])?
+                .map(|row| RevocationRecord::decode(row.value()));
+            if let Some(row) = row.transpose()?.filter(|_| until > listed) {
+                insert(
+                    &write,
+                    &id,
+                    &RevocationRecord { until_ms: row.until_ms.max(until.0), ..row },
+                )?;
+            }
+        }
+        write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
+        self.sign_lists(&self.authority(), &write, now)?;
+        write.commit()?;
+        Ok(true)
+    }
+
+    /// Returns the revocation lists that the CA currently distributes.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
-    pub fn revocations(&self) -> Result<Option<Revocations>, CaError> {
-        let Some(bytes) = read_meta(&self.db, "revocations")? else { return Ok(None) };
-        let list = Revocations::parse(&bytes, &self.root().params);
-        list.map(Some).map_err(|_| CaError::Damaged("revocations"))
+    pub fn revocations(&self) -> Result<RevocationSet, CaError> {
+        match self.db.begin_read()?.open_table(LISTS) {
+            Ok(table) => self.load_lists(&table),
+            Err(redb::TableError::TableDoesNotExist(_)) => Ok(RevocationSet::default()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn load_lists(
+        &self,
+        table: &impl ReadableTable<(u64, &'static [u8]), &'static [u8]>,
+    ) -> Result<RevocationSet, CaError> {
+        let (params, mut set) = (self.root().params, RevocationSet::default());
+        for entry in table.iter()? {
+            let list = Revocations::parse(entry?.1.value(), &params);
+            let list = list.map_err(|_| CaError::Damaged("lists"))?;
+            // Lists were dropped when the set was saved, so no entry needs to end now.
+            set.insert(Arc::new(list), Wall(0), params.max_clock_skew());
+        }
+        Ok(set)
     }
 
     /// Looks up a member by its full ID or by an ID prefix (at least four characters, with or
@@ -123,34 +195,39 @@ impl Ca {
         }
     }
 
-    /// Returns the latest expiry among a member's certificates, or `None` if it never had one.
-    /// Scans all certificates, which is acceptable because revocations are rare.
-    fn latest_expiry(
+    /// Returns the time until which a member could use or renew a certificate, assuming that it has
+    /// just been renewed. Returns `None` if the member is unknown.
+    fn usable_until(
         &self,
         write: &WriteTransaction,
         id: &MemberId,
+        now: Wall,
     ) -> Result<Option<Wall>, CaError> {
-        let issued = write.open_table(ISSUED)?;
-        let mut last = None;
-        for entry in issued.iter()? {
-            let row = CertificateRecord::decode(entry?.1.value())?;
-            if row.id()? == *id {
-                last = last.max(Some(self.effective_expiry(&row.der()?)?));
-            }
-        }
-        Ok(last)
+        records_of(write, id)?.iter().try_fold(None, |latest: Option<Wall>, issued| {
+            let not_after = issued.not_after()?.max(now + self.lifetime(&issued.grant)?);
+            Ok(latest.max(Some(not_after + self.grace(&issued.grant)?)))
+        })
     }
 
-    /// Signs and stores the revocation list. During a root rotation, the list also contains the new
-    /// root.
-    pub(super) fn sign_list(
+    /// Signs and stores a new revocation list, or several if the entries do not fit. Full lists are
+    /// kept, so that members need not fetch them again, unless `authority` has a new key. After a
+    /// change of the root, the lists also contain that root.
+    pub(super) fn sign_lists(
         &self,
         authority: &Authority,
         write: &WriteTransaction,
         now: Wall,
-    ) -> Result<Revocations, CaError> {
+    ) -> Result<RevocationSet, CaError> {
         let root = authority.root();
-        let max_clock_skew = root.params.max_clock_skew();
+        let skew = root.params.max_clock_skew();
+        let mut table = write.open_table(LISTS)?;
+        let mut set = self.load_lists(&table)?;
+        // The time makes the numbers increase across a restore.
+        let first = now.0.max(set.sequence().saturating_add(1));
+        if root.key != self.root().key {
+            set = RevocationSet::default();
+        }
+        let full: Vec<_> = set.lists().filter(|list| list.entries().len() == REVOKED_MAX).collect();
         let mut entries = Vec::new();
         for entry in write.open_table(REVOKED)?.iter()? {
             let (id, row) = entry?;
@@ -158,22 +235,29 @@ impl Ca {
                 id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?,
             );
             let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
-            // Keep the entry until the certificate has expired for every member, allowing for clock
-            // skew.
-            if until + max_clock_skew * 2 >= now {
+            // Keep the entry until it has ended for every member, allowing for clock skew.
+            if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
                 entries.push(RevocationEntry { id, until });
             }
         }
-        let last = self.revocations()?.map_or(0, |list| list.sequence());
-        let sequence = now.0.max(last.saturating_add(1));
-        let is_rotating =
-            root.former().is_some_and(|former| former.until + max_clock_skew * 2 >= now);
-        let succession = if is_rotating { root.bundle() } else { Vec::new() };
-        let fields = RevocationFields { sequence, entries, succession };
-        let list = fields.sign(&root.params, &mut authority.key().clone());
-        let list = list.ok_or(CaError::TooManyRevoked)?;
-        write.open_table(META)?.insert("revocations", list.signed().bytes())?;
-        Ok(list)
+        let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
+        let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
+        let succession = if is_rotating || is_reissued { root.bundle() } else { Vec::new() };
+        let pages = entries.chunks(REVOKED_MAX).chain(entries.is_empty().then_some(&[][..]));
+        for (sequence, page) in (first..).zip(pages) {
+            let fields = RevocationFields {
+                sequence,
+                entries: page.to_vec(),
+                succession: succession.clone(),
+            };
+            let list = fields.sign(&root.params, &mut authority.key().clone());
+            set.insert(Arc::new(list.ok_or(CaError::Damaged("root"))?), now, skew);
+        }
+        table.retain(|(_, hash), _| set.lists().any(|list| list.hash() == hash))?;
+        for list in set.lists().filter(|list| list.sequence() >= first) {
+            table.insert((list.sequence(), &list.hash()[..]), list.signed().bytes())?;
+        }
+        Ok(set)
     }
 
     /// Returns `true` if the member was ever revoked.
@@ -190,6 +274,28 @@ pub(super) fn is_revoked(write: &WriteTransaction, id: &MemberId) -> Result<bool
     Ok(write.open_table(REVOKED)?.get(&id.0[..])?.is_some())
 }
 
+fn insert(write: &WriteTransaction, id: &MemberId, row: &RevocationRecord) -> Result<(), CaError> {
+    write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
+    write.open_table(CHECK_INS)?.remove(&id.0[..])?;
+    Ok(())
+}
+
+/// Returns the records of a member's certificates. Scans all of them, which is acceptable for rare
+/// operations.
+pub(super) fn records_of(
+    write: &WriteTransaction,
+    id: &MemberId,
+) -> Result<Vec<CertificateRecord>, CaError> {
+    let mut found = Vec::new();
+    for entry in write.open_table(ISSUED)?.iter()? {
+        let row = CertificateRecord::decode(entry?.1.value())?;
+        if row.id()? == *id {
+            found.push(row);
+        }
+    }
+    Ok(found)
+}
+
 /// PEM label of a revocation list.
 const LABEL: &str = "IFRIT REVOCATIONS";
 
@@ -198,13 +304,19 @@ pub fn list_to_pem(list: &Revocations) -> String {
     pem(LABEL, list.signed().bytes())
 }
 
-/// Extracts a signed revocation list from PEM without verifying it. Returns `None` if `text`
-/// contains no list.
-pub fn list_from_pem(text: &str) -> Option<Vec<u8>> {
-    let body = text.split_once(&format!("-----BEGIN {LABEL}-----"))?.1;
-    let body = body.split_once(&format!("-----END {LABEL}-----"))?.0;
-    let body: String = body.split_whitespace().collect();
-    BASE64.decode(body.as_bytes()).ok()
+/// Extracts the signed revocation lists from PEM without verifying them. Returns `None` if `text`
+/// contains no list, or a damaged one.
+pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
+    let (begin, end) = (format!("-----BEGIN {LABEL}-----"), format!("-----END {LABEL}-----"));
+    let decode = |block: &str| {
+        let body: String = block.split_once(&end)?.0.split_whitespace().collect();
+        BASE64.decode(body.as_bytes()).ok()
+    };
+    text.split(&begin)
+        .skip(1)
+        .map(decode)
+        .collect::<Option<Vec<_>>>()
+        .filter(|lists| !lists.is_empty())
 }
 
 #[cfg(test)]
@@ -227,10 +339,10 @@ mod tests {
             .expect("list is within the size limit");
         let text =
             format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));
-        assert_eq!(list_from_pem(&text).as_deref(), Some(list.signed().bytes()));
-        assert_eq!(list_from_pem(&text.replace("REVOCATIONS", "CERTIFICATE")), None);
+        assert_eq!(lists_from_pem(&text.repeat(2)), Some(vec![list.signed().bytes().to_vec(); 2]));
+        assert_eq!(lists_from_pem(&text.replace("REVOCATIONS", "CERTIFICATE")), None);
         assert_eq!(
-            list_from_pem("-----BEGIN IFRIT REVOCATIONS-----\n!\n-----END IFRIT REVOCATIONS-----"),
+            lists_from_pem("-----BEGIN IFRIT REVOCATIONS-----\n!\n-----END IFRIT REVOCATIONS-----"),
             None
         );
     }

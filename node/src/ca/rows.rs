@@ -1,10 +1,13 @@
 //! Database records. They are stored as JSON so that newer versions can read records written by
 //! older ones.
 
-use super::error::CaError;
+use super::error::{CaError, Refusal};
 use crate::limits::FIRST_CHECK_IN_DELAY_MAX;
 use data_encoding::BASE64;
-use ifrit_core::{MemberId, Wall};
+use ifrit_core::{
+    MemberId, Wall,
+    certificate::{Grant, expiry_of},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{net::SocketAddr, time::Duration};
 
@@ -29,6 +32,20 @@ pub(super) struct InviteRecord {
     pub(super) created_ms: u64,
     #[serde(default)]
     pub(super) withdrawn: bool,
+    #[serde(default)]
+    pub(super) grant: Grant,
+}
+
+impl InviteRecord {
+    /// Checks that the invite can admit another member.
+    pub(super) fn check(&self, now: Wall) -> Result<(), Refusal> {
+        match self {
+            Self { withdrawn: true, .. } => Err(Refusal::WithdrawnInvite),
+            Self { expires_ms, .. } if *expires_ms < now.0 => Err(Refusal::ExpiredInvite),
+            Self { left: 0, .. } => Err(Refusal::UsedUpInvite),
+            Self { .. } => Ok(()),
+        }
+    }
 }
 
 impl Row for InviteRecord {
@@ -40,8 +57,10 @@ impl Row for InviteRecord {
 pub(super) struct CertificateRecord {
     id: String,
     pub(super) at_ms: u64,
-    /// ID of the invite, or `None` if the operator issued the certificate.
+    /// ID of the invite, or `None` if the operator issued the certificate or its record was lost.
     pub(super) invite: Option<String>,
+    #[serde(default)]
+    pub(super) grant: Grant,
     der: String,
 }
 
@@ -50,12 +69,23 @@ impl Row for CertificateRecord {
 }
 
 impl CertificateRecord {
-    pub(super) fn new(id: MemberId, at: Wall, invite: Option<String>, der: &[u8]) -> Self {
-        Self { id: id.to_string(), at_ms: at.0, invite, der: BASE64.encode(der) }
+    pub(super) fn new(
+        id: MemberId,
+        at: Wall,
+        invite: Option<String>,
+        grant: Grant,
+        der: &[u8],
+    ) -> Self {
+        Self { id: id.to_string(), at_ms: at.0, invite, grant, der: BASE64.encode(der) }
     }
 
     pub(super) fn id(&self) -> Result<MemberId, CaError> {
         self.id.parse().map_err(|_| CaError::Damaged(Self::NAME))
+    }
+
+    /// Returns the expiry time in the certificate, regardless of any root rotation.
+    pub(super) fn not_after(&self) -> Result<Wall, CaError> {
+        expiry_of(&self.der()?).map_err(|_| CaError::Damaged(Self::NAME))
     }
 
     pub(super) fn der(&self) -> Result<Vec<u8>, CaError> {
@@ -94,11 +124,19 @@ impl CheckInRecord {
     }
 }
 
+/// The bundles of earlier roots.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Lineage(pub(super) Vec<Vec<u8>>);
+
+impl Row for Lineage {
+    const NAME: &'static str = "lineage";
+}
+
 /// A revoked member.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RevocationRecord {
     pub(super) at_ms: u64,
-    /// Expiry time of the member's last certificate.
+    /// Time until which the member's last certificate could be used or renewed.
     pub(super) until_ms: u64,
     pub(super) reason: String,
 }

@@ -4,7 +4,7 @@
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
 use super::{
-    Ca,
+    Ca, DATABASE_FILE,
     error::CaError,
     http::{self, TimedStream},
     service::Service,
@@ -18,10 +18,11 @@ use crate::{
         log_throttle::LogThrottle,
     },
     pki::authority::Authority,
+    store::check_trusted,
     types::addr::dialable,
 };
 use futures_channel::oneshot;
-use ifrit_core::{MemberId, Mono, Now, Wall, params::NetworkSpec};
+use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
 use rustls::{ServerConfig, ServerConnection};
 use std::{
     io::{self, Read, Write},
@@ -198,6 +199,7 @@ impl Builder {
 
 /// Opens or creates the CA. Retries while another process has it open.
 fn open(dir: &Path, network: Option<&NetworkSpec>) -> Result<Ca, CaError> {
+    check_trusted(dir, &[DATABASE_FILE])?;
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
         match (Ca::open(dir), network) {
@@ -272,10 +274,34 @@ impl Server {
     /// # Cancel safety
     /// If cancelled, an invite may be created whose secret nobody knows.
     pub async fn invite_many(&self, uses: u32, lifetime: Duration) -> Result<String, CaError> {
+        self.invite_with(uses, lifetime, Grant::default()).await
+    }
+
+    /// Like [`Server::invite_many`], but the certificates attest a name and roles, or are ephemeral.
+    ///
+    /// ```no_run
+    /// # async fn run(ca: ifrit_node::ca::Server) -> Result<(), ifrit_node::ca::CaError> {
+    /// let grant = ifrit_node::ca::Grant::default().with_role("web").ephemeral();
+    /// let invite = ca.invite_with(100, std::time::Duration::from_secs(3600), grant).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the grant is invalid, or has a name that is in use or would be shared.
+    ///
+    /// # Cancel safety
+    /// If cancelled, an invite may be created whose secret nobody knows.
+    pub async fn invite_with(
+        &self,
+        uses: u32,
+        lifetime: Duration,
+        grant: Grant,
+    ) -> Result<String, CaError> {
         let shared = self.shared.clone();
-        let invite =
-            unblock(move || shared.service.ca().invite(&shared.address, uses, lifetime, wall()))
-                .await?;
+        let invite = move || {
+            shared.service.ca().invite_with(&shared.address, uses, lifetime, &grant, wall())
+        };
+        let invite = unblock(invite).await?;
         Ok(invite.to_string())
     }
 
@@ -339,7 +365,12 @@ impl Shared {
         {
             return Ok(config.clone());
         }
-        let config = Arc::new(server_config(&authority)?);
+        let lineage = self
+            .service
+            .ca()
+            .lineage()
+            .map_err(|error| rustls::Error::General(error.to_string()))?;
+        let config = Arc::new(server_config(&authority, &lineage)?);
         *tls = Some((authority, config.clone()));
         Ok(config)
     }

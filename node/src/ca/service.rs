@@ -1,28 +1,39 @@
 //! The CA's HTTP service, implemented as a plain function that any server can host.
 
-use super::{Ca, Enrolled, Refusal, invites::secret_hash, reach};
+use super::{
+    Ca, Enrolled, Refusal,
+    caller::{Applicant, Caller},
+    reach,
+};
 use crate::{
     enrol::protocol::{
         Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code,
-        ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH, RenewRequest,
+        ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest,
+        ReturnRequest,
     },
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
     pki::{authority::CsrError, invite::parse_base32},
+    proto::list_id,
     types::addr::host_of,
 };
-use ifrit_core::Now;
+use ifrit_core::{Now, crypto::PublicKey, limits::LISTS_ADVERTISED_MAX};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-/// Maximum size of a request body. Members send about 700 bytes. A server need not read beyond this
-/// limit.
-pub const BODY_MAX: usize = 8 * 1024;
-/// Maximum burst of unproductive requests from one source. High enough for a user who tries a few
-/// wrong invites. Requests that enrol a new member do not count, since each consumes an invite.
+/// Maximum size of a request body. Members usually send about 1.5 kB, but a full revocation list takes
+/// 60 kB. A server need not read beyond this limit.
+pub const BODY_MAX: usize = 64 * 1024;
+
+/// Maximum number of revocation lists in a response. Members obtain the others from their peers, or
+/// with their next check-in.
+const LISTS_MAX: usize = 4;
+/// Maximum burst of requests from one key, and of unauthenticated requests from one source. High
+/// enough for a user who tries a few wrong invites.
 pub const BURST: u32 = 20;
 /// Interval at which one more request is allowed once [`BURST`] is exhausted.
 pub const REFILL: Duration = Duration::from_secs(1);
@@ -36,7 +47,7 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew` and `/v1/call`. Can be shared between
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be shared between
 /// connections.
 #[derive(Debug)]
 pub struct Service {
@@ -46,8 +57,8 @@ pub struct Service {
     is_probing: bool,
     /// Rate limiter keyed by host, regardless of how many addresses the host has.
     sources: Mutex<KeyedRateLimiter<IpAddr>>,
-    /// Rate limiter keyed by member or invite.
-    known: Mutex<KeyedRateLimiter<[u8; 32]>>,
+    /// Rate limiter keyed by the public key of a member or invite holder.
+    known: Mutex<KeyedRateLimiter<[u8; 65]>>,
 }
 
 impl Service {
@@ -85,10 +96,10 @@ impl Service {
 
     /// Handles one request. Blocks on disk I/O for a few milliseconds.
     ///
-    /// Each source may send [`BURST`] unproductive requests, and then one per [`REFILL`].
-    /// Successful enrolments and on-schedule check-ins do not count. Members and holders of a valid
-    /// invite have a separate quota, so that other clients behind the same address cannot lock them
-    /// out.
+    /// Every authenticated request is charged to its key before it takes the database's write lock.
+    /// Each key may send [`BURST`] requests, and then one per [`REFILL`]. All other requests are
+    /// charged to their source in the same way, so they cannot lock out members behind the same
+    /// address.
     pub fn handle(
         &self,
         now: Now,
@@ -97,53 +108,16 @@ impl Service {
         path: &str,
         body: &[u8],
     ) -> Response {
-        let host = host_of(source);
-        // A rate-limited client is authenticated both here and in `dispatch`, which is still
-        // cheaper than the TLS handshake.
-        let known = match lock(&self.sources).admits(&host, now.mono) {
-            true => None,
-            false => match self.identify_client(now, path, body) {
-                Some(known) if lock(&self.known).admits(&known, now.mono) => Some(known),
-                _ => {
-                    return error_response(
-                        429,
-                        Code::TooMany,
-                        "too many requests: try again later",
-                    );
-                }
-            },
+        let result = match self.authenticate(now, method, path, body) {
+            Ok(request) if charge(&self.known, request.key().0, now) => {
+                self.execute(now, source, request)
+            }
+            Err(response) if charge(&self.sources, host_of(source), now) => return response,
+            Ok(_) | Err(_) => {
+                return error_response(429, Code::TooMany, "too many requests: try again later");
+            }
         };
-        let result = self.dispatch(now, source, method, path, body);
-        let (response, is_productive) = result.unwrap_or_else(|refusal| (refusal, false));
-        match known {
-            _ if is_productive => {}
-            Some(known) => lock(&self.known).charge(known, now.mono),
-            None => lock(&self.sources).charge(host, now.mono),
-        }
-        response
-    }
-
-    /// Returns the client's rate limit key: its member ID if it authenticates as a member, or the
-    /// hash of its invite.
-    fn identify_client(&self, now: Now, path: &str, body: &[u8]) -> Option<[u8; 32]> {
-        if body.len() > BODY_MAX {
-            return None;
-        }
-        let (certificate, csr) = match path {
-            ENROL_PATH => {
-                let secret = parse::<EnrolRequest>(body).ok()?.secret;
-                let invite = secret_hash(&parse_base32(&secret)?);
-                return self.ca.has_invite(&invite).ok()?.then_some(invite);
-            }
-            RENEW_PATH => {
-                parse::<RenewRequest>(body).map(|renew| (renew.certificate, renew.csr)).ok()?
-            }
-            CHECK_IN_PATH => {
-                parse::<CheckInRequest>(body).map(|req| (req.certificate, req.csr)).ok()?
-            }
-            _ => return None,
-        };
-        self.ca.authenticate(&certificate.0, &csr.0, now.wall).ok().map(|verified| verified.id.0)
+        result.unwrap_or_else(|refusal| refusal_response(&refusal))
     }
 
     /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be
@@ -152,61 +126,85 @@ impl Service {
         error_response(413, Code::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
     }
 
-    fn dispatch(
+    /// Parses a request and identifies its sender, without taking the write lock.
+    fn authenticate(
         &self,
         now: Now,
-        source: IpAddr,
         method: &str,
         path: &str,
         body: &[u8],
-    ) -> Result<(Response, bool), Response> {
+    ) -> Result<Request, Response> {
         if body.len() > BODY_MAX {
             return Err(Self::too_large());
         }
-        let enrolled = match (method, path) {
+        let caller = |certificate: &Bytes, csr: &Bytes| {
+            self.ca
+                .authenticate(&certificate.0, &csr.0, now.wall)
+                .map_err(|refusal| refusal_response(&refusal))
+        };
+        match (method, path) {
             ("POST", ENROL_PATH) => {
-                let EnrolRequest { secret, csr, addr } = parse(body)?;
+                let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
                 let secret = parse_base32(&secret).ok_or_else(|| {
                     error_response(400, Code::Malformed, "`secret` is not a valid invite secret")
                 })?;
                 addr.as_ref().map_or(Ok(()), validate_addr)?;
-                self.ca.enrol(&secret, &csr.0, addr, &format_source(source), now.wall)
+                let previous = previous.as_ref().map(|der| &der.0[..]);
+                let applicant = self.ca.screen(&secret, &csr.0, previous, now.wall);
+                Ok(Request::Enrol(applicant.map_err(|refusal| refusal_response(&refusal))?, addr))
             }
             ("POST", RENEW_PATH) => {
                 let RenewRequest { certificate, csr } = parse(body)?;
-                self.ca.renew(&certificate.0, &csr.0, &format_source(source), now.wall)
+                Ok(Request::Renew(caller(&certificate, &csr)?))
             }
             ("POST", CHECK_IN_PATH) => {
                 let request: CheckInRequest = parse(body)?;
                 request.addr.as_ref().map_or(Ok(()), validate_addr)?;
-                return self
-                    .check_in(now, source, &request)
-                    .map_err(|refusal| refusal_response(&refusal));
+                Ok(Request::CheckIn(caller(&request.certificate, &request.csr)?, request))
             }
-            (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH) => {
-                return Err(error_response(405, Code::NotFound, "method not allowed: use POST"));
+            ("POST", RETURN_PATH) => {
+                let ReturnRequest { certificate, csr, list } = parse(body)?;
+                Ok(Request::Return(caller(&certificate, &csr)?, list.0))
+            }
+            (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH | RETURN_PATH) => {
+                Err(error_response(405, Code::NotFound, "method not allowed: use POST"))
             }
             _ => {
-                let paths =
-                    format!("unknown path: expected {ENROL_PATH}, {RENEW_PATH} or {CHECK_IN_PATH}");
-                return Err(error_response(404, Code::NotFound, &paths));
+                let paths = [ENROL_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH].join(", ");
+                Err(error_response(404, Code::NotFound, &format!("unknown path: expected {paths}")))
             }
-        };
-        let enrolled = enrolled.map_err(|refusal| refusal_response(&refusal))?;
-        let is_new = !enrolled.is_duplicate;
-        Ok((self.certificate_response(now, enrolled), is_new))
+        }
+    }
+
+    fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
+        let from = format_source(source);
+        Ok(match request {
+            Request::Enrol(applicant, addr) => {
+                self.certificate_response(now, self.ca.admit(&applicant, addr, &from, now.wall)?)
+            }
+            Request::Renew(caller) => {
+                self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
+            }
+            Request::CheckIn(caller, request) => self.check_in(now, source, &caller, request)?,
+            Request::Return(_, list) => match self.ca.merge(&list, &from, now.wall)? {
+                true => json(200, &serde_json::json!({})),
+                false => {
+                    error_response(400, Code::Malformed, "`list` is not signed by the current root")
+                }
+            },
+        })
     }
 
     fn check_in(
         &self,
         now: Now,
         source: IpAddr,
-        check_in: &CheckInRequest,
-    ) -> Result<(Response, bool), Refusal> {
-        let CheckInRequest { certificate, csr, addr, again_s } = check_in;
-        let interval = Duration::from_secs(*again_s);
+        caller: &Caller,
+        request: CheckInRequest,
+    ) -> Result<Response, Refusal> {
+        let CheckInRequest { addr, again_s, held, root, .. } = request;
         let (contacts, is_early) =
-            match self.ca.check_in(&certificate.0, &csr.0, *addr, interval, now.wall) {
+            match self.ca.check_in_for(caller, addr, Duration::from_secs(again_s), now.wall) {
                 Ok((mut contacts, is_early)) => {
                     contacts.addrs.truncate(self.contacts);
                     (Some(contacts), is_early)
@@ -215,13 +213,28 @@ impl Service {
                 Err(Refusal::Revoked) => (None, true),
                 Err(refusal) => return Err(refusal),
             };
-        let list = self.ca.revocations()?.map(|list| Bytes(list.signed().bytes().to_vec()));
+        let mut roots = Vec::new();
+        if let Some(Bytes(root)) = root.filter(|root| root.0 != self.ca.root().der()) {
+            self.ca.recover_root(&root, &format_source(source), now.wall)?;
+            roots
+                .extend(self.ca.lineage()?.into_iter().chain([self.ca.root().bundle()]).map(Bytes));
+        }
+        let (revocations, theirs) = (self.ca.revocations()?, BTreeSet::from_iter(held));
+        let mut missing: Vec<_> =
+            revocations.lists().filter(|list| !theirs.contains(&list_id(list))).collect();
+        missing.sort_by_key(|list| !list.contains(&caller.id));
+        let lists = missing
+            .iter()
+            .take(LISTS_MAX)
+            .map(|list| Bytes(list.signed().bytes().to_vec()))
+            .collect();
+        let held = revocations.lists().take(LISTS_ADVERTISED_MAX).map(list_id).collect();
         // Do not probe on early check-ins, which could be used to flood the address.
-        let probed = if self.is_probing && !is_early { *addr } else { None };
+        let probed = if self.is_probing && !is_early { addr } else { None };
         let is_reached = probed.and_then(|addr| probe_member(addr, source));
-        Ok((
-            json(200, &CheckInResponse { list, contacts, source: Some(source), is_reached }),
-            !is_early,
+        Ok(json(
+            200,
+            &CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached },
         ))
     }
 
@@ -239,9 +252,32 @@ impl Service {
     }
 }
 
-fn lock<K>(limiter: &Mutex<KeyedRateLimiter<K>>) -> MutexGuard<'_, KeyedRateLimiter<K>> {
+/// An authenticated request.
+enum Request {
+    Enrol(Applicant, Option<SocketAddr>),
+    Renew(Caller),
+    CheckIn(Caller, CheckInRequest),
+    Return(Caller, Vec<u8>),
+}
+
+impl Request {
+    fn key(&self) -> PublicKey {
+        match self {
+            Self::Enrol(applicant, _) => applicant.key,
+            Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => caller.key,
+        }
+    }
+}
+
+/// Charges one request to `key`. Returns `false` if that would exceed its limit.
+fn charge<K: Ord>(limiter: &Mutex<KeyedRateLimiter<K>>, key: K, now: Now) -> bool {
     // Lock poisoning is harmless: at worst, a counter is off by one.
-    limiter.lock().unwrap_or_else(PoisonError::into_inner)
+    let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_admitted = limiter.admits(&key, now.mono);
+    if is_admitted {
+        limiter.charge(key, now.mono);
+    }
+    is_admitted
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Response> {

@@ -1,10 +1,11 @@
 //! TLS configuration for the CA server.
 
 use crate::pki::{
+    RingVerifier,
     authority::Authority,
     identity::{fill_random, generate_key, pkcs8},
 };
-use ifrit_core::crypto::Signer;
+use ifrit_core::{certificate::Root, crypto::Signer};
 use rustls::{ServerConfig, server::NoServerSessionStorage};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::sync::Arc;
@@ -17,7 +18,10 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Fails if rustls rejects the key or the certificates, which should never happen.
-pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustls::Error> {
+pub(super) fn server_config(
+    authority: &Authority,
+    lineage: &[Vec<u8>],
+) -> Result<ServerConfig, rustls::Error> {
     let key = generate_key();
     let root = authority.root();
     let mut serial = [0; 8];
@@ -32,7 +36,10 @@ pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustl
     );
     // Members that trust an earlier root follow the cross certificates. Other members ignore them.
     let mut chain = vec![CertificateDer::from(leaf), root.der().to_vec().into()];
-    for former in root.former().into_iter() {
+    let earlier =
+        lineage.iter().rev().filter_map(|bundle| Root::from_bundle(bundle, &RingVerifier).ok());
+    let roots: Vec<Root> = [root.clone()].into_iter().chain(earlier).collect();
+    for former in roots.iter().filter_map(Root::former) {
         chain.extend([former.cross(), former.root.der()].map(|der| der.to_vec().into()));
     }
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8(&key)));

@@ -127,7 +127,7 @@ pub enum StartError {
     Store(#[from] StoreError),
     /// Enrolment failed.
     #[error(transparent)]
-    Enrol(#[from] EnrolError),
+    Enrol(EnrolError),
     /// The root certificate does not belong to an open network.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -158,6 +158,19 @@ pub enum StartError {
     /// The runtime is not running, or is shutting down.
     #[error("the async runtime is not running: call start() from within the runtime")]
     NoRuntime,
+}
+
+impl From<EnrolError> for StartError {
+    fn from(error: EnrolError) -> Self {
+        use IdentityError::{Expired, NotYetValid};
+        match error {
+            EnrolError::Store(StoreError::Identity(
+                error @ (Expired { .. } | NotYetValid { .. }),
+            )) => Self::Identity(error),
+            EnrolError::Store(error) => Self::Store(error),
+            error => Self::Enrol(error),
+        }
+    }
 }
 
 impl StartError {

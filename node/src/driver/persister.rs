@@ -13,21 +13,25 @@ use std::{mem, time::Duration};
 /// Delay before retrying a failed save. Epochs are reserved minutes in advance, so a full disk does
 /// not stop the member immediately.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Number of consecutive failures per log line, which amounts to one line per minute.
-const FAILURES_PER_LOG: u64 = 12;
+/// Minimum interval between log lines about failed saves.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Number of kinds of [`Save`].
+const KINDS: usize = 6;
+const ROOT: usize = 1;
+const CERTIFICATE: usize = 2;
 
 /// Queue of pending saves. Without a store, every save is confirmed immediately.
 pub(crate) struct Persister {
     store: StoreState,
-    ceiling: Option<SaveRequest>,
-    records: Option<SaveRequest>,
-    root: Option<SaveRequest>,
-    certificate: Option<SaveRequest>,
-    wills: Option<SaveRequest>,
-    delivered: Option<SaveRequest>,
+    /// The pending save of each kind; see [`slot`].
+    pending: [Option<SaveRequest>; KINDS],
+    /// Kinds that have failed and wait for `retry_at`. One unwritable file must not block the others.
+    failed: [bool; KINDS],
     retry_at: Option<Mono>,
     /// Number of failures since the last successful save.
     failures: u64,
+    logged: Option<Mono>,
 }
 
 enum StoreState {
@@ -42,17 +46,13 @@ enum StoreState {
 impl Persister {
     pub(crate) fn new(store: Option<Store>) -> Self {
         let store = store.map_or(StoreState::None, |store| StoreState::Idle(Box::new(store)));
-        let (ceiling, records, root, certificate, wills) = (None, None, None, None, None);
         Self {
             store,
-            ceiling,
-            records,
-            root,
-            certificate,
-            wills,
-            delivered: None,
+            pending: Default::default(),
+            failed: [false; KINDS],
             retry_at: None,
             failures: 0,
+            logged: None,
         }
     }
 
@@ -70,9 +70,7 @@ impl Persister {
                 self.enqueue(SaveRequest { seqs: Vec::from_iter(seq), data })
             }
         }
-        if self.retry_at.is_none() {
-            self.start(tasks);
-        }
+        self.start(tasks);
         None
     }
 
@@ -90,16 +88,23 @@ impl Persister {
         };
         self.store = StoreState::Idle(store);
         if let Err(error) = result {
-            if self.failures.is_multiple_of(FAILURES_PER_LOG) {
+            if self.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
+                self.logged = Some(now);
                 let tries = self.failures + 1;
                 tracing::error!(%error, tries, "failed to save state, retrying every {RETRY_DELAY:?}; the member keeps running");
             }
             self.failures += 1;
+            self.failed[slot(&request.data)] = true;
             self.requeue(request);
-            self.retry_at = Some(now + RETRY_DELAY);
+            self.retry_at.get_or_insert(now + RETRY_DELAY);
+            self.start(tasks);
             return Vec::new();
         }
-        if mem::take(&mut self.failures) > 0 {
+        if self.retry_at.is_none()
+            && self.pending.iter().all(Option::is_none)
+            && mem::take(&mut self.failures) > 0
+        {
+            self.logged = None;
             tracing::warn!("state saved after earlier failures");
         }
         self.start(tasks);
@@ -114,6 +119,7 @@ impl Persister {
     pub(crate) fn retry<R: Runtime>(&mut self, tasks: &Tasks<R>, now: Mono) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
+            self.failed = [false; KINDS];
             self.start(tasks);
         }
     }
@@ -125,7 +131,7 @@ impl Persister {
 
     /// Queues a save, superseding any pending save of the same kind.
     fn enqueue(&mut self, mut newer: SaveRequest) {
-        let slot = self.slot(&newer.data);
+        let slot = &mut self.pending[slot(&newer.data)];
         if let Some(older) = slot.take() {
             newer.supersede(older);
         }
@@ -134,33 +140,24 @@ impl Persister {
 
     /// Requeues a failed save, unless a newer save of the same kind is pending.
     fn requeue(&mut self, failed: SaveRequest) {
-        match self.slot(&failed.data) {
+        match &mut self.pending[slot(&failed.data)] {
             Some(newer) => newer.supersede(failed),
             empty => *empty = Some(failed),
         }
     }
 
-    fn slot(&mut self, data: &Save) -> &mut Option<SaveRequest> {
-        match data {
-            Save::EpochCeiling(_) => &mut self.ceiling,
-            Save::Records(_) => &mut self.records,
-            Save::Certificate(_) => &mut self.certificate,
-            Save::Root(_) => &mut self.root,
-            Save::Wills(_) => &mut self.wills,
-            Save::Delivered(_) => &mut self.delivered,
-        }
-    }
-
-    /// Starts the most urgent pending save. Epoch ceilings come first because notes are blocked on
-    /// them. A new root is saved before the certificate that it issued, which is unusable without
-    /// the root.
+    /// Starts the most urgent pending save. A certificate is unusable without its root, so it waits
+    /// until that is saved.
     fn start<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         if !matches!(self.store, StoreState::Idle(_)) {
             return;
         }
-        let Self { ceiling, root, certificate, wills, delivered, records, .. } = self;
-        let slots = [ceiling, root, certificate, wills, delivered, records];
-        let next = slots.into_iter().find_map(Option::take);
+        let is_due = |kind: &usize| {
+            self.pending[*kind].is_some()
+                && !self.failed[*kind]
+                && !(*kind == CERTIFICATE && self.failed[ROOT])
+        };
+        let next = (0..KINDS).find(is_due).and_then(|kind| self.pending[kind].take());
         let Some(request) = next else { return };
         let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else {
             return;
@@ -170,6 +167,18 @@ impl Persister {
             FinishedSave { store, request, result }
         };
         tasks.blocking(save, TaskResult::Saved);
+    }
+}
+
+/// Returns the index of a kind of save, in order of urgency. Notes wait for epoch ceilings.
+fn slot(data: &Save) -> usize {
+    match data {
+        Save::EpochCeiling(_) => 0,
+        Save::Root(_) => ROOT,
+        Save::Certificate(_) => CERTIFICATE,
+        Save::Wills(_) => 3,
+        Save::Delivered(_) => 4,
+        Save::Records(_) => 5,
     }
 }
 
@@ -258,6 +267,21 @@ mod tests {
         assert_eq!(persister.deadline(), None);
         drop(persister);
         assert_eq!(ceiling(&dir), 2_000);
+    }
+
+    #[test]
+    fn failing_save_does_not_block_other_kinds() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
+        persister.save(&tasks, Some(1), Save::Root(b"not a root".to_vec()));
+        persister.save(&tasks, Some(2), Save::Certificate(vec![1]));
+        persister.save(&tasks, Some(3), Save::Records(vec![1]));
+        let mut confirmed = Vec::new();
+        while let Ok(TaskResult::Saved(saved)) = done.try_recv() {
+            confirmed.extend(persister.on_saved(&tasks, Mono(0), saved));
+        }
+        assert_eq!(confirmed, [3], "only the certificate should wait for the root");
     }
 
     #[test]

@@ -4,7 +4,8 @@ use crate::{
     pki::{identity::IdentityError, invite::InviteError},
     store::StoreError,
 };
-use std::io;
+use ifrit_core::NetworkId;
+use std::{io, path::PathBuf, time::Duration};
 
 /// An enrolment error. The generated key remains in the directory, so if the response was lost,
 /// retrying with the same invite yields the same certificate.
@@ -39,6 +40,27 @@ pub enum EnrolError {
     /// A certificate is not valid according to the local clock.
     #[error("{0}")]
     Clock(String),
+    /// The directory holds a member of another network than the invite's.
+    #[error(
+        "{} holds a member of network {stored}, but the invite or root given is for network {given}: remove that \
+         setting to keep the member, or use a new directory to join the other network", dir.display()
+    )]
+    OtherNetwork {
+        /// The directory.
+        dir: PathBuf,
+        /// The network of the stored identity.
+        stored: NetworkId,
+        /// The id of the other network, in hex.
+        given: String,
+    },
+    /// The stored certificate has expired, and the CA could not be asked to renew it.
+    #[error("this member's certificate expired {} s ago, and renewing it failed: {cause}", ago.as_secs())]
+    Expired {
+        /// Time since the certificate expired.
+        ago: Duration,
+        /// The temporary error that prevented the renewal.
+        cause: Box<Self>,
+    },
     /// The CA never issued this invite, or has since deleted it.
     #[error("unknown invite (it may be too old or belong to another CA): request a new one")]
     UnknownInvite,
@@ -51,14 +73,17 @@ pub enum EnrolError {
     /// The operator has withdrawn the invite.
     #[error("the invite has been withdrawn: request a new one")]
     WithdrawnInvite,
-    /// This machine has sent too many invalid requests.
+    /// This machine or member has sent too many requests.
     #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
     RateLimited,
-    /// The certificate cannot be renewed, because it is not a member's current certificate.
+    /// The certificate cannot be renewed, because its grace period has ended or the CA does not know it.
     #[error(
-        "the certificate cannot be renewed (expired or not issued by this CA): enrol again with an invite"
+        "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite"
     )]
     NotRenewable,
+    /// The CA has an internal problem, such as a full disk.
+    #[error("the CA is currently unable to issue certificates: check its log")]
+    Unavailable,
     /// The CA has revoked this member.
     #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
     Revoked,
@@ -84,6 +109,9 @@ pub enum EnrolError {
 impl EnrolError {
     /// Returns `true` if the error is transient, so that retrying the same call may succeed.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::RateLimited)
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::RateLimited | Self::Unavailable | Self::Expired { .. }
+        )
     }
 }

@@ -3,8 +3,8 @@
 //! All functions in this module block on DNS, TCP and disk I/O, subject to a timeout. Drivers call
 //! them on blocking threads.
 //!
-//! The CA presents its root certificate in the TLS handshake. The root must match the fingerprint
-//! in the invite, and must have issued the service's certificate. No data, and in particular not
+//! The CA presents its root certificate in the TLS handshake. The root must be, or descend from,
+//! the one in the invite, and must have issued the service's certificate. No data, and in particular not
 //! the invite's secret, is sent until this check has passed.
 
 mod error;
@@ -12,6 +12,8 @@ mod https;
 mod open;
 pub(crate) mod protocol;
 mod proxy;
+mod requests;
+mod stored;
 #[cfg(all(test, feature = "ca"))]
 mod tests;
 
@@ -19,95 +21,84 @@ pub use self::{
     error::EnrolError,
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
     protocol::CHECK_IN_PATH,
+    requests::Enrolment,
+    stored::obtain_identity,
 };
 pub use crate::proto::CheckInOutcome;
 
-use self::protocol::{
-    Bytes, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH, EnrolRequest,
-    ErrorResponse, RENEW_PATH, RenewRequest,
-};
+use self::protocol::{Bytes, CheckInRequest, CheckInResponse, RETURN_PATH, ReturnRequest};
+use self::requests::{post_json, request_enrolment, request_renewal};
 use crate::{
-    limits::CONTACTS_MAX,
-    pki::{
-        authority::generate_csr,
-        identity::{Identity, IdentityError, generate_key},
-        invite::{Invite, base32},
-    },
-    proto::{CaOutcome, CaRequest, CaRequestKind, CaResponse, Contacts},
-    store::{Store, StoreError, load_existing_key, save_key},
+    pki::{authority::generate_csr, identity::Identity, invite::Invite},
+    proto::{CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse},
+    store::Store,
 };
-use ifrit_core::{
-    Wall,
-    crypto::{Hash, P256Signer},
-};
-use serde::{Serialize, de::DeserializeOwned};
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
-
-/// The result of an enrolment.
-#[derive(Clone, Debug)]
-pub struct Enrolment {
-    /// The member's identity.
-    pub identity: Identity,
-    /// Members to contact first.
-    pub contacts: Contacts,
-}
+use ifrit_core::{Wall, crypto::P256Signer};
+use serde::de::IgnoredAny;
+use std::{net::SocketAddr, time::Duration};
 
 impl CaRequest {
     /// Sends the request to the CA. Blocks on DNS and for up to [`CA_REQUEST_TIMEOUT`](crate::limits::CA_REQUEST_TIMEOUT) on the CA, so **call
     /// it on another thread**: a member whose event loop is blocked is reported down.
     pub fn perform(self) -> CaResponse {
-        let Self { ca, identity, kind, now } = self;
+        let Self { ca, identity, invite, kind, now } = self;
         let outcome = match kind {
-            CaRequestKind::Renew => renew(&ca, &identity, now)
-                .map(|renewed| CaOutcome::Renewed(Box::new(renewed.identity.certificate))),
-            CaRequestKind::CheckIn { addr, interval } => {
-                check_in(&ca, &identity, addr, interval, now).map(CaOutcome::CheckedIn)
+            CaRequestKind::Renew => renew_or_enrol(&ca, &identity, invite.as_deref(), now)
+                .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
+            CaRequestKind::CheckIn { addr, interval, held } => {
+                post_check_in(&ca, &identity, addr, interval.as_secs() + 1, held, now)
+                    .map(CaOutcome::CheckedIn)
             }
-            CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Left),
+            CaRequestKind::Return(list) => {
+                let (certificate, csr) = credentials(&identity);
+                let body = ReturnRequest { certificate, csr, list: Bytes(list) };
+                post_json(&ca, &identity.root.fingerprint, RETURN_PATH, &body, now)
+                    .map(|IgnoredAny| CaOutcome::Done)
+            }
+            CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Done),
         };
-        CaResponse { result: outcome.map_err(|error| error.to_string()), requested: Some(now) }
+        let failure = |error: EnrolError| CaFailure {
+            reason: error.to_string(),
+            is_refusal: !error.is_temporary(),
+        };
+        CaResponse { result: outcome.map_err(failure), requested: Some(now) }
     }
 }
 
-/// Enrols with `invite`, and saves the key, certificate, root and contacts in the store's
-/// directory.
-///
-/// `addrs` are the addresses at which peers will reach this member. The CA hands out the first
-/// address to members that enrol later.
+/// Renews a running member's certificate. If the CA no longer does that, enrols again with `invite`.
+fn renew_or_enrol(
+    ca: &str,
+    identity: &Identity,
+    invite: Option<&Invite>,
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let enrolment = match (renew(ca, identity, now), invite) {
+        (Err(EnrolError::NotRenewable), Some(invite)) => {
+            let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
+            request_enrolment(
+                &invite,
+                &identity.signer,
+                Some(identity.certificate.der()),
+                None,
+                now,
+            )
+        }
+        (result, _) => result,
+    };
+    Ok(enrolment?.identity)
+}
+
+/// Like [`obtain_identity`] with an invite.
 ///
 /// # Errors
-/// Returns an [`EnrolError`] on failure. The key remains in the directory and is reused by the next
-/// attempt.
+/// See [`obtain_identity`].
 pub fn enrol(
     invite: &str,
     store: &mut Store,
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let invite: Invite = invite.parse()?;
-    let key = load_or_generate_key(store)?;
-    let enrolment = request(&invite, &key, addrs.first().copied(), now)?;
-    let mut contacts = enrolment.contacts;
-    contacts.addrs.extend(invite.members.iter().filter(|member| !addrs.contains(member)));
-    let mut seen = BTreeSet::new();
-    contacts.addrs.retain(|contact| seen.insert(*contact));
-    store.save_contacts(contacts)?;
-    store.save_ca(&invite.ca)?;
-    enrolment.identity.save(store.dir()).map_err(StoreError::from)?;
-    Ok(enrolment.identity)
-}
-
-/// Loads the key left by an interrupted enrolment, or generates a new key and saves it before use.
-pub(crate) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
-    match load_existing_key(store.dir()) {
-        Ok(Some(key)) => return Ok(key),
-        // A damaged key is safe to replace, because no certificate has been issued for it yet.
-        Ok(None) | Err(IdentityError::Damaged { .. }) => {}
-        Err(error) => return Err(error.into()),
-    }
-    let key = generate_key();
-    save_key(&key, store.dir())?;
-    Ok(key)
+    obtain_identity(Some(invite), store, addrs, now)
 }
 
 /// Requests a certificate for `key` from the invite's CA. Writes nothing to disk.
@@ -121,8 +112,7 @@ pub fn request(
     addr: Option<SocketAddr>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let body = EnrolRequest { secret: base32(&invite.secret), csr: Bytes(generate_csr(key)), addr };
-    request_certificate(&invite.ca, &invite.fingerprint, ENROL_PATH, &body, key, now)
+    request_enrolment(invite, key, None, addr, now)
 }
 
 /// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14).
@@ -132,9 +122,7 @@ pub fn request(
 /// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid
 /// response.
 pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, EnrolError> {
-    let csr = Bytes(generate_csr(&identity.signer));
-    let body = RenewRequest { certificate: Bytes(identity.certificate.der().to_vec()), csr };
-    request_certificate(ca, &identity.root.fingerprint, RENEW_PATH, &body, &identity.signer, now)
+    request_renewal(ca, &identity.root, identity.certificate.der(), &identity.signer, now)
 }
 
 /// Checks in with the CA at `ca` (`host:port`), reporting that this member is running, is reachable
@@ -150,7 +138,7 @@ pub fn check_in(
     interval: Duration,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
-    post_check_in(ca, identity, addr, interval.as_secs() + 1, now)
+    post_check_in(ca, identity, addr, interval.as_secs() + 1, Vec::new(), now)
 }
 
 /// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
@@ -159,7 +147,7 @@ pub fn check_in(
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
-    post_check_in(ca, identity, None, 0, now).map(drop)
+    post_check_in(ca, identity, None, 0, Vec::new(), now).map(drop)
 }
 
 fn post_check_in(
@@ -167,78 +155,26 @@ fn post_check_in(
     identity: &Identity,
     addr: Option<SocketAddr>,
     again_s: u64,
+    held: Vec<String>,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
-    let certificate = Bytes(identity.certificate.der().to_vec());
-    let csr = Bytes(generate_csr(&identity.signer));
-    let body = CheckInRequest { certificate, csr, addr, again_s };
-    let CheckInResponse { list, contacts, source, is_reached } =
+    let ((certificate, csr), root) =
+        (credentials(identity), Some(Bytes(identity.root.der().to_vec())));
+    let body = CheckInRequest { certificate, csr, addr, again_s, held, root };
+    let CheckInResponse { lists, held, roots, contacts, source, is_reached } =
         post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
+    let unwrap = |all: Vec<Bytes>| all.into_iter().map(|bytes| bytes.0).collect();
     Ok(CheckInOutcome {
-        revocations: list.map(|list| list.0),
+        revocations: unwrap(lists),
+        roots: unwrap(roots),
+        held,
         contacts,
         source,
         is_reachable: is_reached,
     })
 }
 
-/// Returns the body of a successful response, or the error that the CA reported.
-fn success_body(ca: &str, (status, response): (u16, Vec<u8>)) -> Result<Vec<u8>, EnrolError> {
-    if status == 200 {
-        return Ok(response);
-    }
-    let what = format!("HTTP status {status}");
-    let malformed = |_| EnrolError::Malformed { ca: ca.to_owned(), what };
-    Err(error_from_response(serde_json::from_slice(&response).map_err(malformed)?))
-}
-
-fn post_json<T: DeserializeOwned>(
-    ca: &str,
-    fingerprint: &Hash,
-    path: &str,
-    body: &impl Serialize,
-    now: Wall,
-) -> Result<T, EnrolError> {
-    let body = serde_json::to_vec(body).expect("request types are always serialisable");
-    let response = success_body(ca, https::post(ca, fingerprint, path, &body, now)?)?;
-    let malformed = |error: serde_json::Error| EnrolError::Malformed {
-        ca: ca.to_owned(),
-        what: error.to_string(),
-    };
-    serde_json::from_slice(&response).map_err(malformed)
-}
-
-fn request_certificate(
-    ca: &str,
-    fingerprint: &Hash,
-    path: &str,
-    body: &impl Serialize,
-    key: &P256Signer,
-    now: Wall,
-) -> Result<Enrolment, EnrolError> {
-    let mut response: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
-    let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
-        .map_err(EnrolError::Identity)?;
-    // A successor of the pinned root also matches, because it is signed by the pinned root.
-    if !identity.root.matches_fingerprint(fingerprint) {
-        return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
-    }
-    identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;
-    response.contacts.addrs.truncate(CONTACTS_MAX);
-    Ok(Enrolment { identity, contacts: response.contacts })
-}
-
-fn error_from_response(response: ErrorResponse) -> EnrolError {
-    match response.error {
-        Code::UnknownInvite => EnrolError::UnknownInvite,
-        Code::ExpiredInvite => EnrolError::ExpiredInvite,
-        Code::UsedUpInvite => EnrolError::ExhaustedInvite,
-        Code::WithdrawnInvite => EnrolError::WithdrawnInvite,
-        Code::TooMany => EnrolError::RateLimited,
-        Code::NotRenewable => EnrolError::NotRenewable,
-        Code::Revoked => EnrolError::Revoked,
-        _ => EnrolError::Refused(
-            response.message.chars().take(200).filter(|c| !c.is_control()).collect(),
-        ),
-    }
+/// Returns the certificate and the proof of possession of its key.
+fn credentials(identity: &Identity) -> (Bytes, Bytes) {
+    (Bytes(identity.certificate.der().to_vec()), Bytes(generate_csr(&identity.signer)))
 }

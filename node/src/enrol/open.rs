@@ -1,6 +1,9 @@
 //! Open networks, which have no CA: anyone with the root certificate can join.
 
-use super::load_or_generate_key;
+use super::{
+    error::EnrolError,
+    stored::{check_network, load_or_generate_key},
+};
 use crate::{
     pki::{
         authority::{Authority, AuthorityError, ROOT_VALIDITY, backdated},
@@ -31,6 +34,9 @@ pub enum OpenError {
     /// The network has a CA.
     #[error("network {0} is not open: join it with an invite from its CA")]
     NotOpen(NetworkId),
+    /// The directory holds a member of another network.
+    #[error(transparent)]
+    OtherNetwork(EnrolError),
     /// Writing to the directory failed. A key may be left behind, which the next attempt reuses.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -69,13 +75,18 @@ pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
     identity_for_key(root, generate_key())
 }
 
-/// Creates an identity in an open network and saves it in the store's directory. Reuses any key
-/// left by an interrupted attempt.
+/// Creates an identity in an open network and saves it in the store's directory. Reuses the key in
+/// that directory, if any, and therefore returns the same identity every time.
 ///
 /// # Errors
 /// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot
 /// be written.
 pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
+    if let Ok(Some(stored)) = store.identity() {
+        let given = identity_for_key(root, stored.signer.clone())?.root.params.id;
+        check_network(store, &stored.root, given.prefix()).map_err(OpenError::OtherNetwork)?;
+        return Ok(stored);
+    }
     let key = load_or_generate_key(store)?;
     let identity = identity_for_key(root, key)?;
     identity.save(store.dir()).map_err(StoreError::from)?;

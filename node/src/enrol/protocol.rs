@@ -13,6 +13,17 @@ pub(crate) const RENEW_PATH: &str = "/v1/renew";
 /// Path for periodic member check-ins (`POST`).
 pub const CHECK_IN_PATH: &str = "/v1/call";
 
+/// Path for returning a revocation list to a restored CA (`POST`).
+pub(crate) const RETURN_PATH: &str = "/v1/revocations";
+
+/// A revocation list that the CA no longer has.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ReturnRequest {
+    pub(crate) certificate: Bytes,
+    pub(crate) csr: Bytes,
+    pub(crate) list: Bytes,
+}
+
 /// A check-in, which reports that the member is running or leaving.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CheckInRequest {
@@ -22,13 +33,23 @@ pub(crate) struct CheckInRequest {
     pub(crate) addr: Option<SocketAddr>,
     /// Maximum number of seconds until the next check-in, or 0 if the member is leaving.
     pub(crate) again_s: u64,
+    /// The [identifiers](crate::proto::list_id) of the member's revocation lists.
+    #[serde(default)]
+    pub(crate) held: Vec<String>,
+    /// The member's root certificate.
+    #[serde(default)]
+    pub(crate) root: Option<Bytes>,
 }
 
 /// The response to a check-in.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CheckInResponse {
-    /// The latest signed revocation list, or `None` if no member has ever been revoked.
-    pub(crate) list: Option<Bytes>,
+    /// Some of the revocation lists that the member lacks.
+    pub(crate) lists: Vec<Bytes>,
+    /// The [identifiers](crate::proto::list_id) of the CA's revocation lists.
+    pub(crate) held: Vec<String>,
+    /// The bundles that lead to the current root, oldest first. Empty if the member has that root.
+    pub(crate) roots: Vec<Bytes>,
     /// Contacts for the member, or `None` if it has been revoked.
     pub(crate) contacts: Option<Contacts>,
     /// Source address of the check-in, as seen by the CA.
@@ -47,6 +68,9 @@ pub(crate) struct EnrolRequest {
     /// The address that the member will advertise.
     #[serde(default)]
     pub(crate) addr: Option<SocketAddr>,
+    /// The certificate that this enrolment replaces, if any.
+    #[serde(default)]
+    pub(crate) previous: Option<Bytes>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ca::{self, Server, wall},
-    pki::{InviteError, ROOT_VALIDITY, root_pem},
+    pki::{IdentityError, InviteError, ROOT_VALIDITY, generate_key, root_pem},
     store::ROOT_FILE,
 };
 use ifrit_core::{certificate::Root, params::NetworkSpec};
@@ -216,6 +216,8 @@ fn partial_key_from_interrupted_enrolment_is_regenerated() {
         .expect("failed to write key");
     enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("failed to enrol");
     Identity::load(Path::new(dir.path())).expect("identity should be complete");
+    let kept = fs::read(dir.path().join("key.pem.unusable-1")).expect("damaged key should be kept");
+    assert_eq!(kept, b"-----BEGIN PRIV");
 }
 
 #[test]
@@ -228,12 +230,12 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
         || check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
     let before = fetch_updates();
     assert!(
-        before.revocations.is_none() && before.contacts.is_some(),
+        before.revocations.is_empty() && before.contacts.is_some(),
         "no member has been revoked yet"
     );
     let signed = ca.revoke(&identity.id(), "stolen", *NOW).expect("failed to revoke");
     let after = fetch_updates();
-    assert_eq!(after.revocations.as_deref(), Some(signed.signed().bytes()));
+    assert_eq!(after.revocations, [signed.signed().bytes()]);
     assert_eq!(after.contacts, None, "revoked member should get no contacts");
     let error = renew(host.addr(), &identity, *NOW + HOUR)
         .expect_err("renewal should fail after revocation");
@@ -260,7 +262,7 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     // Both the identity and the old invite still pin the former root.
     let updates =
         check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
-    assert_eq!(updates.revocations.as_deref(), Some(rotated.list.signed().bytes()));
+    assert_eq!(updates.revocations, [rotated.list.signed().bytes()]);
     let renewed =
         renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;
     assert_eq!((renewed.id(), &renewed.root), (identity.id(), &ca.root()));

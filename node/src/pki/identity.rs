@@ -41,13 +41,16 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// A file has invalid contents.
-    #[error("{} is damaged: {what}; restore it from a backup, or remove the directory and enrol again", path.display())]
+    #[error("{} is damaged: {what}; restore it from a backup, or start with an invite", path.display())]
     Damaged {
         /// Path of the file.
         path: PathBuf,
         /// Description of the problem.
         what: String,
     },
+    /// The directory already holds a different key.
+    #[error("{} already holds a key, which is never overwritten: use a different directory", .0.display())]
+    KeyExists(PathBuf),
     /// The certificate was not issued by this root.
     #[error(
         "the certificate does not match the root: {0}; root.pem and cert.pem must come from the same CA"
@@ -60,7 +63,7 @@ pub enum IdentityError {
     WrongKey(MemberId),
     /// The certificate has expired.
     #[error(
-        "the certificate of {id} expired {ago:?} ago: renew it at the CA, or check this machine's clock"
+        "the certificate of {id} expired {ago:?} ago: set the CA's address or an invite, or check this machine's clock"
     )]
     Expired {
         /// Id of the member.

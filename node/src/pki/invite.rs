@@ -1,6 +1,6 @@
 //! Invites: single-line tokens that allow a new member to enrol.
 
-use data_encoding::BASE32_NOPAD;
+use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use ifrit_core::crypto::{Hash, hash};
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -20,17 +20,19 @@ const CHECK_LEN: usize = 4;
 /// can become a member.
 ///
 /// ```text
-/// ifrit1/192.0.2.1:8300/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
+/// ifrit1/192.0.2.1:8300/NETWORK/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
 /// ```
 ///
-/// The parts are the CA's address, the SHA-256 of its root certificate (52 characters of base32),
+/// The parts are the CA's address, the network's id (16 hex digits), the SHA-256 of the root's key (52 characters of base32),
 /// the secret (26 characters), addresses of members to contact first, and a checksum of 4
 /// characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
     /// Address of the CA, as `host:port`.
     pub ca: String,
-    /// SHA-256 of the network's root certificate.
+    /// The first 8 bytes of the network's id, which stays the same when the root is rotated.
+    pub network: [u8; 8],
+    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root.
     pub fingerprint: Hash,
     /// The secret that authorises enrolment with the CA.
     pub secret: [u8; SECRET_LEN],
@@ -49,7 +51,7 @@ pub enum InviteError {
     #[error("unsupported invite version {0}: expected `{VERSION}`")]
     Version(String),
     /// The invite is incomplete or contains duplicated parts.
-    #[error("the invite has {0} parts instead of 5 or 6: was the whole line copied?")]
+    #[error("the invite has {0} parts instead of 6 or 7: was the whole line copied?")]
     Parts(usize),
     /// A part is invalid even though the checksum matches.
     #[error("invalid {0} in the invite")]
@@ -62,7 +64,11 @@ pub enum InviteError {
 impl Invite {
     fn body(&self) -> String {
         let (fingerprint, secret) = (base32(&self.fingerprint), base32(&self.secret));
-        let mut body = format!("{VERSION}/{}/{fingerprint}/{secret}", self.ca);
+        let mut body = format!(
+            "{VERSION}/{}/{}/{fingerprint}/{secret}",
+            self.ca,
+            HEXLOWER.encode(&self.network)
+        );
         let members: Vec<String> =
             self.members.iter().take(INVITE_MEMBERS_MAX).map(SocketAddr::to_string).collect();
         if !members.is_empty() {
@@ -102,9 +108,11 @@ impl FromStr for Invite {
             return Err(InviteError::Version(version.chars().take(16).collect()));
         }
         let parts: Vec<&str> = text.split('/').collect();
-        let (ca, fingerprint, secret, members) = match parts[..] {
-            [_, ca, fingerprint, secret, _] => (ca, fingerprint, secret, ""),
-            [_, ca, fingerprint, secret, members, _] => (ca, fingerprint, secret, members),
+        let (ca, network, fingerprint, secret, members) = match parts[..] {
+            [_, ca, network, fingerprint, secret, _] => (ca, network, fingerprint, secret, ""),
+            [_, ca, network, fingerprint, secret, members, _] => {
+                (ca, network, fingerprint, secret, members)
+            }
             _ => return Err(InviteError::Parts(parts.len())),
         };
         let (body, found) = text.rsplit_once('/').expect("number of parts was checked above");
@@ -113,6 +121,11 @@ impl FromStr for Invite {
         }
         let invite = Self {
             ca: host_port(ca).ok_or(InviteError::Part("CA address"))?.to_owned(),
+            network: HEXLOWER
+                .decode(network.as_bytes())
+                .ok()
+                .and_then(|id| id.try_into().ok())
+                .ok_or(InviteError::Part("network"))?,
             fingerprint: parse_base32(fingerprint).ok_or(InviteError::Part("fingerprint"))?,
             secret: parse_base32(secret).ok_or(InviteError::Part("secret"))?,
             members: parse_members(members).ok_or(InviteError::Part("member list"))?,
@@ -158,6 +171,7 @@ mod tests {
     fn invite() -> Invite {
         Invite {
             ca: "ca.example:8300".into(),
+            network: [3; 8],
             fingerprint: [7; 32],
             secret: [9; 16],
             members: vec![
@@ -175,7 +189,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(invite.clone()), "{text}");
             assert_eq!(format!("  {text}\n").parse(), Ok(invite));
         }
-        assert!(invite().to_string().len() < 150);
+        assert!(invite().to_string().len() < 150 + 17);
     }
 
     #[test]
@@ -187,7 +201,7 @@ mod tests {
         assert_eq!(parse(&good.replace("ifrit1", "ifrit2")), InviteError::Version("ifrit2".into()));
         assert_eq!(parse(&good[..good.len() - 2]), InviteError::Damaged);
         assert_eq!(parse(&good.replace("ca.example", "cb.example")), InviteError::Damaged);
-        let (truncated, _) = good.split_at(40);
+        let (truncated, _) = good.split_at(35);
         assert_eq!(parse(truncated), InviteError::Parts(3));
         let with_checksum = |body: String| format!("{body}/{}", checksum(&body));
         let body = invite().body();

@@ -1,6 +1,7 @@
 //! Node configuration.
 
 use super::ca::Contacts;
+use crate::pki::invite::Invite;
 use crate::{
     limits::Limits,
     pki::identity::{Identity, random},
@@ -28,6 +29,8 @@ pub struct NodeConfig {
     /// Address of the CA (`host:port`). With `None`, the node never emits
     /// [`Output::Ca`](crate::Output::Ca), so its certificate eventually expires.
     pub ca: Option<String>,
+    /// Invite with which to enrol again if the CA no longer renews the certificate.
+    pub invite: Option<Invite>,
     /// State persisted by a previous run.
     pub stored: PersistedState,
     /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
@@ -54,6 +57,7 @@ impl NodeConfig {
             seeds: Vec::new(),
             contacts: None,
             ca: None,
+            invite: None,
             stored: PersistedState::default(),
             delivered: Vec::new(),
             gossip_interval: None,

@@ -19,6 +19,8 @@ mod transport;
 mod turn;
 mod wills;
 
+#[cfg(feature = "ca")]
+pub(crate) use self::ca::list_id;
 #[cfg(all(test, feature = "ca"))]
 pub(crate) use self::transport::Transport;
 pub use self::{
@@ -39,7 +41,7 @@ pub use self::{
 };
 pub(crate) use self::{
     app::AppSigner,
-    ca::{CaOutcome, CaRequestKind},
+    ca::{CaFailure, CaOutcome, CaRequestKind},
     transport::provider,
 };
 
@@ -204,7 +206,8 @@ impl Node {
         let ca = config.ca.filter(|_| !config.identity.root.is_open());
         // A member with a CA must not assume that it is the first until the CA says so.
         let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
-        let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono);
+        let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono)
+            .with_invite(config.invite);
         let transport = transport::Transport::new(
             &config.identity,
             config.seed.child("links"),

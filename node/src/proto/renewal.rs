@@ -4,9 +4,10 @@ use super::{
     Node, PendingOutput,
     awaited::Awaitable,
     ca::Contacts,
-    ca::{CaOutcome, CaRequestKind, CaResponse, MemberStatus},
+    ca::{CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, MemberStatus, list_id},
 };
-use ifrit_core::{Command, Now, certificate::Certificate, records::Revocations};
+use crate::pki::identity::Identity;
+use ifrit_core::{Command, Now, limits::LISTS_ADVERTISED_MAX, records::Revocations};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 impl Node {
@@ -15,9 +16,7 @@ impl Node {
             return;
         }
         let view = self.protocol.view();
-        if let Some(certificate) = view.certificate(&view.me()) {
-            self.ca.update_identity(view.root(), certificate);
-        }
+        self.ca.update_identity(view.root(), view.own_certificate());
         let is_joining = !view.joined() && self.transport.counters().links > 0;
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| me.addrs.first().copied()),
@@ -25,7 +24,10 @@ impl Node {
             is_settled: view.is_ready() && !view.unconfirmed(),
             joins_within: is_joining.then(|| view.params().delta * 4),
         };
-        if let Some(request) = self.ca.poll(now, status) {
+        if let Some(mut request) = self.ca.poll(now, status) {
+            if let CaRequestKind::CheckIn { held, .. } = &mut request.kind {
+                held.extend(view.revocations().lists().take(LISTS_ADVERTISED_MAX).map(list_id));
+            }
             self.awaited.insert(Awaitable::Ca, now.mono);
             self.ca_requested = request.now;
             self.pending.push_back(PendingOutput::Ca(request));
@@ -42,33 +44,61 @@ impl Node {
             return;
         }
         match response.result {
-            Ok(CaOutcome::Renewed(certificate)) => self.install_certificate(now, &certificate),
-            Ok(CaOutcome::CheckedIn(outcome)) => {
-                self.ca.log_reachability(&outcome);
-                if let Some(list) = outcome.revocations {
-                    self.install_revocations(now, list);
-                }
-                if let Some(contacts) = outcome.contacts {
-                    self.on_contacts(now, contacts);
-                }
-            }
-            Ok(CaOutcome::Left) => {}
+            Ok(CaOutcome::Renewed(identity)) => self.install_identity(now, &identity),
+            Ok(CaOutcome::CheckedIn(outcome)) => self.on_checked_in(now, outcome),
+            Ok(CaOutcome::Done) => {}
             Err(error) if request == Some(CaRequestKind::Renew) => {
-                self.ca.on_renewal_failed(now, &error)
+                self.ca.on_renewal_failed(now, &error.reason)
             }
-            Err(error) if self.view().joined() => {
+            Err(CaFailure { reason: error, is_refusal: true }) => {
+                tracing::warn!(%error, "the CA has refused this member's request");
+                self.ca.on_reached(now);
+            }
+            Err(CaFailure { reason: error, .. }) if self.view().joined() => {
                 tracing::debug!(%error, "failed to check in with the CA")
             }
-            Err(error) => {
+            Err(CaFailure { reason: error, .. }) => {
                 tracing::warn!(%error, "not joined yet, and failed to get contacts from the CA")
             }
         }
     }
 
-    fn install_certificate(&mut self, now: Now, certificate: &Certificate) {
+    fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
+        self.ca.log_reachability(&outcome);
+        self.ca.on_reached(now);
+        for bundle in outcome.roots {
+            self.install_root(now, bundle);
+        }
+        for list in outcome.revocations {
+            self.install_revocations(now, list);
+        }
+        let (view, held) = (self.protocol.view(), BTreeSet::from_iter(outcome.held));
+        let lost = view.revocations().lists().filter(|list| !held.contains(&list_id(list)));
+        self.ca.return_lists(lost.map(|list| list.signed().bytes().to_vec()), now.mono);
+        if let Some(contacts) = outcome.contacts {
+            self.on_contacts(now, contacts);
+        }
+    }
+
+    /// Trusts a root from the CA if it follows the current one. The CA also sends older roots.
+    fn install_root(&mut self, now: Now, bundle: Vec<u8>) {
+        if self.command(now, Command::SetRoot(bundle)).is_ok() {
+            // Each root must reach TLS and the disk before the next one replaces it.
+            self.execute_actions(now);
+        }
+    }
+
+    fn install_identity(&mut self, now: Now, identity: &Identity) {
+        let certificate = &identity.certificate;
+        if identity.id() != self.view().me() {
+            return self
+                .ca
+                .on_renewal_failed(now, "the CA has assigned a new id: restart this member");
+        }
         if !self.ca.on_renewed(now, certificate) {
             return;
         }
+        self.install_root(now, identity.root.bundle());
         match self.command(now, Command::SetCertificate(certificate.der().to_vec())) {
             Ok(()) => {
                 let valid_for = certificate.not_after.since(now.wall);

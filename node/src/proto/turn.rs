@@ -12,6 +12,7 @@ use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
     Protocol, Refused, Unreported, limits::FRAME_WORK, recorder::Recorder, records::Note,
+    view::Readiness,
 };
 use std::net::SocketAddr;
 
@@ -84,6 +85,7 @@ impl Node {
             // root must be saved and installed first.
             self.execute_actions(now);
         }
+        let was_expired = self.view().readiness() == Readiness::Expired;
         let is_leave = command == Command::Leave;
         let result = self.core(now, Event::Command(command));
         if is_leave && result != Err(Refused::Backpressure) {
@@ -91,6 +93,11 @@ impl Node {
         }
         result?;
         if let Some(der) = certificate {
+            if was_expired {
+                // The member rejoins, so the core needs contacts and a current member count.
+                self.ca.check_in_soon(now.mono);
+                self.has_new_seeds |= !self.ca.has_ca();
+            }
             self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
             // The core accepted the certificate, so the key and id are unchanged. If TLS still
             // rejects it, links keep using the old certificate.
@@ -385,6 +392,12 @@ impl Node {
         match (notification, subject) {
             // Members that were already down produce no notification.
             (Notification::Joined { .. }, _) => self.index_member_addrs(),
+            (Notification::Expired { member }, _) if *member == self.view().me() => {
+                tracing::error!(
+                    "this member's certificate has expired, so it is not ready: check the CA and this machine's clock"
+                );
+                self.ca.check_in_soon(now.mono);
+            }
             (Notification::Misbehaviour { peer, kind }, _) => {
                 self.offenders.record(*peer, Offence::Core(*kind))
             }

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// Permissions of files that contain private keys or state.
@@ -30,11 +30,31 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io:
     set_mode(file.as_file(), PRIVATE)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
+    // A file cannot be renamed over a directory.
+    for obstacle in [path].into_iter().chain(previous).filter(|path| path.is_dir()) {
+        set_aside(obstacle)?;
+    }
     if let Some(previous) = previous {
         fs::rename(path, previous)?;
     }
     file.persist(path).map_err(|error| error.error)?;
     sync_dir(dir)
+}
+
+/// Reads a file, unless it is a pipe or device, which could block forever.
+pub(crate) fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    fs::read(path)
+}
+
+/// Renames `path` to an unused name next to it, and returns that name.
+pub(crate) fn set_aside(path: &Path) -> io::Result<PathBuf> {
+    let name = |n: u32| PathBuf::from(format!("{}.unusable-{n}", path.display()));
+    let unused = (1..=u32::MAX).map(name).find(|name| name.symlink_metadata().is_err());
+    let unused = unused.ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::rename(path, &unused).map(|()| unused)
 }
 
 /// Removes temporary files left in `dir` by killed processes. No other process may be writing to

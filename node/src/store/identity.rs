@@ -11,7 +11,7 @@ use rustls_pki_types::{
     CertificateDer, PrivatePkcs8KeyDer,
     pem::{self, PemObject},
 };
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
 /// Name of the file containing the network's root certificate (PEM).
 pub const ROOT_FILE: &str = "root.pem";
@@ -37,7 +37,8 @@ impl Identity {
     /// marks the enrolment as complete.
     ///
     /// # Errors
-    /// Returns [`IdentityError::Io`] if a write fails. Files that were already written are kept.
+    /// Returns [`IdentityError::KeyExists`] if `dir` holds another key, or [`IdentityError::Io`] if a
+    /// write fails. Files that were already written are kept.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         save_key(&self.signer, dir)?;
         write(&dir.join(ROOT_FILE), &root_pem(&self.root))?;
@@ -75,9 +76,18 @@ pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> 
 /// Writes the key to `dir`, which is created with mode 0700 if missing.
 ///
 /// # Errors
-/// Returns [`IdentityError::Io`] if the write fails. Any existing key is left intact.
+/// Returns [`IdentityError::KeyExists`] if `dir` holds anything but the same key: **a key is never
+/// overwritten**. Returns [`IdentityError::Io`] if the write fails.
 pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(KEY_FILE);
+    match load_existing_key(dir) {
+        Ok(None) => {}
+        Ok(Some(existing)) if existing.scalar() == key.scalar() => return Ok(()),
+        Ok(Some(_)) | Err(IdentityError::Damaged { .. }) => {
+            return Err(IdentityError::KeyExists(path));
+        }
+        Err(error) => return Err(error),
+    }
     file::create_private_dir(dir)
         .map_err(|source| IdentityError::Io { path: dir.into(), source })?;
     write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
@@ -102,7 +112,7 @@ fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
         .ok_or_else(|| damaged("the key is zero".into()))
 }
 
-fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
+pub(crate) fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
     let der = CertificateDer::from_pem_slice(&read(path)?);
     Ok(der.map_err(|error| damaged(path, &error))?.to_vec())
 }
@@ -123,7 +133,7 @@ fn damaged(path: &Path, error: &pem::Error) -> IdentityError {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    fs::read(path).map_err(|source| match source.kind() {
+    file::read_regular(path).map_err(|source| match source.kind() {
         io::ErrorKind::NotFound => IdentityError::Missing(path.into()),
         _ => IdentityError::Io { path: path.into(), source },
     })

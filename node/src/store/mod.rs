@@ -15,6 +15,7 @@
 //! replaced atomically, and the previous version is kept. If a file is corrupt, the previous
 //! version is used and a [`Warning`] is reported.
 
+mod access;
 pub(crate) mod file;
 mod identity;
 mod state;
@@ -23,9 +24,12 @@ mod tests;
 mod wills;
 
 pub use self::{
+    access::{Untrusted, check_trusted},
     identity::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_root, save_key},
     wills::{exit_cause, publish_will},
 };
+
+pub(crate) use self::identity::load_certificate;
 
 use self::{
     identity::{save_certificate, save_root},
@@ -33,7 +37,10 @@ use self::{
 };
 use crate::{
     limits::CONTACTS_MAX,
-    pki::identity::{Identity, IdentityError},
+    pki::{
+        identity::{Identity, IdentityError},
+        invite::Invite,
+    },
     proto::{Contacts, NodeConfig, Save},
 };
 use ifrit_core::{PersistedState, Wall, limits::EPOCH_BLOCK};
@@ -66,6 +73,8 @@ pub struct Store {
     /// version of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
+    /// The identity that was obtained for this run, which a read-only directory may not hold.
+    identity: Option<Identity>,
     _lock: Lock,
 }
 
@@ -78,6 +87,8 @@ pub struct SavedState {
     pub contacts: Contacts,
     /// The CA's address (`host:port`), if known.
     pub ca: Option<String>,
+    /// The invite with which the identity was obtained, if any. It is never saved.
+    pub invite: Option<Invite>,
     /// The position up to which broadcasts were delivered when the member last stopped.
     pub delivered: Vec<u8>,
     /// Problems found in the directory. These should be shown to the operator.
@@ -119,16 +130,9 @@ pub enum Warning {
 /// Rejects a directory with a newer format version.
 fn check_version(dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(VERSION_FILE);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        // Invalid UTF-8 means that the file is corrupt. It is rewritten later.
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
-        {
-            return Ok(());
-        }
-        Err(error) => return Err(StoreError::io(&path)(error)),
-    };
+    // An unusable file is rewritten later.
+    let text = file::read_regular(&path).map(String::from_utf8);
+    let Ok(Ok(text)) = text else { return Ok(()) };
     match text.trim().parse() {
         Ok(version) if version > DIRECTORY_VERSION => Err(StoreError::Newer { path, version }),
         _ => Ok(()),
@@ -137,7 +141,7 @@ fn check_version(dir: &Path) -> Result<(), StoreError> {
 
 fn write_version(dir: &Path) -> io::Result<()> {
     let (path, version) = (dir.join(VERSION_FILE), format!("{DIRECTORY_VERSION}\n"));
-    match fs::read(&path) {
+    match file::read_regular(&path) {
         Ok(found) if found == version.as_bytes() => Ok(()),
         _ => file::write_atomic(&path, version.as_bytes()),
     }
@@ -185,6 +189,9 @@ pub enum StoreError {
         /// Format version of the file.
         version: u32,
     },
+    /// Another local user controls the directory or the identity.
+    #[error(transparent)]
+    Untrusted(#[from] Untrusted),
     /// The identity files are invalid.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -210,10 +217,10 @@ impl StoreError {
 impl SavedState {
     /// Returns the default configuration for `identity`, combined with this state.
     pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
-        let Self { stored, contacts, ca, delivered, .. } = self;
+        let Self { stored, contacts, ca, invite, delivered, .. } = self;
         // Without a CA, no contacts will be supplied later.
         let contacts = Some(contacts).filter(|known| ca.is_some() || !known.addrs.is_empty());
-        NodeConfig { stored, contacts, ca, delivered, ..NodeConfig::new(identity) }
+        NodeConfig { stored, contacts, ca, invite, delivered, ..NodeConfig::new(identity) }
     }
 }
 
@@ -224,8 +231,8 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
-    /// using the directory, [`StoreError::Newer`] if its format is too new, or [`StoreError::Io`]
-    /// on I/O failure.
+    /// using the directory, [`StoreError::Newer`] if its format is too new,
+    /// [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         file::create_private_dir(dir).map_err(StoreError::io(dir))?;
         let lock = lock(dir)?;
@@ -241,6 +248,7 @@ impl Store {
             ceiling: 0,
             is_ceiling_written: false,
             loaded: SavedState::default(),
+            identity: None,
             _lock: lock,
         };
         store.read()?;
@@ -281,7 +289,7 @@ impl Store {
     /// # Errors
     /// Fails if the directory has no valid identity, or if no epochs can be reserved.
     pub fn node_config(&mut self, now: Wall) -> Result<NodeConfig, StoreError> {
-        let identity = Identity::load(&self.dir)?;
+        let identity = self.identity.take().map_or_else(|| Identity::load(&self.dir), Ok)?;
         identity.check_dates(now)?;
         self.reserve(now)?;
         Ok(self.load().into_config(identity))
@@ -294,9 +302,18 @@ impl Store {
     }
 
     /// Returns the CA's address. Must be called before [`Store::load`].
-    #[cfg(feature = "client")]
     pub(crate) fn ca(&self) -> Option<&String> {
         self.loaded.ca.as_ref()
+    }
+
+    /// Returns the state of the core. Must be called before [`Store::load`].
+    pub(crate) fn persisted(&self) -> &PersistedState {
+        &self.loaded.stored
+    }
+
+    pub(crate) fn set_identity(&mut self, identity: Identity, invite: Option<Invite>) {
+        self.identity = Some(identity);
+        self.loaded.invite = invite;
     }
 
     /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently
@@ -351,23 +368,21 @@ impl Store {
     /// Saves the address of the CA (`host:port`).
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The old address is left intact.
+    /// Returns [`StoreError::Io`] if the write fails. The address still applies to this run.
     pub fn save_ca(&mut self, ca: &str) -> Result<(), StoreError> {
-        self.ca.write(ca.as_bytes())?;
         self.loaded.ca = Some(ca.to_owned());
-        Ok(())
+        self.ca.write(ca.as_bytes())
     }
 
     /// Saves the first [`CONTACTS_MAX`] addresses from the CA.
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The old contacts are left intact.
+    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply to this run.
     pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
         contacts.addrs.truncate(CONTACTS_MAX);
         let lines: Vec<String> = contacts.addrs.iter().map(SocketAddr::to_string).collect();
-        self.contacts.write(lines.join("\n").as_bytes())?;
         self.loaded.contacts = contacts;
-        Ok(())
+        self.contacts.write(lines.join("\n").as_bytes())
     }
 
     fn read(&mut self) -> Result<(), StoreError> {
@@ -419,7 +434,8 @@ impl Store {
 /// Checks that no process is using the data directory `dir`. The directory need not exist.
 ///
 /// # Errors
-/// Returns [`StoreError::Locked`] if the directory is in use, or [`StoreError::Io`] on I/O failure.
+/// Returns [`StoreError::Locked`] if the directory is in use, [`StoreError::Untrusted`] if another
+/// user controls it, or [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
 }
@@ -447,22 +463,23 @@ impl Drop for Lock {
 
 /// Locks the directory and writes this process's id into the lock file.
 fn lock(dir: &Path) -> Result<Lock, StoreError> {
+    check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE])?;
     let path = dir.join("lock");
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let opened = match options.open(&path) {
-        // An enrolled member must be able to run on a read-only file system.
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(&path),
-        opened => opened,
-    };
+    // An enrolled member must be able to run from a directory that it cannot write to.
+    let opened = options
+        .open(&path)
+        .or_else(|error| File::open(if path.is_file() { &path } else { dir }).map_err(|_| error));
     let mut lock = opened.map_err(StoreError::io(&path))?;
     match lock.try_lock() {
         Ok(()) => {}
         Err(TryLockError::Error(error)) => return Err(StoreError::io(&path)(error)),
         Err(TryLockError::WouldBlock) => {
-            let pid = fs::read_to_string(&path).ok().and_then(|pid| pid.trim().parse().ok());
+            let pid = file::read_regular(&path).ok();
+            let pid = pid.and_then(|pid| String::from_utf8_lossy(&pid).trim().parse().ok());
             return Err(StoreError::Locked { dir: dir.into(), pid });
         }
     }

@@ -3,7 +3,7 @@
 use super::{StoreError, file};
 use sha2::{Digest, Sha256};
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -95,7 +95,7 @@ impl StateFile {
     }
 
     fn read_one(&self, path: &Path) -> Result<Option<Result<Vec<u8>, &'static str>>, StoreError> {
-        match fs::read(path) {
+        match file::read_regular(path) {
             Ok(bytes) => match newer_version(&bytes) {
                 Some(version) => {
                     Err(StoreError::Newer { path: path.into(), version: version.into() })
@@ -103,7 +103,10 @@ impl StateFile {
                 None => Ok(Some(decode(self.kind, bytes))),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(StoreError::io(path)(error)),
+            Err(error) => {
+                tracing::warn!(%error, path = %path.display(), "failed to read a state file");
+                Ok(Some(Err("file is unreadable")))
+            }
         }
     }
 }

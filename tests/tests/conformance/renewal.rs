@@ -4,7 +4,7 @@ use crate::{
     cluster::{Cluster, local_spec, state_of},
     driver::Driver,
 };
-use ifrit_core::{Refused, certificate::Certificate, view::State};
+use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
 use ifrit_node::{
     ca::{self, Server, wall},
     client::{Client, ClientError, Event, MessageStream},
@@ -13,12 +13,13 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// Certificate lifetime: short, but much longer than a renewal takes.
-const LIFETIME: Duration = Duration::from_secs(6);
+const LIFETIME: Duration = Duration::from_secs(8);
 
 pub(crate) async fn start_ca() -> (TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let server =
-        ca::builder(dir.path()).network(local_spec()).start().await.expect("CA is created");
+    // The lease determines the max clock skew, and with it the minimum lifetime.
+    let spec = NetworkSpec { lease: Some(4 * LIFETIME), ..local_spec() };
+    let server = ca::builder(dir.path()).network(spec).start().await.expect("CA is created");
     server.ca().set_lifetime(LIFETIME).expect("lifetime is saved");
     (dir, server)
 }

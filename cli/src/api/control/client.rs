@@ -1,7 +1,10 @@
 //! The tools' end of the control socket.
 
 use super::{REQUEST_MAX, RESPONSE_MAX, Request, Response, socket_path};
-use crate::{output::error::bad_input, settings::directory::check_no_ca};
+use crate::{
+    output::error::bad_input,
+    settings::directory::{check_no_ca, connect_socket},
+};
 use anyhow::{Context, bail};
 use std::{
     io::{BufRead, BufReader, ErrorKind, Read, Write},
@@ -50,7 +53,7 @@ fn connect(dir: &Path) -> anyhow::Result<UnixStream> {
         )));
     }
     check_no_ca(dir)?;
-    UnixStream::connect(socket_path(dir)).map_err(|error| match error.kind() {
+    connect_socket(&socket_path(dir)).map_err(|error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
             anyhow::anyhow!(
                 "no agent runs with {at}: start one with `ifrit agent --dir {at}`, or, if it has another --control-socket, use \

@@ -21,8 +21,8 @@ use std::{
 
 /// Bytes of a request: the longest text of `ifrit request`, with all its characters escaped.
 const REQUEST_MAX: usize = 512 * 1024;
-/// Bytes of a response: much more than an explanation with an accusation on each of 255 rings.
-const RESPONSE_MAX: usize = 4 * 1024 * 1024;
+/// Bytes of a response: enough for a million revoked members.
+const RESPONSE_MAX: usize = 128 * 1024 * 1024;
 
 /// What a tool wants. A `member` is a name, an id, or the beginning of an id.
 #[derive(Debug, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use ifrit_core::{
     MemberId, Refused,
     view::{MemberView, State, View},
 };
-use ifrit_node::{Member, Node, ca::list_from_pem};
+use ifrit_node::{Member, Node, ca::lists_from_pem};
 use ifrit_tokio::{Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
@@ -110,7 +110,9 @@ pub(super) async fn revocations(
     import: Option<&str>,
 ) -> anyhow::Result<RevocationsRow> {
     if let Some(text) = import {
-        let list = list_from_pem(text).context("not a revocation list")?;
+        let list = lists_from_pem(text)
+            .and_then(|mut lists| lists.pop())
+            .context("not a revocation list")?;
         client.set_revocations(list).await.map_err(|error| match error {
             ClientError::Refused(Refused::WrongRevocations) => bad_input(
                 "this network's CA has not signed that list: it belongs to another network",

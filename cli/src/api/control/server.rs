@@ -27,7 +27,9 @@ pub(crate) fn bind(
     dir: &Path,
     path: Option<&Path>,
 ) -> anyhow::Result<(UnixListener, PrivateSocket)> {
-    remove_stale_temp_dirs(dir)?;
+    if let Err(error) = remove_stale_temp_dirs(dir) {
+        tracing::debug!("failed to remove temporary directories: {error:#}");
+    }
     match path {
         None => bind_socket(dir, socket_path(dir)),
         Some(path) => {

@@ -40,11 +40,16 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
             format!("this member's certificate becomes valid in {}", format_duration(*ahead))
         }
         StartError::Identity(IdentityError::Expired { ago, .. }) => format!(
-            "this member's certificate expired {} ago; if the clock is correct, enrol with a new directory and a new invite",
+            "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",
             format_duration(*ago)
         ),
         StartError::Enrol(EnrolError::Clock(why)) => why.clone(),
-        StartError::Enrol(EnrolError::Unreachable { .. }) => {
+        StartError::Enrol(EnrolError::Expired { .. }) => {
+            return Some(format!(
+                "{error} Or is this machine's clock wrong? The agent will keep retrying"
+            ));
+        }
+        StartError::Enrol(cause) if cause.is_temporary() => {
             return Some(format!("{error} The agent will keep retrying"));
         }
         // After a minute, the clock has passed all epochs reserved by the previous run.
@@ -60,11 +65,6 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
     ))
 }
 
-/// Returns `true` if the error was caused by a full or read-only disk.
-pub(super) fn is_unwritable(error: &anyhow::Error) -> bool {
-    error.chain().filter_map(|cause| cause.downcast_ref()).any(is_full)
-}
-
 fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
@@ -77,8 +77,15 @@ fn is_bad_input(error: &StartError) -> bool {
         StartError::Identity(IdentityError::Io { .. })
         | StartError::Store(StoreError::Identity(IdentityError::Io { .. })) => false,
         StartError::Identity(_)
-        | StartError::Open(OpenError::Pem(_) | OpenError::Root(_) | OpenError::NotOpen(_))
-        | StartError::Store(StoreError::Identity(_) | StoreError::Newer { .. })
+        | StartError::Open(
+            OpenError::Pem(_)
+            | OpenError::Root(_)
+            | OpenError::NotOpen(_)
+            | OpenError::OtherNetwork(_),
+        )
+        | StartError::Store(
+            StoreError::Identity(_) | StoreError::Newer { .. } | StoreError::Untrusted(_),
+        )
         | StartError::Node(NodeError::Config(
             ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_),
         ))
@@ -92,6 +99,9 @@ fn is_bad_input(error: &StartError) -> bool {
                 | EnrolError::ExpiredInvite
                 | EnrolError::ExhaustedInvite
                 | EnrolError::Revoked
+                | EnrolError::NotRenewable
+                | EnrolError::OtherNetwork { .. }
+                | EnrolError::Proxy
                 | EnrolError::WithdrawnInvite
         ),
         _ => false,

@@ -11,7 +11,7 @@ use crate::{
         supervisor, systemd,
     },
     api::control::{handlers::LeaveRequest, server},
-    output::{BOLD, Out, error::bad_input, paint},
+    output::{BOLD, Out, error::bad_input, paint, stream},
     settings::{
         self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca,
     },
@@ -39,7 +39,8 @@ Examples:
   ifrit agent --dir node1 --metrics 8390                 serve Prometheus metrics
 
 Ctrl-C and SIGTERM stop the agent without leaving the network. Unless it restarts within about two \
-seconds, its peers report it down until it returns. Use `ifrit leave` to leave gracefully.
+seconds, its peers report it down until it returns. Use `ifrit leave` to leave gracefully. Ephemeral \
+members always leave, unless --leave-on-stop=false is set.
 
 Settings are also read from ifrit.toml in the agent's directory; --write-config prints a template. Flags \
 override environment variables, which override the file. SIGHUP reloads the file and logs which settings \
@@ -65,11 +66,19 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
     if args.write_config {
         return out.text(settings::write(&loaded).trim_end());
     }
+    stream::detach().context("failed to start the log writer")?;
     let logging = Logging::start(&loaded.settings.log, loaded.settings.log_format);
     let needs_supervisor =
         loaded.settings.supervisor && loaded.settings.dir.is_some() && !supervisor::is_supervised();
     if needs_supervisor && let Some(code) = supervisor::supervise(&loaded.settings) {
+        stream::flush();
         std::process::exit(code.into());
+    }
+    let is_inline = loaded.settings.join.as_ref().is_some_and(|join| !join.0.starts_with('@'));
+    if is_inline && loaded.origins["join"] == "--join" {
+        tracing::warn!(
+            "other local users can read an invite on the command line: use --join @FILE or IFRIT_JOIN"
+        );
     }
     let settings = loaded.start()?;
     check_no_ca(settings.dir())?;
@@ -95,7 +104,8 @@ async fn run_agent(
     let (mut signals, hangups, mut supervisor) =
         (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
     // Check the lock first; otherwise a second agent would only report that the port is in use.
-    check_unused(settings.dir())?;
+    check_unused(settings.dir())
+        .map_err(|error| failure::explain_start(error.into(), &settings))?;
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
     settings.read_invite(is_enrolled)?;
@@ -105,14 +115,12 @@ async fn run_agent(
         () = signals.next() => bail!("interrupted during startup"),
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
+    let is_ephemeral = client.query(|node| node.view().own_certificate().grant().ephemeral).await?;
     let page = servers.member_started(&client);
-    let control = match server::bind(settings.dir(), settings.control_socket.as_deref()) {
-        Err(error) if failure::is_unwritable(&error) => {
-            tracing::warn!("tools such as `ifrit members` cannot reach this agent: {error:#}");
-            None
-        }
-        bound => Some(bound?),
-    };
+    let control = server::bind(settings.dir(), settings.control_socket.as_deref()).inspect_err(|error| {
+        tracing::warn!("tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path");
+    });
+    let control = control.ok();
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
     tokio::spawn(systemd::report_status(client.clone()));
@@ -144,7 +152,7 @@ async fn run_agent(
     reloading.abort();
     let (leaves, dir) = {
         let settings = current.borrow();
-        (settings.leave_on_stop, settings.dir().to_owned())
+        (settings.leave_on_stop.unwrap_or(is_ephemeral), settings.dir().to_owned())
     };
     match end {
         StopReason::Signal if leaves => leave_network(&client, &mut signals, out).await,

@@ -5,13 +5,12 @@
 use crate::{
     api::model::RevocationsRow,
     output::{error::bad_input, format_duration},
+    settings::directory::connect_socket,
 };
 use anyhow::{Context, bail};
-use ifrit_core::crypto::PublicKey;
+use ifrit_core::{certificate::Grant, crypto::PublicKey, params::Preset};
 use ifrit_node::{
-    ca::{
-        Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Rotated, invite_id, list_to_pem, wall,
-    },
+    ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall},
     store::CERTIFICATE_FILE,
 };
 use serde::{Deserialize, Serialize};
@@ -35,11 +34,12 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// Timeout for a complete request/response exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum length of a request or response in bytes. The longest message is a page of rows.
-const LINE_MAX: u64 = 256 * 1024;
+/// Maximum length of a request or response in bytes. The longest holds all revocations, at 150 bytes
+/// each.
+const LINE_MAX: u64 = 256 * 1024 * 1024;
 /// Backoff after a failed `accept`, for example when out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// Maximum number of rows per response. Each row is at most 400 bytes.
+/// Maximum number of rows per response. Each row is at most 700 bytes.
 pub(super) const PAGE_SIZE: usize = 256;
 /// Address embedded in invites if the CA service has never run. Matches the default of `ifrit ca
 /// serve`.
@@ -49,15 +49,40 @@ const DEFAULT_ADDRESS: &str = "127.0.0.1:8300";
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Request {
-    Invite { uses: u32, expires_ms: u64 },
-    Issue { key: Vec<u8> },
-    Invites { skip: usize },
-    Uninvite { id: String },
-    Certificates { after: u64 },
-    Log { before: Option<u64>, count: usize },
-    Revoke { member: String, reason: String, unknown: bool },
+    Invite {
+        uses: u32,
+        expires_ms: u64,
+        grant: Grant,
+    },
+    Issue {
+        key: Vec<u8>,
+        grant: Grant,
+    },
+    Invites {
+        skip: usize,
+    },
+    Uninvite {
+        id: String,
+    },
+    Certificates {
+        after: u64,
+    },
+    Log {
+        before: Option<u64>,
+        count: usize,
+    },
+    Revoke {
+        member: String,
+        reason: String,
+        unknown: bool,
+    },
     Revocations,
-    Rotate { overlap_ms: u64, patience_ms: Option<u64> },
+    /// Without an overlap, the key stays the same.
+    Rotate {
+        overlap_ms: Option<u64>,
+        preset: Option<Preset>,
+        patience_ms: Option<u64>,
+    },
 }
 
 /// The CA's response to a [`Request`]. Revocation lists are PEM-encoded.
@@ -89,7 +114,8 @@ pub(super) enum Response {
     /// Certificates issued under the old root remain valid until `until_ms`.
     Rotated {
         fingerprint: Vec<u8>,
-        until_ms: u64,
+        until_ms: Option<u64>,
+        patience_ms: u32,
         list: String,
     },
     Revocations {
@@ -126,7 +152,7 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
             Err(CaError::Busy(_)) => {}
             Err(error) => return Err(to_cli_error(error)),
         }
-        match UnixStream::connect(socket_path(dir)) {
+        match connect_socket(&socket_path(dir)) {
             Ok(stream) => break call_service(stream, request)?,
             Err(_) if Instant::now() < deadline => pause(),
             Err(_) => {
@@ -185,6 +211,12 @@ fn is_bad_input(error: &CaError) -> bool {
             | CaError::RevokedKey
             | CaError::Rotating(_)
             | CaError::ShortOverlap
+            | CaError::Grant(_)
+            | CaError::SharedName
+            | CaError::NameOfMember { .. }
+            | CaError::NameOfInvite { .. }
+            | CaError::ShortLifetime(_)
+            | CaError::Untrusted(_)
     )
 }
 
@@ -236,15 +268,16 @@ async fn serve_one(
 /// Executes an admin request. Blocks on disk I/O.
 fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
     let result = match request {
-        Request::Invite { uses, expires_ms } => {
-            let invite = ca.invite(address, *uses, Duration::from_millis(*expires_ms), wall());
+        Request::Invite { uses, expires_ms, grant } => {
+            let invite =
+                ca.invite_with(address, *uses, Duration::from_millis(*expires_ms), grant, wall());
             invite.map(|invite| {
                 let id = invite_id(&invite);
                 Response::Invite { invite: invite.to_string(), id, ca: invite.ca }
             })
         }
-        Request::Issue { key } => match key[..].try_into() {
-            Ok(key) => ca.issue(&PublicKey(key), wall()).map(
+        Request::Issue { key, grant } => match key[..].try_into() {
+            Ok(key) => ca.issue_with(&PublicKey(key), grant, wall()).map(
                 |Enrolled { certificate, contacts, .. }| {
                     let (root, ca) = (ca.root().bundle(), ca.address().ok().flatten());
                     Response::Issued { certificate, root, contacts: contacts.addrs, ca }
@@ -268,24 +301,33 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
             Ok(Response::Revoked {
                 member,
                 sequence,
-                list: list_to_pem(&list),
+                list: all_lists(ca)?,
                 invite: ca.invite_of(&id, wall())?,
             })
         }),
-        Request::Revocations => ca.revocations().map(|list| {
-            let row = list
-                .as_ref()
-                .map(|list| RevocationsRow::new(list.sequence(), list.entries().collect()))
-                .unwrap_or_default();
-            Response::Revocations { list: list.as_ref().map(list_to_pem), row }
+        Request::Revocations => ca.revocations().and_then(|set| {
+            let list = Some(all_lists(ca)?).filter(|text| !text.is_empty());
+            Ok(Response::Revocations {
+                list,
+                row: RevocationsRow::new(set.sequence(), set.entries()),
+            })
         }),
-        Request::Rotate { overlap_ms, patience_ms } => {
+        Request::Rotate { overlap_ms, preset, patience_ms } => {
             let patience = patience_ms.map(Duration::from_millis);
-            let rotated = ca.rotate_with(Duration::from_millis(*overlap_ms), patience, wall());
-            rotated.map(|Rotated { root, until, list }| Response::Rotated {
-                fingerprint: root.fingerprint.to_vec(),
-                until_ms: until.0,
-                list: list_to_pem(&list),
+            let until = match overlap_ms.map(Duration::from_millis) {
+                Some(overlap) => ca
+                    .rotate_with(overlap, *preset, patience, wall())
+                    .map(|rotated| Some(rotated.until.0)),
+                None => ca.set_timing(*preset, patience, wall()).map(|_| None),
+            };
+            until.and_then(|until_ms| {
+                let (root, list) = (ca.root(), all_lists(ca)?);
+                Ok(Response::Rotated {
+                    fingerprint: root.fingerprint.to_vec(),
+                    until_ms,
+                    patience_ms: root.params.patience_ms,
+                    list,
+                })
             })
         }
         Request::Log { before, count } => {
@@ -296,6 +338,11 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
         error: error_message(&error),
         bad_input: is_bad_input(&error),
     })
+}
+
+/// Returns all revocation lists as PEM, newest first.
+fn all_lists(ca: &Ca) -> Result<String, CaError> {
+    Ok(ca.revocations()?.lists().map(list_to_pem).collect())
 }
 
 pub(super) fn unexpected<T>() -> anyhow::Result<T> {

@@ -8,11 +8,12 @@ use crate::{
 use anyhow::Context;
 use clap::Args;
 use ifrit_core::{
+    NetworkId,
     certificate::Root,
-    params::{NetworkSpec, Params},
+    params::{NetworkParams, NetworkSpec, Params},
 };
 use ifrit_node::{
-    ca::{Ca, wall},
+    ca::{Ca, CaError, wall},
     enrol,
     store::ROOT_FILE,
 };
@@ -29,8 +30,8 @@ Examples:
   ifrit ca init --dir ca --members 100 --byzantine 0.2 --preset wan
   ifrit ca init --dir net --open           without a CA: see `ifrit agent --open`
 
-These parameters apply to all members. Only --cert-lifetime and, with `ifrit ca rotate`, --patience can \
-be changed later. The defaults are a good starting point: they tolerate one Byzantine member out of 3, and \
+These parameters apply to all members. Later, `ifrit ca serve` can change --cert-lifetime and --grace, \
+and `ifrit ca rotate` --patience and --preset. The defaults are a good starting point: they tolerate one Byzantine member out of 3, and \
 two out of 5.
 
 Each member has one monitor per ring, and is safe as long as fewer than half of its monitors are \
@@ -72,6 +73,9 @@ pub(crate) struct InitArgs {
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) cert_lifetime: Option<Duration>,
+    /// Time after its expiry during which a certificate can still be renewed [default: 30d]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "open")]
+    pub(crate) grace: Option<Duration>,
 }
 
 pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
@@ -118,9 +122,16 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
 }
 
 fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
-    check_lifetime(args.cert_lifetime)?;
+    // Check the lifetime first, so that an error leaves no network behind.
+    if let (Ok(params), Some(lifetime)) =
+        (NetworkParams::new(NetworkId([0; 32]), spec), args.cert_lifetime)
+        && lifetime < params.certificate_lifetime_min()
+    {
+        return Err(to_cli_error(CaError::ShortLifetime(params.certificate_lifetime_min())));
+    }
     let ca = Ca::init(&args.dir, spec, wall()).map_err(to_cli_error)?;
     args.cert_lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime))?;
+    args.grace.map_or(Ok(()), |grace| ca.set_grace(grace))?;
     Ok(ca.root())
 }
 
@@ -181,19 +192,6 @@ fn describe(root: &Root, params: &Params, open: bool) -> String {
         format_duration(params.expected_detection(params.loss_ppm)),
         format_duration(params.lease),
     )
-}
-
-/// Minimum certificate lifetime. A shorter-lived certificate would expire before it can be renewed.
-const LIFETIME_MIN: Duration = Duration::from_secs(2);
-
-pub(super) fn check_lifetime(lifetime: Option<Duration>) -> anyhow::Result<()> {
-    match lifetime {
-        Some(lifetime) if lifetime < LIFETIME_MIN => Err(bad_input(format!(
-            "--cert-lifetime must be at least {}",
-            format_duration(LIFETIME_MIN)
-        ))),
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]

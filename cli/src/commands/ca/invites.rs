@@ -2,6 +2,7 @@
 
 use super::{
     admin::{PAGE_SIZE, Request, Response, call, unexpected},
+    grant::{GrantArgs, describe},
     list::{format_validity, print_table},
 };
 use crate::output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp};
@@ -15,6 +16,8 @@ use std::{path::PathBuf, time::Duration};
 Examples:
   ifrit ca invite --dir ca
   ifrit ca invite --dir ca --uses 20 --expires 15m
+  ifrit ca invite --dir ca --role db --name db-1
+  ifrit ca invite --dir ca --role web --ephemeral --uses 10000 --expires 30d     for autoscaling
 
 Start `ifrit ca serve` first, because the invite contains its address. Keep the invite secret: anyone who \
 has it can join the network.")]
@@ -29,6 +32,8 @@ pub(crate) struct InviteArgs {
     /// Validity period of the invite.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
     pub(crate) expires: Duration,
+    #[command(flatten)]
+    pub(crate) grant: GrantArgs,
 }
 
 #[derive(Debug, Args)]
@@ -64,7 +69,10 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
         return Err(bad_input("--expires must be at least 1s"));
     }
     let expires_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX);
-    let response = call(&args.dir, &Request::Invite { uses: args.uses, expires_ms })?;
+    let response = call(
+        &args.dir,
+        &Request::Invite { uses: args.uses, expires_ms, grant: args.grant.grant() },
+    )?;
     let Response::Invite { invite, ca, id } = response else { return unexpected() };
     // Print only the invite, so that scripts can capture it.
     out.print(
@@ -106,12 +114,13 @@ pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
                 used,
                 timestamp(row.created_ms),
                 format_validity(row.expires_ms, now),
+                describe(&row.grant),
             ],
             style,
         )
     });
     print_table(
-        ["INVITE", "STATE", "USED", "CREATED", "VALID"],
+        ["INVITE", "STATE", "USED", "CREATED", "VALID", "GRANTS"],
         lines,
         "no invites: create one with `ifrit ca invite`",
         out,

@@ -1,6 +1,9 @@
 //! `ifrit ca issue`: issues an identity offline, without the CA service.
 
-use super::admin::{Request, Response, call, unexpected};
+use super::{
+    admin::{Request, Response, call, unexpected},
+    grant::GrantArgs,
+};
 use crate::{
     output::{BOLD, DIM, Out, error::bad_input, paint},
     settings::directory::check_no_ca,
@@ -10,7 +13,7 @@ use ifrit_core::crypto::Signer;
 use ifrit_node::{
     Contacts,
     pki::{Identity, generate_key},
-    store::{Store, StoreError},
+    store::{KEY_FILE, Store, StoreError},
 };
 use serde_json::json;
 use std::path::PathBuf;
@@ -27,22 +30,27 @@ pub(crate) struct IssueArgs {
     /// The new member's directory. Created if missing.
     #[arg(long, value_name = "NODE_DIR")]
     pub(crate) out: PathBuf,
+    #[command(flatten)]
+    pub(crate) grant: GrantArgs,
 }
 
 pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     check_no_ca(&args.out)?;
     let mut store = Store::open(&args.out).map_err(|error| match error {
-        StoreError::Locked { .. } => bad_input(error.to_string()),
+        StoreError::Locked { .. } | StoreError::Untrusted(_) => bad_input(error.to_string()),
         error => error.into(),
     })?;
-    if !matches!(store.identity(), Ok(None)) {
+    if !matches!(store.identity(), Ok(None)) || args.out.join(KEY_FILE).exists() {
         return Err(bad_input(format!(
-            "{} already contains an identity: choose a different directory for the new member",
+            "{} already contains an identity or a key: choose a different directory for the new member",
             args.out.display()
         )));
     }
     let key = generate_key();
-    let response = call(&args.dir, &Request::Issue { key: key.public_key().0.to_vec() })?;
+    let response = call(
+        &args.dir,
+        &Request::Issue { key: key.public_key().0.to_vec(), grant: args.grant.grant() },
+    )?;
     let Response::Issued { certificate, root, contacts, ca } = response else {
         return unexpected();
     };

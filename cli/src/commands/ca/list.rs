@@ -1,6 +1,9 @@
 //! `ifrit ca list`: lists member certificates.
 
-use super::admin::{PAGE_SIZE, Request, Response, call, unexpected};
+use super::{
+    admin::{PAGE_SIZE, Request, Response, call, unexpected},
+    grant::describe,
+};
 use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
 use anstyle::Style;
 use clap::Args;
@@ -14,6 +17,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 Examples:
   ifrit ca list --dir ca
   ifrit ca list --dir ca --previous-root       members yet to renew after `ifrit ca rotate`
+  ifrit ca list --dir ca --unused              candidates for `ifrit ca revoke`
   ifrit ca list --dir ca --json | jq -r 'select(.state == \"expired\").id'")]
 pub(crate) struct ListArgs {
     /// The CA's directory.
@@ -25,6 +29,10 @@ pub(crate) struct ListArgs {
     /// List only members that have not renewed since the root was rotated.
     #[arg(long, conflicts_with = "all")]
     pub(crate) previous_root: bool,
+    /// List only valid certificates whose member has left or has stopped checking in. They still
+    /// count towards the Byzantine share.
+    #[arg(long)]
+    pub(crate) unused: bool,
 }
 
 pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
@@ -47,7 +55,9 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
         }
     }
     let is_wanted = |row: &IssuedRow| {
-        !args.previous_root || (row.former && row.state == CertificateState::Current)
+        let is_current = row.state == CertificateState::Current;
+        (!args.previous_root || row.former && is_current)
+            && (!args.unused || !row.in_use && is_current)
     };
     let mut rows: Vec<_> = rows.into_values().filter(is_wanted).collect();
     rows.sort_by_key(|row| row.serial);
@@ -61,6 +71,10 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
                 "not_after_ms": row.not_after_ms,
                 "previous_root": row.former,
                 "invite": row.invite,
+                "in_use": row.in_use,
+                "name": row.grant.name,
+                "roles": row.grant.roles,
+                "ephemeral": row.grant.ephemeral,
             }))
         });
     }
@@ -68,6 +82,7 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
     let lines = rows.iter().map(|row| {
         let (state, style) = match row.state {
             CertificateState::Current if row.former => ("previous root", WARN),
+            CertificateState::Current if !row.in_use => ("current, not in use", WARN),
             CertificateState::Current => ("current", Style::new()),
             CertificateState::Expired => ("expired", DIM),
             CertificateState::Revoked => ("revoked", BAD),
@@ -83,13 +98,19 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             timestamp(row.issued_ms),
             format_validity(row.not_after_ms, now),
             admitted_by,
+            describe(&row.grant),
         ];
         (line, style)
     });
-    let placeholder =
-        if args.previous_root { "all members have renewed" } else { "no certificates yet" };
+    let placeholder = if args.previous_root {
+        "all members have renewed"
+    } else if args.unused {
+        "all valid certificates are in use"
+    } else {
+        "no certificates yet"
+    };
     print_table(
-        ["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY"],
+        ["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY", "GRANTS"],
         lines,
         placeholder,
         out,

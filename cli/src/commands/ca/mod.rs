@@ -1,6 +1,7 @@
 //! `ifrit ca`: the certificate authority, which admits members.
 
 mod admin;
+mod grant;
 mod init;
 mod invites;
 mod issue;
@@ -35,7 +36,7 @@ pub(crate) enum CaCommand {
     Revoke(revoke::RevokeArgs),
     /// Print or export the revocation list.
     Revocations(revoke::RevocationsArgs),
-    /// Rotate the root certificate and CA key of a running network.
+    /// Change the CA key, the patience or the preset of a running network.
     Rotate(rotate::RotateArgs),
 }
 

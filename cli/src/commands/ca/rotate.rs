@@ -1,12 +1,12 @@
-//! `ifrit ca rotate`: replaces the network's root and optionally changes its patience.
+//! `ifrit ca rotate`: changes the CA's key, the patience or the preset.
 
 use super::{
     admin::{Request, Response, call, unexpected},
     revoke::write,
 };
 use crate::{
-    commands::revocations::import,
-    output::{BOLD, DIM, Out, error::bad_input, hex, paint, timestamp},
+    commands::{args::Preset, revocations::import},
+    output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
 };
 use anyhow::Context;
 use clap::Args;
@@ -17,30 +17,36 @@ use std::{path::PathBuf, time::Duration};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit ca rotate --dir ca --overlap 7d
-  ifrit ca rotate --dir ca --patience 1s --overlap 1h
+  ifrit ca rotate --dir ca --overlap 7d        replace the CA's key
   ifrit ca list --dir ca --previous-root       list members that have not renewed yet
+  ifrit ca rotate --dir ca --patience 1s       change the patience, and keep the key
+  ifrit ca rotate --dir ca --preset wan        prepare for a second region
 
-The network keeps its id and its members. The old root signs the new one, and the CA deletes the old key. \
-Agents fetch the new root from `ifrit ca serve` within a minute, forward it to their peers, and renew their \
-certificates during the first half of the overlap. When the overlap ends, certificates and invites issued \
-under the old root expire, so a member that was offline throughout needs a new invite. The root cannot be \
-rotated again until 20 minutes after the overlap ends; use a short overlap if you only change the patience.
+The network keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
+and forward it to their peers.
 
-The new root can also change the network's patience, which agents apply immediately, without a restart. No \
-other parameter can change: for a different number of rings, create a new network.")]
+With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
+apply the change without a restart. No other parameter can change.
+
+Otherwise, the old key signs a new one and is deleted. Agents renew their certificates during the first half \
+of the overlap, and a member that is offline throughout renews when it returns. The key cannot be replaced \
+again until 20 minutes after the overlap ends.")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Period during which certificates issued under either root are valid.
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = humantime::parse_duration)]
-    pub(crate) overlap: Duration,
+    /// Replace the key, and accept certificates from both keys for this long [default: 30d, unless
+    /// only the timing changes]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub(crate) overlap: Option<Duration>,
+    /// Deployment environment. Brings its own default patience. [default: unchanged]
+    #[arg(long, value_enum)]
+    pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) patience: Option<Duration>,
     /// Cannot be changed. Accepted only so that attempts produce a helpful error.
-    #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "preset", "lease"])]
+    #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "lease"])]
     pub(crate) rings: Option<String>,
     /// Also send the new root to the agent in this directory, which forwards it immediately.
     #[arg(long, value_name = "NODE_DIR")]
@@ -49,6 +55,8 @@ pub(crate) struct RotateArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
+
+const DEFAULT_OVERLAP: Duration = Duration::from_secs(30 * 86_400);
 
 pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     if !args.dir.join(DATABASE_FILE).exists() && args.dir.join(ROOT_FILE).exists() {
@@ -59,14 +67,20 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience can change in a running network. Rings, lease and preset determine what members accept from \
+            "only --patience and --preset can change in a running network. Rings and lease determine what members accept from \
              each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
         ));
     }
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let request =
-        Request::Rotate { overlap_ms: to_ms(args.overlap), patience_ms: args.patience.map(to_ms) };
-    let Response::Rotated { fingerprint, until_ms, list } = call(&args.dir, &request)? else {
+    let is_timing_only = args.patience.is_some() || args.preset.is_some();
+    let overlap = args.overlap.or_else(|| (!is_timing_only).then_some(DEFAULT_OVERLAP));
+    let request = Request::Rotate {
+        overlap_ms: overlap.map(to_ms),
+        preset: args.preset.map(Into::into),
+        patience_ms: args.patience.map(to_ms),
+    };
+    let Response::Rotated { fingerprint, until_ms, patience_ms, list } = call(&args.dir, &request)?
+    else {
         return unexpected();
     };
     if let Some(file) = &args.out {
@@ -87,18 +101,25 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         }
         (None, None) => "Agents fetch it from `ifrit ca serve` within a minute.".to_owned(),
     };
-    let patience = args
-        .patience
-        .map(|patience| format!(", and a patience of {}", humantime::format_duration(patience)))
-        .unwrap_or_default();
-    out.print(
-        &json!({ "fingerprint": hex(&fingerprint), "until_ms": until_ms, "notified": args.notify.is_some() }),
-        format!(
-            "The network has a new root, {}{patience}.\nExisting certificates are valid until {}; agents renew them in time.\n\
-             The root and the patience cannot be changed again before then.\n{}",
+    let patience = paint(BOLD, format_ms(patience_ms.into()));
+    let text = match until_ms {
+        Some(until_ms) => format!(
+            "The network has a new root, {}, and a patience of {patience}.\nExisting certificates are valid until {}; \
+             agents renew them in time.\nBack up {dir} now: older backups contain the old key.\n{}",
             paint(BOLD, hex(&fingerprint)),
             paint(BOLD, timestamp(until_ms)),
-            paint(DIM, format!("{next}\nTo list pending renewals: ifrit ca list --dir {dir} --previous-root"))
+            paint(
+                DIM,
+                format!(
+                    "{next}\nTo list pending renewals: ifrit ca list --dir {dir} --previous-root"
+                )
+            )
         ),
-    )
+        None => format!(
+            "The network's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
+            paint(DIM, next)
+        ),
+    };
+    let (fingerprint, notified) = (hex(&fingerprint), args.notify.is_some());
+    out.print(&json!({ "fingerprint": fingerprint, "until_ms": until_ms, "patience_ms": patience_ms, "notified": notified }), text)
 }

@@ -1,17 +1,18 @@
 //! `ifrit ca serve`: runs the CA service.
 
-use super::{
-    admin::{self, socket_path, to_cli_error},
-    init::check_lifetime,
-};
+use super::admin::{self, socket_path, to_cli_error};
 use crate::{
     agent::{
         logging::Logging,
         signals::{Hangups, Signals},
         systemd,
     },
-    output::{BOLD, DIM, Out, error::bad_input, paint},
-    settings::{self, Flags, Loaded, Reload, Settings, ca::CaSettings, directory::bind_socket},
+    output::{BOLD, DIM, Out, error::bad_input, paint, stream},
+    settings::{
+        self, Flags, Loaded, Reload, Settings,
+        ca::CaSettings,
+        directory::{bind_socket, connect_socket},
+    },
 };
 use anyhow::{Context, bail};
 use clap::Args;
@@ -20,7 +21,7 @@ use ifrit_node::{
     limits::CONTACTS_MAX,
 };
 use serde_json::json;
-use std::{os::unix::net::UnixStream, pin::pin};
+use std::pin::pin;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -46,6 +47,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     if args.write_config {
         return out.text(settings::write(&loaded).trim_end());
     }
+    stream::detach().context("failed to start the log writer")?;
     let settings = loaded.start()?;
     if settings.contacts > CONTACTS_MAX {
         return Err(bad_input(format!(
@@ -54,7 +56,6 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         )));
     }
     let lifetime = settings.cert_lifetime.map(|span| span.0);
-    check_lifetime(lifetime)?;
     let logging = Logging::start(&settings.log, settings.log_format);
     let mut reload = Reload::new(args.settings.clone(), &settings);
     let runtime =
@@ -62,7 +63,8 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
         let server = start(&settings).await?;
-        lifetime.map_or(Ok(()), |lifetime| server.ca().set_lifetime(lifetime))?;
+        lifetime.map_or(Ok(()), |lifetime| server.ca().set_lifetime(lifetime)).map_err(to_cli_error)?;
+        settings.grace.map_or(Ok(()), |grace| server.ca().set_grace(grace.0))?;
         let (listener, _socket) = bind_socket(settings.dir(), socket_path(settings.dir()))?;
         let mut admin_server = pin!(admin::serve(listener, server.ca().clone(), server.address().to_owned()));
         let network = server.ca().root().params.id.to_string();
@@ -98,7 +100,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
 
 async fn start(settings: &CaSettings) -> anyhow::Result<Server> {
     let dir = settings.dir();
-    if UnixStream::connect(socket_path(dir)).is_ok() {
+    if connect_socket(&socket_path(dir)).is_ok() {
         bail!("`ifrit ca serve` is already running for {}", dir.display());
     }
     let mut builder = ca::builder(dir).listen(settings.listen).contacts(settings.contacts);

@@ -1,4 +1,5 @@
 mod crash;
+mod lifecycle;
 
 use super::*;
 use crate::{
@@ -456,9 +457,13 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
 
     let list = ca.revoke(&id, "stolen\nlaptop", NOW + HOUR).expect("revocation succeeds");
     assert!(list.signed().verify(&P256Verifier, &ca.root().key));
-    let until = NOW + MEMBER_VALIDITY / 2 + MEMBER_VALIDITY;
+    let until = NOW + MEMBER_VALIDITY / 2 + MEMBER_VALIDITY + RENEWAL_GRACE;
     let entries: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
-    assert_eq!(entries, [(id, until)], "entry should last until the renewed certificate expires");
+    assert_eq!(
+        entries,
+        [(id, until)],
+        "entry should last for the grace period of the renewed certificate"
+    );
     assert_eq!(ca.revoke(&id, "again", NOW + HOUR * 2).expect("revocation is idempotent"), list);
     assert!(matches!(enrol(&ca, &invite, &key, NOW), Err(Refusal::Revoked)));
     assert!(matches!(
@@ -469,7 +474,7 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
     drop(ca);
 
     let ca = Ca::open(dir.path()).expect("CA opens");
-    assert_eq!(ca.revocations().expect("read succeeds"), Some(list.clone()));
+    assert_eq!(ca.revocations().expect("read succeeds").lists().collect::<Vec<_>>(), [&list]);
     let states: Vec<_> =
         ca.certificates(0, 9, NOW).expect("read succeeds").iter().map(|row| row.state).collect();
     assert_eq!(
@@ -478,7 +483,7 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
     );
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].detail, format!("{id}: stolenlaptop"));
     let later = ca.revoke(&other, "", until + HOUR).expect("revocation succeeds");
-    assert!(later.sequence() > list.sequence() && !later.contains(&id) && !later.contains(&other));
+    assert!(later.sequence() > list.sequence() && !later.contains(&id) && later.contains(&other));
     let row = ca.certificates(0, 1, until + HOUR).expect("read succeeds");
     assert_eq!(
         row[0].state,
@@ -494,7 +499,7 @@ fn r14_restored_ca_can_revoke_unknown_member() {
     assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError::NoMember(_))));
     let list = ca.revoke_unknown(&unknown, "", NOW).expect("unknown ID is accepted");
     let until: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
-    assert_eq!(until, [(unknown, NOW + MEMBER_VALIDITY)]);
+    assert_eq!(until, [(unknown, NOW + MEMBER_VALIDITY + RENEWAL_GRACE)]);
 }
 
 #[test]
@@ -539,15 +544,16 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
     let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(ca.root(), root);
     assert_eq!(load_root(&dir.path().join(ROOT_FILE)).expect("root file was recreated"), root);
-    assert_eq!(ca.revocations().expect("read succeeds"), Some(rotated.list));
+    assert_eq!(
+        ca.revocations().expect("read succeeds").lists().collect::<Vec<_>>(),
+        [&rotated.list]
+    );
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].what, "rotate");
     let rows = ca.certificates(0, 9, NOW).expect("read succeeds");
     assert!(rows.iter().all(|row| row.former && row.not_after_ms == (NOW + HOUR).0), "{rows:?}");
     let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("read succeeds");
     assert_eq!(late[0].state, CertificateState::Expired, "certificate should expire with its root");
 
-    // During the overlap, certificates are renewed on request. Afterwards, certificates issued by
-    // the previous root are no longer renewed.
     let key = generate_key();
     let mine = ca.issue(&key.public_key(), NOW).expect("certificate is issued").certificate;
     assert!(!parse(&ca, &mine).is_issued_by_former());
@@ -572,29 +578,14 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
 }
 
 #[test]
-fn r14_old_root_certificate_renews_only_during_overlap() {
-    let (_dir, ca) = temp_ca();
-    let (invite, key) = (invite(&ca, 1), generate_key());
-    let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
-    ca.rotate(HOUR, NOW).expect("first rotation succeeds");
-    let max_clock_skew = ca.root().params.max_clock_skew();
-    let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + max_clock_skew * 2);
-    assert!(matches!(late, Err(Refusal::NotRenewable)), "{late:?}");
-    let new = ca
-        .renew(&old, &generate_csr(&key), "", NOW + HOUR)
-        .expect("overlap has not ended")
-        .certificate;
-    assert!(!parse(&ca, &new).is_issued_by_former() && parse(&ca, &new).id == parse(&ca, &old).id);
-}
-
-#[test]
-fn r14_used_invite_is_rejected_after_overlap_ends() {
+fn r14_used_invite_is_rejected_after_the_grace_period() {
     let (_dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 1), generate_key());
     enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
     ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let max_clock_skew = ca.root().params.max_clock_skew();
-    let late = enrol(&ca, &invite, &key, NOW + HOUR + max_clock_skew * 2);
+    let late =
+        enrol(&ca, &invite, &key, NOW + MEMBER_VALIDITY + RENEWAL_GRACE + max_clock_skew * 2);
     assert!(
         matches!(late, Err(Refusal::ExpiredInvite)),
         "certificate should have expired: {late:?}"

@@ -26,7 +26,12 @@ fn invite(service: &Service, uses: u32) -> Invite {
 
 fn body(invite: &Invite, addr: &str) -> Vec<u8> {
     let csr = Bytes(generate_csr(&generate_key()));
-    let request = EnrolRequest { secret: base32(&invite.secret), csr, addr: addr.parse().ok() };
+    let request = EnrolRequest {
+        secret: base32(&invite.secret),
+        csr,
+        addr: addr.parse().ok(),
+        previous: None,
+    };
     serde_json::to_vec(&request).expect("request serialises")
 }
 
@@ -97,7 +102,8 @@ fn authenticated_requests_bypass_source_rate_limit() {
     let good = invite(&service, 100);
     let key = generate_key();
     let csr = || Bytes(generate_csr(&key));
-    let enrol = EnrolRequest { secret: base32(&good.secret), csr: csr(), addr: None };
+    let enrol =
+        EnrolRequest { secret: base32(&good.secret), csr: csr(), addr: None, previous: None };
     let (_, granted) =
         post(&service, ENROL_PATH, &serde_json::to_vec(&enrol).expect("request serialises"));
     let granted: CertificateResponse =
@@ -112,13 +118,20 @@ fn authenticated_requests_bypass_source_rate_limit() {
         "invite holder should be served"
     );
     let certificate = || granted.certificate.clone();
-    let check_in =
-        CheckInRequest { certificate: certificate(), csr: csr(), addr: None, again_s: 60 };
+    let check_in = CheckInRequest {
+        certificate: certificate(),
+        csr: csr(),
+        addr: None,
+        again_s: 60,
+        held: Vec::new(),
+        root: None,
+    };
     let check_in = serde_json::to_vec(&check_in).expect("request serialises");
     let renew = serde_json::to_vec(&RenewRequest { certificate: certificate(), csr: csr() })
         .expect("request serialises");
     assert_eq!(post(&service, CHECK_IN_PATH, &check_in).0, 200, "member should be served");
-    for _ in 0..BURST {
+    // The enrolment and the check-in count too.
+    for _ in 2..BURST {
         assert_eq!(post(&service, RENEW_PATH, &renew).0, 200);
     }
     assert_eq!(post(&service, RENEW_PATH, &renew).0, 429, "per-member rate limit should apply");

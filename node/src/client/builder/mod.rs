@@ -80,9 +80,9 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the invite used to enrol with a CA if [`Builder::data_dir`] does not contain an
-    /// identity yet. Otherwise the invite is ignored, so it is safe to leave it in the
-    /// configuration.
+    /// Sets the invite with which to enrol if [`Builder::data_dir`] holds no usable identity, or if
+    /// the CA no longer renews the certificate. It is safe to leave it in the configuration: a
+    /// revoked member never uses it. See [`obtain_identity`](crate::enrol::obtain_identity).
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
         self.source.entry = Some(JoinMethod::Invite(invite.into()));
         self

@@ -1,12 +1,12 @@
 //! Starts a member: binds its socket, loads or obtains its identity, and launches its event loop.
 
 use super::Builder;
-use crate::client::{
-    CALLS_MAX, Client, DRAIN_TIMEOUT, LocalMember, STOP_TIMEOUT,
-    address::{self, AutoAddress},
-    error::StartError,
-};
 use crate::{
+    client::{
+        CALLS_MAX, Client, DRAIN_TIMEOUT, LocalMember, STOP_TIMEOUT,
+        address::{self, AutoAddress},
+        error::StartError,
+    },
     clock::Clock,
     driver::{
         Driver, DriverConfig, Runtime, Socket,
@@ -17,12 +17,12 @@ use crate::{
         thread::{self, Prepared},
         trace::TraceWriter,
     },
-    enrol::{self, enrol},
+    enrol,
     pki::{identity::Identity, invite::Invite},
     proto::{AppSigner, Input, Node, NodeConfig},
     store::{self, SavedState, Store, StoreError},
 };
-use ifrit_core::{Command, RngSeed, Wall};
+use ifrit_core::{Command, RngSeed};
 use rustls::crypto::CryptoProvider;
 use std::{
     io,
@@ -93,6 +93,7 @@ impl<R: Runtime> Builder<R> {
         let address = AutoAddress::new(local_addr, self.advertise, self.host, self.seeds.clone());
         let (source, record, auto_address, reader) =
             (self.source, self.record, address.clone(), clock.clone());
+        let renew = self.renew;
         let blocking = runtime.spawn_blocking(in_span(move || {
             // Create the trace file before enrolling, so that a failure does not waste the invite.
             let create = |path: PathBuf| TraceWriter::create(&path, limits.record_bytes).map_err(|error| StartError::record(path, error));
@@ -104,7 +105,7 @@ impl<R: Runtime> Builder<R> {
                 auto_address.set_ca(ca.cloned());
                 advertised(auto_address.initial(is_enrolled), local_addr)
             };
-            let (identity, store, loaded, addrs) = source.load(addrs, &reader)?;
+            let (identity, store, loaded, addrs) = source.load(addrs, renew, &reader)?;
             if let Some(Err(error)) = store.as_ref().zip(new_port).map(|(store, port)| store.save_port(port)) {
                 tracing::warn!(%error, "failed to store the port; the next run will use another one");
             }
@@ -232,77 +233,61 @@ pub(super) struct StateSource {
 }
 
 impl StateSource {
-    /// Loads the identity and stored state. Blocks on disk I/O, and on the CA when redeeming an
-    /// invite.
+    /// Loads the identity and stored state. Blocks on disk I/O, and on the CA if the stored
+    /// identity is unusable.
     ///
     /// `addrs` computes the addresses to advertise, given the CA's address and whether the member
     /// already has an identity.
     fn load(
         self,
         addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
+        renew: bool,
         clock: &Clock,
     ) -> Result<(Identity, Option<Store>, SavedState, Vec<SocketAddr>), StartError> {
         let now = clock.now().wall;
-        let Some(dir) = self.dir else {
-            let identity = match (self.identity, self.entry) {
-                (Some(identity), _) => identity,
-                (None, Some(JoinMethod::Open(root))) => enrol::join_open_network(&root)?,
-                (None, _) => return Err(StartError::NoIdentity),
-            };
-            identity.check_dates(now)?;
-            let addrs = addrs(self.ca.as_ref(), true);
-            return Ok((
-                identity,
-                None,
-                SavedState { ca: self.ca, ..SavedState::default() },
-                addrs,
-            ));
-        };
-        let mut store = Store::open(&dir)?;
-        let known = match self.identity {
-            Some(identity) => Some(identity),
-            None => store.identity()?,
-        };
-        let invite_ca = match &self.entry {
-            Some(JoinMethod::Invite(invite)) => {
-                invite.parse::<Invite>().ok().map(|invite| invite.ca)
-            }
+        let mut store = self.dir.as_deref().map(Store::open).transpose()?;
+        let invite = match &self.entry {
+            Some(JoinMethod::Invite(invite)) => Some(invite.as_str()),
             _ => None,
         };
-        let ca = self.ca.clone().or_else(|| store.ca().cloned()).or(invite_ca);
-        let addrs = addrs(ca.as_ref(), known.is_some());
-        let identity = match known {
-            Some(identity) => identity,
-            None => obtain_identity(&mut store, self.entry, &addrs, now)?,
+        let invite_ca =
+            invite.and_then(|invite| invite.parse::<Invite>().ok()).map(|invite| invite.ca);
+        if let (Some(store), Some(ca)) = (&mut store, &self.ca)
+            && store.ca() != Some(ca)
+            && let Err(error) = store.save_ca(ca)
+        {
+            tracing::warn!(%error, "failed to store the CA address; it must be specified again on the next start");
+        }
+        let ca = self.ca.clone().or_else(|| store.as_ref()?.ca().cloned()).or(invite_ca);
+        let is_enrolled = self.identity.is_some()
+            || self.dir.as_ref().is_none_or(|dir| dir.join(store::CERTIFICATE_FILE).exists());
+        let addrs = addrs(ca.as_ref(), is_enrolled);
+        let identity = match (self.identity, &self.entry, &mut store) {
+            (Some(identity), entry, _) => {
+                if entry.is_some() {
+                    tracing::warn!(
+                        "an identity was given, so the invite or open network is not used"
+                    );
+                }
+                identity
+            }
+            (None, Some(JoinMethod::Open(root)), Some(store)) => {
+                enrol::join_open_network_in(root, store)?
+            }
+            (None, Some(JoinMethod::Open(root)), None) => enrol::join_open_network(root)?,
+            (None, _, None) => return Err(StartError::NoIdentity),
+            (None, None, Some(store)) if !renew || !is_enrolled => Identity::load(store.dir())?,
+            (None, _, Some(store)) => enrol::obtain_identity(invite, store, &addrs, now)?,
         };
         // Do not write anything while the clock is wrong, since a supervisor may restart this
         // process repeatedly.
         identity.check_dates(now)?;
         // The initial epoch reservation must be on disk before the member sends anything (R15).
         // Later saves run in the background.
-        store.reserve(clock.now().wall)?;
-        let mut loaded = store.load();
-        if let Some(ca) = self.ca.filter(|ca| loaded.ca.as_ref() != Some(ca)) {
-            if let Err(error) = store.save_ca(&ca) {
-                tracing::warn!(%error, "failed to store the CA address; it must be specified again on the next start");
-            }
-            loaded.ca = Some(ca);
-        }
-        Ok((identity, Some(store), loaded, addrs))
-    }
-}
-
-fn obtain_identity(
-    store: &mut Store,
-    entry: Option<JoinMethod>,
-    addrs: &[SocketAddr],
-    now: Wall,
-) -> Result<Identity, StartError> {
-    match entry {
-        Some(JoinMethod::Invite(invite)) => Ok(enrol(&invite, store, addrs, now)?),
-        Some(JoinMethod::Open(root)) => Ok(enrol::join_open_network_in(&root, store)?),
-        // The resulting error names the missing file and explains how to fix the problem.
-        None => Ok(Identity::load(store.dir())?),
+        store.as_mut().map_or(Ok(()), |store| store.reserve(clock.now().wall))?;
+        let mut loaded = store.as_mut().map(Store::load).unwrap_or_default();
+        loaded.ca = loaded.ca.or(ca);
+        Ok((identity, store, loaded, addrs))
     }
 }
 
@@ -352,7 +337,7 @@ mod tests {
             Vec::new()
         };
         assert!(
-            origin.load(detect, &Clock::system()).is_err(),
+            origin.load(detect, true, &Clock::system()).is_err(),
             "loading should fail without an identity"
         );
         assert_eq!(target.as_deref(), Some("ca.example:8300"));

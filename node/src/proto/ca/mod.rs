@@ -4,8 +4,9 @@
 mod schedule;
 
 pub(super) use self::schedule::{CaSchedule, MemberStatus};
-use crate::pki::identity::Identity;
-use ifrit_core::{Wall, certificate::Certificate};
+use crate::pki::{identity::Identity, invite::Invite};
+use data_encoding::HEXLOWER;
+use ifrit_core::{Wall, records::Revocations};
 use serde::{Deserialize, Serialize};
 use std::{
     net::{IpAddr, SocketAddr},
@@ -18,25 +19,30 @@ use std::{
 pub struct CaRequest {
     pub(crate) ca: String,
     pub(crate) identity: Box<Identity>,
+    pub(crate) invite: Option<Box<Invite>>,
     pub(crate) kind: CaRequestKind,
     pub(crate) now: Wall,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CaRequestKind {
     Renew,
     /// Reports the member's address, and the time within which it will check in again.
     CheckIn {
         addr: Option<SocketAddr>,
         interval: Duration,
+        /// The identifiers of the local revocation lists.
+        held: Vec<String>,
     },
+    /// Returns a revocation list that the CA has lost.
+    Return(Vec<u8>),
     Leave,
 }
 
 impl PartialEq for CaRequest {
     fn eq(&self, other: &Self) -> bool {
-        (&self.ca, self.identity.id(), self.kind, self.now)
-            == (&other.ca, other.identity.id(), other.kind, other.now)
+        (&self.ca, self.identity.id(), &self.kind, self.now)
+            == (&other.ca, other.identity.id(), &other.kind, other.now)
     }
 }
 
@@ -45,31 +51,44 @@ impl Eq for CaRequest {}
 /// The result of a [`CaRequest`].
 #[derive(Clone, Debug)]
 pub struct CaResponse {
-    pub(crate) result: Result<CaOutcome, String>,
+    pub(crate) result: Result<CaOutcome, CaFailure>,
     /// The time of the request, if it was performed. Identifies a response that is overdue.
     pub(crate) requested: Option<Wall>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum CaOutcome {
-    Renewed(Box<Certificate>),
+    Renewed(Box<Identity>),
     CheckedIn(CheckInOutcome),
-    Left,
+    Done,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CaFailure {
+    pub(crate) reason: String,
+    /// Whether repeating the request would fail in the same way.
+    pub(crate) is_refusal: bool,
 }
 
 impl CaResponse {
     /// Reports that a request could not be performed. The node retries later.
     pub fn failed(reason: impl Into<String>) -> Self {
-        Self { result: Err(reason.into()), requested: None }
+        Self {
+            result: Err(CaFailure { reason: reason.into(), is_refusal: false }),
+            requested: None,
+        }
     }
 }
 
 /// The CA's response to a check-in.
 #[derive(Clone, Debug)]
 pub struct CheckInOutcome {
-    /// The latest revocation list as signed by the CA, or `None` if no member has ever been
-    /// revoked. The core verifies its signature.
-    pub revocations: Option<Vec<u8>>,
+    /// Revocation lists that the member lacks. The core verifies their signatures.
+    pub revocations: Vec<Vec<u8>>,
+    /// The bundles that lead to the CA's root, oldest first. Empty if the member has that root.
+    pub roots: Vec<Vec<u8>>,
+    /// The identifiers of all of the CA's revocation lists.
+    pub(crate) held: Vec<String>,
     /// Other members to contact, or `None` if the local member has been revoked.
     pub contacts: Option<Contacts>,
     /// The source address of the check-in, as observed by the CA.
@@ -88,6 +107,11 @@ pub struct Contacts {
     pub addrs: Vec<SocketAddr>,
     /// Number of other members that have recently checked in with the CA. Zero means that this
     /// member is the first to join or the only one left. `None` if the CA has not been queried in
-    /// this run.
+    /// this run, or has just been restored.
     pub others: Option<u32>,
+}
+
+/// Returns the identifier of a revocation list: the first 8 bytes of its hash, in hex.
+pub(crate) fn list_id(list: &Revocations) -> String {
+    HEXLOWER.encode(&list.hash()[..8])
 }

@@ -11,12 +11,18 @@
 //! gossip, so one check-in per [`NETWORK_INTERVAL`] across all members is enough. A member that has
 //! not joined, or is unconfirmed, checks in more often, because it needs more contacts. A member
 //! that leaves notifies the CA.
+//!
+//! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
+//! that a restored CA lacks are returned to it after a check-in.
 
 #[cfg(test)]
 mod tests;
 
 use super::{CaRequest, CaRequestKind, CheckInOutcome};
-use crate::{limits::FIRST_CHECK_IN_DELAY_MAX, pki::identity::Identity};
+use crate::{
+    limits::FIRST_CHECK_IN_DELAY_MAX,
+    pki::{identity::Identity, invite::Invite},
+};
 use ifrit_core::{
     Mono, Now, Rng, RngSeed, Wall,
     certificate::{Certificate, Root},
@@ -31,6 +37,12 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// [`JOINING_INTERVAL_MAX`].
 const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Check-in interval of an expired member, which is out of service until the CA responds.
+const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Maximum number of revocation lists returned after one check-in, well within the CA's rate limit.
+const RETURNS_MAX: usize = 8;
+
 /// Minimum time for remembered contacts to respond before the first check-in.
 const FIRST_DELAY_MIN: Duration = Duration::from_secs(1);
 /// Initial and maximum backoff after a failed renewal. Both are shorter for short-lived
@@ -59,6 +71,9 @@ pub(crate) struct CaSchedule {
     /// The CA's address. Without one, the schedule only warns that the certificate will expire.
     ca: Option<String>,
     identity: Identity,
+    invite: Option<Box<Invite>>,
+    /// Revocation lists to return to the CA.
+    returns: Vec<Vec<u8>>,
     /// Position of the renewal within its random interval, in thousandths.
     jitter: u64,
     /// After a root rotation: the renewal time, and the remaining validity when it was chosen.
@@ -88,6 +103,8 @@ impl CaSchedule {
         Self {
             ca,
             identity,
+            invite: None,
+            returns: Vec::new(),
             jitter,
             rotation: None,
             retry: None,
@@ -102,6 +119,43 @@ impl CaSchedule {
             is_leaving: false,
             rng,
         }
+    }
+
+    pub(crate) fn with_invite(self, invite: Option<Invite>) -> Self {
+        Self { invite: invite.map(Box::new), ..self }
+    }
+
+    /// Returns `true` if the node contacts the CA by itself.
+    pub(crate) fn has_ca(&self) -> bool {
+        self.ca.is_some()
+    }
+
+    /// Schedules the return of revocation lists that the CA lacks.
+    pub(crate) fn return_lists(&mut self, lists: impl Iterator<Item = Vec<u8>>, now: Mono) {
+        self.returns = lists.take(RETURNS_MAX).collect();
+        if !self.returns.is_empty() {
+            self.renewal_check_at = now;
+        }
+    }
+
+    /// Schedules a check-in because the member has expired, or needs contacts after a late renewal.
+    pub(crate) fn check_in_soon(&mut self, now: Mono) {
+        if self.has_ca() && !self.is_leaving {
+            self.joining_interval = JOINING_INTERVAL_MIN / 2;
+            self.check_in_at = self.check_in_at.min(now + jittered(FIRST_DELAY_MIN, &mut self.rng));
+        }
+    }
+
+    /// Handles a response to a check-in. The CA is reachable, so an expired member retries at once.
+    pub(crate) fn on_reached(&mut self, now: Now) {
+        if self.has_expired(now.wall) {
+            self.retry = self.retry.map(|(_, backoff)| (now.mono, backoff));
+            self.renewal_check_at = now.mono;
+        }
+    }
+
+    fn has_expired(&self, now: Wall) -> bool {
+        self.identity.certificate.not_after < now
     }
 
     /// Schedules the notification that the member is leaving, after any request in flight.
@@ -139,8 +193,14 @@ impl CaSchedule {
             }
             return None;
         };
-        self.in_flight = Some(kind);
-        Some(CaRequest { ca, identity: Box::new(self.identity.clone()), kind, now: now.wall })
+        self.in_flight = Some(kind.clone());
+        Some(CaRequest {
+            ca,
+            identity: Box::new(self.identity.clone()),
+            invite: self.invite.clone(),
+            kind,
+            now: now.wall,
+        })
     }
 
     fn next_request(&mut self, now: Now, status: MemberStatus) -> Option<CaRequestKind> {
@@ -152,6 +212,9 @@ impl CaSchedule {
         self.plan_rotation(now.wall);
         if self.renewal() <= now.wall && self.retry.is_none_or(|(at, _)| at <= now.mono) {
             return Some(CaRequestKind::Renew);
+        }
+        if let Some(list) = self.returns.pop() {
+            return Some(CaRequestKind::Return(list));
         }
         self.renewal_check_at = now.mono + self.next_check(now);
         if self.check_in_at <= now.mono && std::mem::take(&mut self.is_first_check_in) {
@@ -168,10 +231,10 @@ impl CaSchedule {
         if self.check_in_at > now.mono {
             return None;
         }
-        let interval = self.next_interval(status);
+        let interval = self.next_interval(status, now.wall);
         self.check_in_at = now.mono + interval;
         self.addr = status.addr;
-        Some(CaRequestKind::CheckIn { addr: status.addr, interval })
+        Some(CaRequestKind::CheckIn { addr: status.addr, interval, held: Vec::new() })
     }
 
     /// Completes the request in flight, and returns its kind.
@@ -180,13 +243,12 @@ impl CaSchedule {
     }
 
     /// Adopts the member's current root and certificate, which the application may have renewed.
-    pub(crate) fn update_identity(&mut self, root: &Root, certificate: &[u8]) {
-        if *root == self.identity.root && certificate == self.identity.certificate.der() {
+    pub(crate) fn update_identity(&mut self, root: &Root, certificate: &Certificate) {
+        self.identity.root = root.clone();
+        if *certificate == self.identity.certificate {
             return;
         }
-        self.identity.root = root.clone();
-        let Ok(certificate) = Certificate::parse(certificate, root) else { return };
-        self.identity.certificate = certificate;
+        self.identity.certificate = certificate.clone();
         self.retry = None;
         self.rotation = None;
         self.jitter = self.rng.below(1000);
@@ -227,8 +289,8 @@ impl CaSchedule {
     /// down is not flooded.
     pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
         let first = RETRY_MIN.min(self.lifetime() / 64).max(Duration::from_millis(100));
-        // Once the certificate has expired, there is no urgency.
-        let has_expired = self.identity.certificate.not_after < now.wall;
+        // Once the certificate has expired, check-ins detect the return of the CA.
+        let has_expired = self.has_expired(now.wall);
         let longest =
             if has_expired { RETRY_MAX } else { RETRY_MAX.min(self.lifetime() / 16).max(first) };
         let backoff = self.retry.map_or(first, |(_, backoff)| (backoff * 2).min(longest));
@@ -238,7 +300,7 @@ impl CaSchedule {
         match self.identity.certificate.not_after.since(now.wall) {
             Duration::ZERO => tracing::error!(
                 reason,
-                "the certificate has expired and cannot be renewed; peers have removed this member"
+                "the certificate has expired and cannot be renewed; peers remove this member until it is"
             ),
             left if left < self.lifetime() / 4 => {
                 tracing::warn!(reason, expires_in = ?left, "the certificate expires soon and cannot be renewed");
@@ -314,7 +376,10 @@ impl CaSchedule {
 
     /// Returns the time until the next check-in. It is announced to the CA, so it also applies
     /// while the CA is down.
-    fn next_interval(&mut self, status: MemberStatus) -> Duration {
+    fn next_interval(&mut self, status: MemberStatus, now: Wall) -> Duration {
+        if self.has_expired(now) {
+            return jittered(EXPIRED_INTERVAL, &mut self.rng);
+        }
         if status.is_settled {
             return jittered(settled_interval(status.live), &mut self.rng);
         }

@@ -3,7 +3,7 @@ use crate::pki::{authority::Authority, generate_key};
 use ifrit_core::{
     MemberId, NetworkId, Wall, certificate::CertificateError, crypto::Signer, params::NetworkSpec,
 };
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 const START: Wall = Wall(1_767_225_600_000);
 const DAY: Duration = Duration::from_secs(86_400);

@@ -124,7 +124,7 @@ fn committed_invites_survive_crash_during_recovery() {
         let ca = open(&disk, dir.path()).unwrap_or_else(|error| panic!("round {round}: {error}"));
         for invite in committed {
             assert!(
-                ca.has_invite(&secret_hash(&invite.secret)).expect("read succeeds"),
+                ca.stored_invite(&secret_hash(&invite.secret)).expect("read succeeds").is_some(),
                 "round {round}"
             );
         }

@@ -40,7 +40,7 @@ fn rotated(overlap: Duration, seed: u8) -> CaSchedule {
         .successor(generate_key(), ROOT_BEGIN, ISSUED + DAY * 100, ISSUED + ROTATED + overlap)
         .unwrap();
     let mut schedule = schedule_for(identity, seed);
-    schedule.update_identity(next.root(), &der);
+    schedule.update_identity(next.root(), &Certificate::parse(&der, next.root()).unwrap());
     schedule.plan_rotation(ISSUED + ROTATED);
     schedule
 }

@@ -1,0 +1,208 @@
+//! Obtains a usable identity for a data directory: the stored one, a renewed one, or a new one.
+
+use super::{
+    error::EnrolError,
+    requests::{Enrolment, request_enrolment, request_renewal},
+};
+use crate::{
+    pki::{
+        RingVerifier,
+        identity::{Identity, IdentityError, generate_key},
+        invite::Invite,
+    },
+    store::{
+        CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
+        load_existing_key, load_root, save_key,
+    },
+};
+use data_encoding::HEXLOWER;
+use ifrit_core::{
+    Wall,
+    certificate::{Root, claimed_id},
+    crypto::P256Signer,
+};
+use std::{collections::BTreeSet, net::SocketAddr};
+
+/// Returns a usable identity for the store's directory, and saves it there.
+///
+/// | the directory holds | result |
+/// |---|---|
+/// | a valid identity | that identity; the CA is not contacted |
+/// | an expired certificate | renewed, if the CA's grace period allows; otherwise as in the next row |
+/// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
+/// | a revoked member | [`EnrolError::Revoked`] |
+/// | a member of another network than the invite's | [`EnrolError::OtherNetwork`] |
+///
+/// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed certificate
+/// is used without being saved. `addrs` are the addresses at which peers will reach this member; the
+/// CA hands out the first to members that enrol later.
+///
+/// # Errors
+/// Returns an [`EnrolError`] on failure. A generated key remains in the directory and is reused by
+/// the next attempt.
+pub fn obtain_identity(
+    invite: Option<&str>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let files = Files::read(store, now)?;
+    let stored =
+        files.identity(store).and_then(|identity| identity.check_dates(now).map(|()| identity));
+    let invite = match invite.map(str::parse::<Invite>).transpose() {
+        Err(error) if files.certificate.is_some() && stored.is_ok() => {
+            tracing::warn!(%error, "the invite is invalid; using the stored identity");
+            None
+        }
+        parsed => parsed?,
+    };
+    if let (Some(invite), Some(root), Some(_)) = (&invite, &files.root, &files.certificate) {
+        check_network(store, root, invite.network)?;
+    }
+    let identity = match (stored, &invite) {
+        (Ok(identity), None) => identity,
+        (Ok(identity), Some(invite)) if identity.root.matches_fingerprint(&invite.fingerprint) => {
+            tracing::info!("already enrolled, so the invite is not used; the member keeps its id, name and roles");
+            identity
+        }
+        // Either this member has missed a rotation of the root, or the invite is very old.
+        (Ok(identity), Some(invite)) => replace(&files, Some(invite), store, addrs, now).or_else(|error| {
+            if let EnrolError::Revoked = error {
+                return Err(error);
+            }
+            tracing::warn!(%error, "the invite is for another root of this network; using the stored identity");
+            Ok(identity)
+        })?,
+        (Err(error @ IdentityError::NotYetValid { .. }), _) => return Err(StoreError::from(error).into()),
+        (Err(error), None) if files.renewal().is_none() || store.ca().is_none() => return Err(StoreError::from(error).into()),
+        (Err(problem), invite) => {
+            let identity = replace(&files, invite.as_ref(), store, addrs, now);
+            let identity = identity.map_err(|error| match problem {
+                IdentityError::Expired { ago, .. } if error.is_temporary() => EnrolError::Expired { ago, cause: Box::new(error) },
+                _ => error,
+            })?;
+            if files.certificate.is_some() {
+                tracing::info!(id = %identity.id(), "the stored identity was unusable, and has been replaced by the CA");
+            }
+            identity
+        }
+    };
+    store.set_identity(identity.clone(), invite);
+    Ok(identity)
+}
+
+/// Checks that the network of the stored `root` is the one that the configuration names.
+pub(super) fn check_network(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), EnrolError> {
+    if root.params.id.prefix() == given {
+        return Ok(());
+    }
+    Err(EnrolError::OtherNetwork {
+        dir: store.dir().into(),
+        stored: root.params.id,
+        given: HEXLOWER.encode(&given),
+    })
+}
+
+/// The identity files that are present and intact.
+struct Files {
+    root: Option<Root>,
+    certificate: Option<Vec<u8>>,
+    key: Option<P256Signer>,
+}
+
+impl Files {
+    /// Reads the files. Fails if one cannot be read at the moment, or if the member is revoked.
+    fn read(store: &Store, now: Wall) -> Result<Self, EnrolError> {
+        fn intact<T>(result: Result<T, IdentityError>) -> Result<Option<T>, StoreError> {
+            match result {
+                Err(error @ IdentityError::Io { .. }) => Err(error.into()),
+                result => Ok(result.ok()),
+            }
+        }
+        let dir = store.dir();
+        let mut root = intact(load_root(&dir.join(ROOT_FILE)))?;
+        let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
+        if let (Some(root), Some(der)) = (&mut root, &certificate) {
+            let revoked = store.persisted().revocations(root, &RingVerifier, now);
+            if claimed_id(der, root).is_some_and(|id| revoked.contains(&id)) {
+                return Err(EnrolError::Revoked);
+            }
+        }
+        Ok(Self { root, certificate, key: intact(load_existing_key(dir))?.flatten() })
+    }
+
+    fn renewal(&self) -> Option<(&Root, &[u8], &P256Signer)> {
+        Some((self.root.as_ref()?, self.certificate.as_deref()?, self.key.as_ref()?))
+    }
+
+    fn identity(&self, store: &Store) -> Result<Identity, IdentityError> {
+        match self.renewal() {
+            Some((root, der, key)) => Identity::new(&root.bundle(), der, key.clone()),
+            // The error names the file that is missing or damaged.
+            None => Identity::load(store.dir()),
+        }
+    }
+}
+
+/// Obtains a certificate from the CA: by renewal if possible, which does not consume the invite.
+fn replace(
+    files: &Files,
+    invite: Option<&Invite>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let mut refusal = EnrolError::NotRenewable;
+    if let Some((root, der, key)) = files.renewal() {
+        // The invite may have a newer address.
+        let mut cas: Vec<String> =
+            store.ca().into_iter().chain(invite.map(|invite| &invite.ca)).cloned().collect();
+        cas.dedup();
+        for ca in cas {
+            match request_renewal(&ca, root, der, key, now) {
+                Ok(renewed) => return Ok(save(store, &ca, renewed)),
+                Err(error @ (EnrolError::Revoked | EnrolError::Clock(_))) => return Err(error),
+                Err(error) => refusal = error,
+            }
+        }
+    }
+    let Some(invite) = invite.filter(|_| !refusal.is_temporary()) else { return Err(refusal) };
+    let key = load_or_generate_key(store)?;
+    let mut enrolment =
+        request_enrolment(invite, &key, files.certificate.as_deref(), addrs.first().copied(), now)?;
+    let (contacts, mut seen) = (&mut enrolment.contacts.addrs, BTreeSet::new());
+    contacts.extend(invite.members.iter().filter(|member| !addrs.contains(member)));
+    contacts.retain(|contact| seen.insert(*contact));
+    Ok(save(store, &invite.ca, enrolment))
+}
+
+/// Saves what the CA has returned. The key is already on disk, so the next start can obtain the rest
+/// again if this fails.
+fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment) -> Identity {
+    let saved = [
+        store.save_contacts(contacts),
+        store.save_ca(ca),
+        identity.save(store.dir()).map_err(StoreError::from),
+    ];
+    if let Some(error) = saved.into_iter().find_map(Result::err) {
+        tracing::warn!(%error, "failed to save the new certificate; the next start will need the CA again");
+    }
+    identity
+}
+
+/// Loads the stored key, or generates a new key and saves it before use.
+pub(super) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
+    match load_existing_key(store.dir()) {
+        Ok(Some(key)) => return Ok(key),
+        Ok(None) => {}
+        Err(IdentityError::Damaged { .. }) => {
+            let path = store.dir().join(KEY_FILE);
+            let kept = file::set_aside(&path).map_err(|source| StoreError::Io { path, source })?;
+            tracing::warn!(kept = %kept.display(), "the key is damaged; enrolling as a new member");
+        }
+        Err(error) => return Err(error.into()),
+    }
+    let key = generate_key();
+    save_key(&key, store.dir())?;
+    Ok(key)
+}
