@@ -86,7 +86,8 @@ pub struct NetworkSpec {
     pub members: u32,
     /// Byzantine fraction in ppm. 100,000 if `rings` is set.
     pub byzantine_ppm: u32,
-    /// Accepted risk (ε) in ppm. 1,000 if `rings` is set.
+    /// Accepted risk (ε) at any given time, in ppm. The risk accumulates as members are replaced,
+    /// so the default of 1 leaves room for autoscaling.
     pub epsilon_ppm: u32,
     /// Number of rings (k). Computed if `None`.
     pub rings: Option<u8>,
@@ -103,7 +104,7 @@ impl Default for NetworkSpec {
         Self {
             members: 1000,
             byzantine_ppm: 100_000,
-            epsilon_ppm: 1_000,
+            epsilon_ppm: 1,
             rings: None,
             preset: Preset::Lan,
             patience: None,
@@ -171,9 +172,9 @@ impl NetworkParams {
     }
 
     /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only
-    /// the patience and the preset may change: a note determines the rings on which its owner can be
-    /// accused and when its lease expires, and members with different ring counts or leases would
-    /// disagree on both.
+    /// the patience and the preset may change: a note determines the rings on which its owner can
+    /// be accused and when its lease expires, and members with different ring counts or leases
+    /// would disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
         *self == Self { patience_ms: self.patience_ms, preset: self.preset, ..*former }
     }
@@ -210,8 +211,8 @@ impl NetworkParams {
     /// Returns the shortest certificate lifetime for which the guarantees hold (R9): four times the
     /// max clock skew, and at least two seconds.
     ///
-    /// Members stop relying on a certificate a quarter of its validity period before it expires. That
-    /// period is backdated by the skew, so the margin is then 1.25 times the skew.
+    /// Members stop relying on a certificate a quarter of its validity period before it expires.
+    /// That period is backdated by the skew, so the margin is then 1.25 times the skew.
     pub fn certificate_lifetime_min(&self) -> Duration {
         (self.max_clock_skew() * 4).max(Duration::from_secs(2))
     }
@@ -644,6 +645,20 @@ fn contacts(network: &NetworkParams) -> usize {
 mod tests {
     use super::*;
 
+    /// Returns the default spec with ε = 10⁻³, for which the expected values below were derived.
+    fn spec_with_23_rings() -> NetworkSpec {
+        NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
+    }
+
+    #[test]
+    fn r17_default_risk_stays_low_over_ten_turnovers() {
+        for members in [10, 100, 1_000] {
+            let spec = NetworkSpec { members, ..NetworkSpec::default() };
+            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
+            assert!(network.risk(0) <= 1e-6 && network.risk(10 * members) <= 1e-3, "{members}");
+        }
+    }
+
     #[test]
     fn ring_counts_match_design_examples() {
         for (members, byzantine_ppm, rings) in [
@@ -664,7 +679,7 @@ mod tests {
     #[test]
     fn r16_epsilon_bounds_risk_across_all_joins() {
         for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
-            let spec = NetworkSpec { members, rings: Some(7), ..NetworkSpec::default() };
+            let spec = NetworkSpec { members, rings: Some(7), ..spec_with_23_rings() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec);
             assert_eq!(
                 Params::derive(&network.expect("valid spec")).contacts,
@@ -679,7 +694,7 @@ mod tests {
         for byzantine_ppm in [50_000, 100_000, 200_000] {
             for members in (4..=60).chain([100, 333, 1_000, 100_000]) {
                 let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
-                let spec = NetworkSpec { members, byzantine_ppm, ..NetworkSpec::default() };
+                let spec = NetworkSpec { members, byzantine_ppm, ..spec_with_23_rings() };
                 let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
                 assert_eq!(
                     u64::from(network.byzantine_max()),
@@ -707,8 +722,8 @@ mod tests {
 
     #[test]
     fn r17_smaller_clusters_tolerate_fewer_attackers() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
-            .expect("default spec is valid");
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
         for (members, byzantine) in [
             (0, 0),
             (1, 0),
@@ -728,8 +743,8 @@ mod tests {
 
     #[test]
     fn r17_small_clusters_tolerate_one_or_two_attackers() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
-            .expect("default spec is valid");
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
         let params = Params::derive(&network);
         for members in 3..=1_000 {
             let byzantine = if members < 5 { 1 } else { 2 };
@@ -747,8 +762,8 @@ mod tests {
     /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
     #[test]
     fn r17_risk_grows_with_churn() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
-            .expect("default spec is valid");
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
         let (now, replaced) = (network.risk(0), network.risk(1_000));
         assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
         assert_eq!(network.risk(u32::MAX), 1.0);
@@ -758,7 +773,7 @@ mod tests {
     fn expected_detection_time_is_below_bound() {
         for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
             for members in [4, 100, 1_000, 100_000] {
-                let spec = NetworkSpec { members, preset, ..NetworkSpec::default() };
+                let spec = NetworkSpec { members, preset, ..spec_with_23_rings() };
                 let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
                 let params = Params::derive(&network);
                 for loss_ppm in [0, params.loss_ppm, 999_999] {
@@ -775,7 +790,7 @@ mod tests {
         patience: Option<Duration>,
     ) -> Result<NetworkParams, ParamsError> {
         let spec =
-            NetworkSpec { members, preset, patience, rings: Some(23), ..NetworkSpec::default() };
+            NetworkSpec { members, preset, patience, rings: Some(23), ..spec_with_23_rings() };
         NetworkParams::new(NetworkId([0; 32]), &spec)
     }
 

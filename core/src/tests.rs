@@ -54,7 +54,8 @@ fn examples() -> BTreeMap<&'static str, Vec<u8>> {
 }
 
 fn network() -> NetworkParams {
-    NetworkParams::new(NETWORK, &NetworkSpec::default()).expect("default spec is valid")
+    NetworkParams::new(NETWORK, &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() })
+        .expect("default spec is valid")
 }
 
 fn signer() -> P256Signer {

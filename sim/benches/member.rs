@@ -150,7 +150,11 @@ impl Check {
 fn pki(crypto: Crypto) -> Pki {
     let rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
     Pki::new(
-        &NetworkSpec { rings: Some(rings.unwrap_or(23)), ..NetworkSpec::default() },
+        &NetworkSpec {
+            epsilon_ppm: 1_000,
+            rings: Some(rings.unwrap_or(23)),
+            ..NetworkSpec::default()
+        },
         crypto,
         CounterRng::new(1),
     )

@@ -12,7 +12,7 @@ use ifrit_sim::world::{CounterRng, Crypto, Pki};
 #[test]
 fn memory_per_known_member_is_at_most_1200_bytes() {
     let pki = Pki::new(
-        &NetworkSpec { rings: Some(23), ..NetworkSpec::default() },
+        &NetworkSpec { epsilon_ppm: 1_000, rings: Some(23), ..NetworkSpec::default() },
         Crypto::Ideal,
         CounterRng::new(1),
     );

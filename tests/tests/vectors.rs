@@ -36,8 +36,14 @@ fn assert_matches_vector(name: &str, bytes: &[u8]) {
 
 #[test]
 fn issued_certificates_match_vectors() {
-    let ca = Authority::create(signer(1), NetworkId([3; 32]), &NetworkSpec::default(), START, END)
-        .expect("network parameters are valid");
+    let ca = Authority::create(
+        signer(1),
+        NetworkId([3; 32]),
+        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+        START,
+        END,
+    )
+    .expect("network parameters are valid");
     assert_matches_vector("root.der", ca.root().der());
     let entries =
         [5, 1, 9].map(|id| RevocationEntry { id: MemberId([id; 32]), until: END }).to_vec();

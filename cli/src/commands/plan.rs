@@ -30,7 +30,7 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "SHARE", default_value = "0.10", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
     /// Acceptable probability that a member has too many Byzantine monitors.
-    #[arg(long, value_name = "SHARE", default_value = "1e-3", value_parser = parse_fraction)]
+    #[arg(long, value_name = "SHARE", default_value = "1e-6", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
     /// Fraction of pings that are lost, below 1 [default: 0.01 to 0.04, depending on the preset]
     #[arg(long, value_name = "SHARE", value_parser = parse_fraction)]
@@ -223,7 +223,7 @@ impl Plan {
             row(
                 "",
                 parameters::odds(network.risk(self.members)),
-                "over a full turnover of the membership; --epsilon lowers both".to_owned(),
+                "over a full turnover of the membership; --epsilon sets the first".to_owned(),
             ),
             row(
                 "monitors",

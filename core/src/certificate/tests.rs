@@ -78,7 +78,11 @@ fn uri(text: &str) -> Vec<u8> {
 const ID: MemberId = MemberId([9; 32]);
 
 fn network_params() -> NetworkParams {
-    NetworkParams::new(NetworkId([1; 32]), &NetworkSpec::default()).expect("default spec is valid")
+    NetworkParams::new(
+        NetworkId([1; 32]),
+        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+    )
+    .expect("default spec is valid")
 }
 
 fn member() -> Fields {
@@ -461,8 +465,11 @@ fn r14_successor_requires_matching_cross_certificate() {
     assert!(bundle(&root, &former, &member().signed(1)).is_err());
 
     let mut other = successor_fields();
-    let params = NetworkParams::new(NetworkId([2; 32]), &NetworkSpec::default())
-        .expect("default spec is valid");
+    let params = NetworkParams::new(
+        NetworkId([2; 32]),
+        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
+    )
+    .expect("default spec is valid");
     other.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
     assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherNetwork));
     assert!(

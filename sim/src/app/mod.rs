@@ -148,7 +148,7 @@ impl Network {
     )]
     pub fn new(seed: u64) -> Self {
         let rng = CounterRng::new(seed);
-        let spec = NetworkSpec { members: EXPECTED_MEMBERS, ..NetworkSpec::default() };
+        let spec = NetworkSpec { members: EXPECTED_MEMBERS, ..crate::world::default_spec() };
         Self {
             seed,
             rng,

@@ -239,7 +239,7 @@ impl Scenario {
     /// Returns the spec of the network that the CA should create.
     pub fn network_spec(&self) -> NetworkSpec {
         let params = &self.network_params;
-        let default = NetworkSpec::default();
+        let default = crate::world::default_spec();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
         let members =
             params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));

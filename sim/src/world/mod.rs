@@ -73,6 +73,12 @@ use std::{
     time::Instant,
 };
 
+/// Returns the parameters of a simulated network. Its ε is 10⁻³ rather than the CA's default of
+/// 10⁻⁶, because fewer rings favour attackers and are faster to simulate.
+pub fn default_spec() -> NetworkSpec {
+    NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
+}
+
 /// Configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Setup {
@@ -110,7 +116,7 @@ impl Setup {
             members,
             newcomers: 0,
             seed,
-            spec: NetworkSpec { members: expected, ..NetworkSpec::default() },
+            spec: NetworkSpec { members: expected, ..default_spec() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
             loss_ppm: 0,
             crypto: Crypto::Ideal,

@@ -97,7 +97,7 @@ fn rogue_ca(world: &World) -> Authority {
     let spec = NetworkSpec {
         rings: Some(root.params.rings),
         members: root.params.members,
-        ..NetworkSpec::default()
+        ..ifrit_sim::world::default_spec()
     };
     let own = Authority::create(key(9), root.params.id, &spec, root.not_before, root.not_after);
     let own = own.expect("spec matches the existing network");

@@ -151,7 +151,7 @@ fn rogue_ca(world: &World) -> Authority {
     let spec = NetworkSpec {
         rings: Some(params.rings),
         members: params.members,
-        ..NetworkSpec::default()
+        ..ifrit_sim::world::default_spec()
     };
     let (from, to) = (world.pki().root().not_before, after(world, YEAR));
     let own = Authority::create(rogue_key, params.id, &spec, from, to).unwrap();

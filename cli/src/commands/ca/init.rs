@@ -37,7 +37,7 @@ two out of 5.
 Each member has one monitor per ring, and is safe as long as fewer than half of its monitors are \
 Byzantine. `ca init` picks the smallest number of rings for which the probability of violating this at any \
 given time is at most --epsilon. The risk accumulates as members are replaced: with the defaults it is \
-1 in 2400 at any given time, and 1 in 44 over a full turnover of all 1000 members. `ifrit plan` prints both \
+1 in 1300000 at any given time, and 1 in 16000 over a full turnover of all 1000 members. `ifrit plan` prints both \
 values for any network.")]
 pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
@@ -51,7 +51,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "SHARE", default_value = "0.10", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
     /// Acceptable probability that a member has too many Byzantine monitors.
-    #[arg(long, value_name = "SHARE", default_value = "1e-3", conflicts_with = "rings", value_parser = parse_fraction)]
+    #[arg(long, value_name = "SHARE", default_value = "1e-6", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
     /// Number of rings (must be odd). Replaces --members, --byzantine and --epsilon.
     #[arg(long, value_name = "COUNT")]

@@ -54,7 +54,7 @@ impl Sybil {
         let spec = NetworkSpec {
             members: ctx.params.members,
             rings: Some(ctx.params.rings),
-            ..NetworkSpec::default()
+            ..crate::world::default_spec()
         };
         let ca = Authority::create(self.key()?, ctx.params.id, &spec, from, until).ok()?;
         let count = self.count;

@@ -40,7 +40,7 @@ pub(super) fn scenario(seed: u64) -> String {
     format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until_s}s\"\n\
          preset = \"{preset}\"\n{keys}\n[network_params]\nmembers = {}\n{tables}",
-        NetworkSpec::default().members
+        crate::world::default_spec().members
     )
 }
 
@@ -61,7 +61,7 @@ impl Draft {
     }
 
     fn network(&self) -> NetworkParams {
-        let spec = NetworkSpec { preset: self.preset, ..NetworkSpec::default() };
+        let spec = NetworkSpec { preset: self.preset, ..crate::world::default_spec() };
         NetworkParams::new(NetworkId([0; 32]), &spec).expect("default network spec is valid")
     }
 
