@@ -24,12 +24,12 @@ pub const BUNDLE_MAX: usize = 3 * CERTIFICATE_MAX;
 /// is twice what this version needs: longer records from later versions are rejected, but are not
 /// treated as misbehaviour.
 pub const RECORD_MAX: usize = 2048;
-/// Maximum number of entries in one revocation list. A full list takes 41 kB, which fits in a frame.
-/// The CA then starts another list.
+/// Maximum number of entries in one revocation list. A full list takes 41 kB, which fits in a
+/// frame. The CA then starts another list.
 pub const REVOKED_MAX: usize = 1024;
 
-/// Maximum number of revocation lists that a member advertises to its peers, newest first. They hold
-/// a million entries, and their versions fit in one page.
+/// Maximum number of revocation lists that a member advertises to its peers, newest first. They
+/// hold a million entries, and their versions fit in one page.
 pub const LISTS_ADVERTISED_MAX: usize = 1024;
 
 /// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
@@ -348,7 +348,8 @@ pub const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
 pub const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
 
-/// Maximum size of an encoded [`Grant`](crate::certificate::Grant) in bytes. Every member stores every certificate.
+/// Maximum size of an encoded [`Grant`](crate::certificate::Grant) in bytes. Every member stores
+/// every certificate.
 pub const GRANT_MAX: usize = 256;
 
 /// Maximum length of a member name. Longer names would break table layouts.

@@ -146,8 +146,8 @@ pub struct PersistedState {
 }
 
 impl PersistedState {
-    /// Returns the saved revocation lists that `root` or its former root has signed. Replaces `root`
-    /// if a list carries a newer one.
+    /// Returns the saved revocation lists that `root` or its former root has signed. Replaces
+    /// `root` if a list carries a newer one.
     pub fn revocations(
         &self,
         root: &mut Root,

@@ -35,7 +35,7 @@ use referred::Referred;
 use seeds::Seeds;
 
 /// Time to wait for an unresponsive contact, in multiples of Δ: one for each message of a dial.
-const DIAL_DELTAS: u32 = 4;
+pub(crate) const DIAL_DELTAS: u32 = 4;
 
 /// This member's contacts and join state.
 #[derive(Debug)]
@@ -183,9 +183,14 @@ impl Bootstrap {
         self.others == Some(0)
     }
 
-    /// Discards the number of other members, which is stale after an absence.
-    pub(crate) fn forget_member_count(&mut self) {
-        self.others = None;
+    /// Discards the number of other members and the confirmation, which are stale after an absence.
+    pub(crate) fn start_rejoin(&mut self) {
+        (self.others, self.is_confirmed) = (None, false);
+        self.synced.clear();
+    }
+
+    pub(crate) fn finish_rejoin(&mut self) {
+        self.is_confirmed |= self.is_only_member();
     }
 
     pub(crate) fn joined(&self) -> Option<Mono> {

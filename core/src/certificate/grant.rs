@@ -111,9 +111,9 @@ impl Grant {
     }
 }
 
-/// Returns `true` if `text` is a valid member name: up to [`MEMBER_NAME_MAX`] ASCII letters, digits,
-/// `-`, `_` and `.`, which rules out homoglyphs. It must not start with `m-`, because tools print
-/// names and ids in the same position.
+/// Returns `true` if `text` is a valid member name: up to [`MEMBER_NAME_MAX`] ASCII letters,
+/// digits, `-`, `_` and `.`, which rules out homoglyphs. It must not start with `m-`, because tools
+/// print names and ids in the same position.
 pub fn is_member_name(text: &str) -> bool {
     (1..=MEMBER_NAME_MAX).contains(&text.len())
         && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))

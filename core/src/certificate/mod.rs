@@ -57,8 +57,8 @@ pub struct Root {
     pub not_before: Wall,
     /// End of the validity period.
     pub not_after: Wall,
-    /// SHA-256 of the key's `SubjectPublicKeyInfo` (RFC 7469), as used in invites. It does not change
-    /// when the root is [reissued](Root::reissue).
+    /// SHA-256 of the key's `SubjectPublicKeyInfo` (RFC 7469), as used in invites. It does not
+    /// change when the root is [reissued](Root::reissue).
     pub fingerprint: Hash,
     der: Arc<[u8]>,
     /// DER-encoded subject, which is the issuer of every member certificate.
@@ -242,8 +242,8 @@ impl Certificate {
         PublicKey(key)
     }
 
-    /// Returns the name and roles that the CA attests. A malformed grant is treated as empty, so that
-    /// members of different versions still agree that the certificate is valid.
+    /// Returns the name and roles that the CA attests. A malformed grant is treated as empty, so
+    /// that members of different versions still agree that the certificate is valid.
     pub fn grant(&self) -> Grant {
         let (at, len) = self.grant_at;
         Grant::decode(&self.der[at.into()..][..len.into()]).unwrap_or_default()

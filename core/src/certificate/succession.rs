@@ -11,8 +11,8 @@
 //! root, because anyone can create an "old" root and sign with it. Those members accept a bundle
 //! only in a revocation list signed by the new root, or from the CA during enrolment.
 //!
-//! To change only the timing (patience and preset), the CA *reissues* its root with the same key and
-//! name and a later start time. Certificates and invites stay valid, so there is no transition.
+//! To change only the timing (patience and preset), the CA *reissues* its root with the same key
+//! and name and a later start time. Certificates and invites stay valid, so there is no transition.
 
 use super::{
     CertificateError, Root,
@@ -162,8 +162,8 @@ impl Root {
         signed() == Some(true)
     }
 
-    /// Returns the first certificate in `bundle` if it is a later issue of this root. The former root
-    /// is kept, because the rest of the bundle is not authenticated.
+    /// Returns the first certificate in `bundle` if it is a later issue of this root. The former
+    /// root is kept, because the rest of the bundle is not authenticated.
     pub fn reissue(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         let (root, envelope) = Self::unverified(Envelope::split(bundle)?.0).ok()?;
         let is_reissue = root.supersedes(self)
@@ -186,7 +186,8 @@ impl Root {
 
     /// Returns the root to trust after receiving `bundle`: a successor, or the latest issue of this
     /// root with updated information about its former root. The caller must check that the returned
-    /// root signed the enclosing message; otherwise the former key alone could forge a later expiry.
+    /// root signed the enclosing message; otherwise the former key alone could forge a later
+    /// expiry.
     pub(crate) fn apply_bundle(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         if bundle == self.bundle() {
             return Some(self.clone());

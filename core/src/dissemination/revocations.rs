@@ -137,8 +137,8 @@ impl ListExchange {
         true
     }
 
-    /// Pushes a new list in full to those `targets` that may lack it, and advertises it to all other
-    /// peers (R7).
+    /// Pushes a new list in full to those `targets` that may lack it, and advertises it to all
+    /// other peers (R7).
     pub(crate) fn spread(
         &mut self,
         list: &Revocations,

@@ -13,9 +13,9 @@
 //! its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does
 //! not clear a peer's debt.
 //!
-//! **R11, messages.** Application messages (R26) have a second budget of the same size, so that they
-//! never delay their sender's rebuttals. One sender may use all of it. Once it is exhausted, only
-//! senders within their equal share are read.
+//! **R11, messages.** Application messages (R26) have a second budget of the same size, so that
+//! they never delay their sender's rebuttals. One sender may use all of it. Once it is exhausted,
+//! only senders within their equal share are read.
 
 use crate::{
     id::MemberId,

@@ -68,8 +68,8 @@ pub(crate) struct Membership {
     tree: Trie,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the local
-    /// member.
+    /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the
+    /// local member.
     revoked: RevocationSet,
     /// Time at which each revocation was first applied locally.
     revoked_since: BTreeMap<MemberId, Mono>,

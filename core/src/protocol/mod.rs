@@ -604,9 +604,10 @@ impl Protocol {
     // ---- failure detection ----
 
     /// Returns `true` if this member monitors other members, which it does from joining until
-    /// leaving. Peers refuse an expired member, which would therefore conclude that they have crashed.
+    /// leaving. Peers refuse an expired member, which would therefore conclude that they have
+    /// crashed.
     fn is_monitoring(&self) -> bool {
-        self.bootstrap.has_joined() && !self.own.is_leaving() && self.validity != Validity::Expired
+        self.bootstrap.has_joined() && !self.own.is_leaving() && !self.validity.is_expired()
     }
 
     /// Pings the monitored members and accuses those that do not respond.

@@ -3,6 +3,7 @@
 use super::Protocol;
 use crate::{
     api::action::Notification,
+    bootstrap::DIAL_DELTAS,
     id::MemberId,
     time::{Mono, Now, Wall},
 };
@@ -45,9 +46,16 @@ impl fmt::Display for Readiness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Validity {
     Valid,
-    Expired,
-    /// Valid again, but the view has not been compared with a peer's since.
-    Renewed,
+    /// The certificate with this expiry time has expired.
+    Expired(Wall),
+    /// Renewed at this time, but the view has not been compared with a peer's since.
+    Renewed(Mono),
+}
+
+impl Validity {
+    pub(super) fn is_expired(self) -> bool {
+        matches!(self, Self::Expired(_))
+    }
 }
 
 impl Protocol {
@@ -55,9 +63,9 @@ impl Protocol {
         match self.validity {
             _ if self.membership.is_revoked(&self.me) => Readiness::Revoked,
             _ if self.own.is_leaving() => Readiness::Left,
-            Validity::Expired => Readiness::Expired,
+            Validity::Expired(_) => Readiness::Expired,
             Validity::Valid if self.bootstrap.has_joined() => Readiness::Ready,
-            Validity::Valid | Validity::Renewed => Readiness::Joining,
+            Validity::Valid | Validity::Renewed(_) => Readiness::Joining,
         }
     }
 
@@ -70,36 +78,53 @@ impl Protocol {
     /// Returns the time at which the local certificate expires, unless it already has.
     pub(super) fn next_own_expiry(&self) -> Option<Mono> {
         let remaining = self.accepted_until().since(self.now.wall) + Duration::from_millis(1);
-        (self.validity != Validity::Expired).then(|| self.now.mono + remaining)
+        (!self.validity.is_expired()).then(|| self.now.mono + remaining)
     }
 
     /// Detects the expiry of the local certificate, and the rejoin that follows its renewal.
     pub(super) fn poll_validity(&mut self, now: Now) {
-        if now.wall > self.accepted_until() {
-            if core::mem::replace(&mut self.validity, Validity::Expired) != Validity::Expired {
-                self.bootstrap.forget_member_count();
+        let until = self.accepted_until();
+        match self.validity {
+            Validity::Expired(_) if now.wall > until => {}
+            _ if now.wall > until => {
+                self.validity = Validity::Expired(until);
                 self.out.notify(Notification::Expired { member: self.me });
             }
-            return;
+            Validity::Expired(previous) => {
+                self.membership.mark_all_changed();
+                // If the certificate is the same, only the local clock was wrong.
+                if previous == until || !self.bootstrap.has_joined() {
+                    return self.resume();
+                }
+                self.validity = Validity::Renewed(now.mono);
+                self.sync.discard_results();
+                self.bootstrap.start_rejoin();
+            }
+            Validity::Renewed(since) if self.has_rejoined(now.mono.since(since)) => {
+                self.bootstrap.finish_rejoin();
+                self.resume();
+            }
+            Validity::Valid | Validity::Renewed(_) => {}
         }
-        if self.validity == Validity::Expired {
-            self.validity =
-                if self.bootstrap.has_joined() { Validity::Renewed } else { Validity::Valid };
-            self.sync.discard_results();
-            self.membership.mark_all_changed();
-        }
-        if self.validity == Validity::Renewed && self.has_rejoined() {
-            self.validity = Validity::Valid;
+    }
+
+    fn resume(&mut self) {
+        self.validity = Validity::Valid;
+        if self.bootstrap.has_joined() {
             self.out.notify(Notification::Joined { unconfirmed: self.bootstrap.is_unconfirmed() });
         }
     }
 
-    fn has_rejoined(&self) -> bool {
+    /// As in R16, any peer's view is accepted, unconfirmed, once the contacts have had time to
+    /// respond.
+    fn has_rejoined(&self, elapsed: Duration) -> bool {
         let has_same_view = |peer: &MemberId| {
             self.membership.ix(peer).is_some_and(|ix| self.membership.is_live(ix))
                 && (self.view().agrees_with(peer) == Some(true)
                     || self.sync.is_complete(peer) && self.requests.is_idle(peer))
         };
-        self.bootstrap.is_only_member() || self.links.peers().any(has_same_view)
+        let may_join =
+            self.bootstrap.is_confirmed() || elapsed >= self.membership.delta() * DIAL_DELTAS;
+        self.bootstrap.is_only_member() || may_join && self.links.peers().any(has_same_view)
     }
 }

@@ -1,6 +1,6 @@
 //! Queries on a member's view.
 
-use super::{Protocol, readiness::Validity};
+use super::Protocol;
 pub use super::{load::Load, readiness::Readiness};
 use crate::{
     certificate::{Certificate, Grant, Root},
@@ -18,10 +18,12 @@ use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, net::SocketAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 
-pub use crate::api::counters::{
-    AccusationCounts, Counters, DisconnectCounts, NotificationCounts, RoundTrips, Traffic,
+pub use crate::{
+    api::counters::{
+        AccusationCounts, Counters, DisconnectCounts, NotificationCounts, RoundTrips, Traffic,
+    },
+    detector::{Monitored, RoundTrip},
 };
-pub use crate::detector::{Monitored, RoundTrip};
 
 /// The state of a member in a view. Displayed and serialised as a single lower-case word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -322,7 +324,8 @@ impl View<'_> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.grant()).unwrap_or_default()
     }
 
-    /// Returns `true` if the CA has granted `name` to any known member, ignoring ASCII case. O(log N).
+    /// Returns `true` if the CA has granted `name` to any known member, ignoring ASCII case. O(log
+    /// N).
     pub fn is_name_attested(&self, name: &str) -> bool {
         self.0.membership.is_name_attested(name)
     }
@@ -527,7 +530,7 @@ impl View<'_> {
         let members = &self.0.membership;
         match members.status(ix) {
             _ if ix == self.0.my_ix && self.0.membership.is_revoked(&self.0.me) => State::Revoked,
-            _ if ix == self.0.my_ix && self.0.validity == Validity::Expired => State::Expired,
+            _ if ix == self.0.my_ix && self.0.validity.is_expired() => State::Expired,
             Status::Live if self.0.remembered.contains(ix, self.0.my_ix, &self.0.membership) => {
                 State::Remembered
             }

@@ -65,6 +65,19 @@ fn r16_last_survivor_stays_ready() {
 }
 
 #[test]
+fn r14_last_survivor_is_ready_again_once_its_clock_is_corrected() {
+    let mut world = converged(2, 7, 1);
+    world.crash(1);
+    world.run_for(s(60));
+    for (ahead, expected) in [(s(50 * 365 * 86_400), Readiness::Expired), (s(0), Readiness::Ready)]
+    {
+        world.skew(0, ahead.as_millis() as i64);
+        world.run_for(s(60));
+        assert_eq!(readiness(&world, 0), expected);
+    }
+}
+
+#[test]
 fn r16_last_member_to_leave_does_not_restart_as_the_first() {
     let mut world = converged(4, 7, 1);
     for node in 0..4 {
