@@ -43,8 +43,8 @@ impl Signals {
     }
 }
 
-/// Ignores the signals that terminate a process by default, although they neither ask it to stop nor
-/// report a fault. Log rotation sends SIGUSR1, for example. Must be called within a runtime.
+/// Ignores the signals that terminate a process by default, although they neither ask it to stop
+/// nor report a fault. Log rotation sends SIGUSR1, for example. Must be called within a runtime.
 pub(crate) fn ignore_stray_signals() -> std::io::Result<()> {
     use rustix::process::Signal as S;
     let named = [S::USR1, S::USR2, S::ALARM, S::VTALARM, S::PROF, S::IO, S::XCPU, S::XFSZ];

@@ -208,8 +208,8 @@ impl Watch {
     /// Completes when the supervisor is killed, which is the only way it can exit before the agent.
     pub(crate) async fn killed(&mut self) {
         let Some((signals, supervisor)) = &mut self.0 else { return pending().await };
-        // Anyone may send the signal. The kernel also sends it whenever the supervisor's thread that
-        // is the current parent exits, and only the last of those changes the parent's PID.
+        // Anyone may send the signal. The kernel also sends it whenever the supervisor's thread
+        // that is the current parent exits, and only the last of those changes the parent's PID.
         while parent_id() == *supervisor {
             signals.recv().await;
         }

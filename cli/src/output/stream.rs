@@ -4,6 +4,7 @@
 //! after which one thread per stream does the writing, and lines are dropped if it falls behind.
 
 use std::{
+    backtrace::Backtrace,
     io::{self, Write},
     sync::{
         Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -79,6 +80,11 @@ pub(crate) fn detach() -> io::Result<()> {
     let start = |stream: Stream| Writer::start(move |line| stream.write_now(line));
     let writers = [start(Stream::Stdout)?, start(Stream::Stderr)?];
     WRITERS.get_or_init(|| writers);
+    // The default hook writes directly, so a blocked stream would turn a crash into a hang.
+    std::panic::set_hook(Box::new(|panic| {
+        let _ = Stream::Stderr.write_text(format_args!("{panic}\n{}", Backtrace::capture()));
+        flush();
+    }));
     Ok(())
 }
 

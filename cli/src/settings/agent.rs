@@ -27,8 +27,8 @@ pub(crate) struct AgentSettings {
     /// Invite from `ifrit ca invite`, or @FILE to read it from a file
     ///
     /// An enrolled agent uses the invite only if its certificate can no longer be renewed. Keep it
-    /// secret: anyone who has it can join the network. Command lines are visible to all local users,
-    /// so prefer a file or the environment variable.
+    /// secret: anyone who has it can join the network. Command lines are visible to all local
+    /// users, so prefer a file or the environment variable.
     #[arg(long, value_name = "@FILE", help_heading = "Identity")]
     pub(crate) join: Option<Secret>,
     /// Address of the CA, if it has changed since the invite was created
@@ -105,8 +105,8 @@ pub(crate) struct AgentSettings {
 
     /// Leave the network when stopped by Ctrl-C or SIGTERM
     ///
-    /// By default only ephemeral members leave. Others stop without leaving, so a prompt restart goes
-    /// unnoticed by their peers.
+    /// By default only ephemeral members leave. Others stop without leaving, so a prompt restart
+    /// goes unnoticed by their peers.
     #[arg(long, value_name = "true|false", help_heading = "Behaviour",
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true)]

@@ -34,7 +34,8 @@ pub(crate) struct CaSettings {
     /// Lifetime of new certificates; the CA saves this value
     #[arg(long, value_name = "TIME")]
     pub(crate) cert_lifetime: Option<Span>,
-    /// Time after its expiry during which a certificate can still be renewed; the CA saves this value
+    /// Time after its expiry during which a certificate can still be renewed; the CA saves this
+    /// value
     #[arg(long, value_name = "TIME")]
     pub(crate) grace: Option<Span>,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in

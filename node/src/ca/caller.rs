@@ -52,11 +52,12 @@ impl Ca {
         {
             return Err(Refusal::NotRenewable);
         }
-        // The former key may have been stolen, so its signature cannot override a record, and counts
-        // for nothing after the overlap.
+        // The former key may have been stolen, so its signature counts only during the overlap, and
+        // only where a restore explains the missing record.
+        let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
         let is_recognised = |certificate: &Certificate| {
             !certificate.is_issued_by_former()
-                || record.is_none() && certificate.is_current(now, root.params.max_clock_skew())
+                || may_be_lost && certificate.is_current(now, root.params.max_clock_skew())
         };
         let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
         let unrecorded = self.verify(der, &key).filter(|certificate| {

@@ -50,8 +50,6 @@ pub const AUDIT_MAX: u64 = 100_000;
 pub(super) const OPERATOR: &str = "operator";
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-/// Key in [`META`] that is present until members have had time to check in after a restore.
-pub(super) const RESTORED: &str = "restored";
 /// Serial number → [`CertificateRecord`](rows::CertificateRecord).
 pub(super) const ISSUED: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("issued");
 /// Public key → serial number of its latest certificate.
@@ -68,7 +66,7 @@ pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("
 /// A CA and its database, which stays locked by this process until the value is dropped.
 #[derive(Debug)]
 pub struct Ca {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) db: Database,
     /// The current signer. Writers read it from within their transaction, so that they never sign
     /// with a root that has since been replaced.
@@ -136,18 +134,6 @@ impl Ca {
         Ok(ca)
     }
 
-    /// Marks the database as restored if it is a copy of the file that was last opened.
-    fn detect_restore(&self) -> Result<(), CaError> {
-        let file = file_identity(&self.dir);
-        if read_meta(&self.db, "file")?.as_deref() == Some(file.as_bytes()) {
-            return Ok(());
-        }
-        let write = self.begin()?;
-        write.open_table(META)?.insert("file", file.as_bytes())?;
-        write.open_table(META)?.insert(RESTORED, &[][..])?;
-        Ok(write.commit()?)
-    }
-
     fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
         let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
         let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
@@ -202,8 +188,8 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is [`MEMBER_VALIDITY`].
     ///
     /// # Errors
-    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock skew,
-    /// or a database error. The database is left unchanged.
+    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock
+    /// skew, or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
         match self.root().params.certificate_lifetime_min() {
             min if lifetime < min => Err(CaError::ShortLifetime(min)),
@@ -261,7 +247,7 @@ impl Ca {
 }
 
 /// Identifies the database file itself, as opposed to a copy of it.
-fn file_identity(dir: &Path) -> String {
+pub(super) fn file_identity(dir: &Path) -> String {
     let meta = dir.join(DATABASE_FILE).metadata().ok();
     #[cfg(unix)]
     let inode = meta.as_ref().map(std::os::unix::fs::MetadataExt::ino);

@@ -58,6 +58,12 @@ pub enum CaError {
     /// The ID prefix matches more than one member.
     #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
     Ambiguous(String),
+    /// The key cannot be replaced yet, because members may hold revocations that the database
+    /// lacks.
+    #[error(
+        "this CA has been restored or moved: keep its service running until members have checked in for a minute, so that they can return revocations"
+    )]
+    Restored,
     /// The name or a role is invalid.
     #[error(transparent)]
     Grant(GrantError),
@@ -127,7 +133,8 @@ pub enum Refusal {
     /// The certificate request is invalid.
     #[error(transparent)]
     Csr(#[from] CsrError),
-    /// The certificate was not issued by this CA, does not match the key, or is past its grace period.
+    /// The certificate was not issued by this CA, does not match the key, or is past its grace
+    /// period.
     #[error(
         "renewal requires a member certificate that is valid or within its grace period, and its key"
     )]

@@ -10,7 +10,7 @@
 //! when computing the majority that must respond (R16).
 
 use super::{
-    database::{CHECK_INS, Ca, META, RESTORED},
+    database::{CHECK_INS, Ca},
     ephemeral,
     error::CaError,
     rows::{CheckInRecord, Row},
@@ -24,10 +24,6 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
 /// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
 const GRACE: Duration = Duration::from_secs(30);
-
-/// Time after a restore for which the number of members is reported as unknown, so that a newcomer
-/// does not found a second network. Some member checks in every ten seconds on average.
-const RESTORE_WAIT: Duration = Duration::from_secs(30);
 
 impl Ca {
     /// Returns contacts for the member with the given ID and address, and removes overdue members
@@ -43,11 +39,7 @@ impl Ca {
     ) -> Result<Contacts, CaError> {
         let started_at = *self.started_at.get_or_init(|| now);
         ephemeral::forget_due(write, now)?;
-        let mut meta = write.open_table(META)?;
-        if now.since(started_at) >= RESTORE_WAIT {
-            meta.remove(RESTORED)?;
-        }
-        let is_complete = meta.get(RESTORED)?.is_none();
+        let is_complete = self.settle(write, started_at, now)?;
         let mut table = write.open_table(CHECK_INS)?;
         table.retain(|_, row| {
             CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)

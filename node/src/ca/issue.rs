@@ -80,6 +80,8 @@ impl Ca {
             return Err(Refusal::Revoked);
         }
         let invite_id = Some(id_from_hash(invite));
+        let lasting = last.as_ref().filter(|last| !last.grant.ephemeral);
+        let lasting_until = lasting.map(CertificateRecord::not_after).transpose()?;
         let grant = match last.filter(|last| last.invite == invite_id) {
             Some(last) if self.is_from_current_root(&last)? && now < last.not_after()? => {
                 let contacts = self.contacts(&write, Some(&id), addr, now)?;
@@ -89,6 +91,15 @@ impl Ca {
             Some(last) if self.is_renewable(last.not_after()?, &last.grant, now)? => last.grant,
             _ => consume_invite(&write, invite, now)?,
         };
+        // The new certificate cannot expire before the old one, so it would not be short-lived.
+        if grant.ephemeral && lasting_until > Some(now) {
+            return Err(Refusal::NotRenewable);
+        }
+        // A restore reopens invites, whose name may have been taken since.
+        self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
+            CaError::NameOfMember { .. } | CaError::NameOfInvite { .. } => Refusal::UsedUpInvite,
+            error => error.into(),
+        })?;
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr, now)?;
@@ -134,10 +145,10 @@ impl Ca {
     /// Renews a member's certificate, keeping its ID, key and grant (R14).
     ///
     /// # Errors
-    /// Returns [`Refusal::NotRenewable`] unless `csr` proves possession of the key, and the member's
-    /// latest certificate is valid or within its [grace period](Ca::set_grace). A certificate that is
-    /// missing from the database must be signed by the current root, or by the former root during
-    /// the overlap. Returns [`Refusal::Revoked`] if the member has been revoked.
+    /// Returns [`Refusal::NotRenewable`] unless `csr` proves possession of the key, and the
+    /// member's latest certificate is valid or within its [grace period](Ca::set_grace). A
+    /// certificate that is missing from the database must be signed by the current root, or by the
+    /// former root during the overlap. Returns [`Refusal::Revoked`] if the member has been revoked.
     pub fn renew(
         &self,
         old: &[u8],
@@ -212,8 +223,8 @@ impl Ca {
         Ok((contacts, is_early))
     }
 
-    /// Returns the record of the caller's latest certificate, and whether it had to be recovered from
-    /// that certificate because the database is older.
+    /// Returns the record of the caller's latest certificate, and whether it had to be recovered
+    /// from that certificate because the database is older.
     fn recognise(
         &self,
         write: &WriteTransaction,
@@ -263,7 +274,8 @@ impl Ca {
         let root = authority.root();
         // R14: a renewed certificate never expires before the old one. Otherwise, its owner could
         // control which peers see it expire first.
-        let last_expiry = last_issued(write, key)?.map_or(Ok(now), |last| last.not_after())?;
+        let last = last_issued(write, key)?;
+        let last_expiry = last.map_or(Ok(now), |last| self.effective_expiry(&last.der()?))?;
         let not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
         let (not_before, serial) =
             (backdated(now, root.params.max_clock_skew_s), next_serial(write)?);

@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 pub struct IssuedRow {
     /// ID of the member.
     pub id: String,
-    /// Serial number of the certificate. One that was recovered after a restore is listed under a new number.
+    /// Serial number of the certificate. One that was recovered after a restore is listed under a
+    /// new number.
     pub serial: u64,
     /// Current state of the certificate.
     pub state: CertificateState,
@@ -115,7 +116,7 @@ impl Ca {
 
     /// Returns the time at which a certificate from this network expires, or stops being accepted
     /// because its root was replaced.
-    fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
+    pub(super) fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
         let end = match Certificate::parse(der, &self.root()) {
             Ok(certificate) => Ok(certificate.not_after),
             // Issued by a root older than the previous one. That rotation also shortened its

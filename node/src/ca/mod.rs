@@ -18,6 +18,7 @@ mod invites;
 mod issue;
 mod lists;
 mod reach;
+mod restore;
 mod revoke;
 mod rotate;
 mod rows;

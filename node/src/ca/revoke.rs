@@ -31,8 +31,9 @@ impl Ca {
     /// the revoked member immediately, and no more certificates are issued for its key. This
     /// operation is idempotent, and there is no limit on the number of revocations.
     ///
-    /// The member is listed until its last certificate and the grace period have ended. The database
-    /// may be older than that certificate, so the CA assumes that it has just been renewed.
+    /// The member is listed until its last certificate and the grace period have ended. The
+    /// database may be older than that certificate, so the CA assumes that it has just been
+    /// renewed.
     ///
     /// # Errors
     /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.

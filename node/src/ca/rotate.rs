@@ -50,9 +50,9 @@ impl Ca {
     ///
     /// # Errors
     /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation,
-    /// [`CaError::ShortOverlap`] or a database error. The database is left unchanged in these
-    /// cases. [`CaError::Io`] means that the rotation succeeded but the root file was not written;
-    /// reopening the CA writes it.
+    /// [`CaError::Restored`], [`CaError::ShortOverlap`] or a database error. The database is left
+    /// unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root
+    /// file was not written; reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
         self.rotate_with(overlap, None, None, now)
     }
@@ -68,6 +68,7 @@ impl Ca {
         patience: Option<Duration>,
         now: Wall,
     ) -> Result<Rotated, CaError> {
+        self.check_settled()?;
         let write = self.begin()?;
         let old = self.authority();
         let margin = old.root().params.max_clock_skew() * 2;

@@ -277,7 +277,8 @@ impl Server {
         self.invite_with(uses, lifetime, Grant::default()).await
     }
 
-    /// Like [`Server::invite_many`], but the certificates attest a name and roles, or are ephemeral.
+    /// Like [`Server::invite_many`], but the certificates attest a name and roles, or are
+    /// ephemeral.
     ///
     /// ```no_run
     /// # async fn run(ca: ifrit_node::ca::Server) -> Result<(), ifrit_node::ca::CaError> {
@@ -287,7 +288,8 @@ impl Server {
     /// ```
     ///
     /// # Errors
-    /// Returns a [`CaError`] if the grant is invalid, or has a name that is in use or would be shared.
+    /// Returns a [`CaError`] if the grant is invalid, or has a name that is in use or would be
+    /// shared.
     ///
     /// # Cancel safety
     /// If cancelled, an invite may be created whose secret nobody knows.

@@ -25,8 +25,8 @@ use std::{
     time::Duration,
 };
 
-/// Maximum size of a request body. Members usually send about 1.5 kB, but a full revocation list takes
-/// 60 kB. A server need not read beyond this limit.
+/// Maximum size of a request body. Members usually send about 1.5 kB, but a full revocation list
+/// takes 60 kB. A server need not read beyond this limit.
 pub const BODY_MAX: usize = 64 * 1024;
 
 /// Maximum number of revocation lists in a response. Members obtain the others from their peers, or
@@ -38,6 +38,11 @@ pub const BURST: u32 = 20;
 /// Interval at which one more request is allowed once [`BURST`] is exhausted.
 pub const REFILL: Duration = Duration::from_secs(1);
 
+/// Maximum burst of enrolments with one invite, enough for a large group that starts at once.
+const INVITE_BURST: u32 = 1000;
+/// Interval between further enrolments with one invite. Each holds the write lock for milliseconds.
+const INVITE_REFILL: Duration = Duration::from_millis(50);
+
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
@@ -47,8 +52,8 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be shared between
-/// connections.
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
+/// shared between connections.
 #[derive(Debug)]
 pub struct Service {
     ca: Arc<Ca>,
@@ -59,6 +64,8 @@ pub struct Service {
     sources: Mutex<KeyedRateLimiter<IpAddr>>,
     /// Rate limiter keyed by the public key of a member or invite holder.
     known: Mutex<KeyedRateLimiter<[u8; 65]>>,
+    /// Rate limiter keyed by the hash of an invite's secret.
+    invites: Mutex<KeyedRateLimiter<[u8; 32]>>,
 }
 
 impl Service {
@@ -70,6 +77,7 @@ impl Service {
             is_probing: false,
             sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
+            invites: Mutex::new(KeyedRateLimiter::new(INVITE_BURST, INVITE_REFILL)),
         }
     }
 
@@ -109,15 +117,22 @@ impl Service {
         body: &[u8],
     ) -> Response {
         let result = match self.authenticate(now, method, path, body) {
-            Ok(request) if charge(&self.known, request.key().0, now) => {
-                self.execute(now, source, request)
-            }
+            Ok(request) if self.charge_sender(&request, now) => self.execute(now, source, request),
             Err(response) if charge(&self.sources, host_of(source), now) => return response,
             Ok(_) | Err(_) => {
                 return error_response(429, Code::TooMany, "too many requests: try again later");
             }
         };
         result.unwrap_or_else(|refusal| refusal_response(&refusal))
+    }
+
+    /// Charges a request to its key. An applicant chooses its key, so its invite is charged too.
+    fn charge_sender(&self, request: &Request, now: Now) -> bool {
+        charge(&self.known, request.key().0, now)
+            && match request {
+                Request::Enrol(applicant, _) => charge(&self.invites, applicant.invite, now),
+                _ => true,
+            }
     }
 
     /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be

@@ -26,7 +26,8 @@ pub(crate) struct Persister {
     store: StoreState,
     /// The pending save of each kind; see [`slot`].
     pending: [Option<SaveRequest>; KINDS],
-    /// Kinds that have failed and wait for `retry_at`. One unwritable file must not block the others.
+    /// Kinds that have failed and wait for `retry_at`. One unwritable file must not block the
+    /// others.
     failed: [bool; KINDS],
     retry_at: Option<Mono>,
     /// Number of failures since the last successful save.

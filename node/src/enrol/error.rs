@@ -76,7 +76,8 @@ pub enum EnrolError {
     /// This machine or member has sent too many requests.
     #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
     RateLimited,
-    /// The certificate cannot be renewed, because its grace period has ended or the CA does not know it.
+    /// The certificate cannot be renewed, because its grace period has ended or the CA does not
+    /// know it.
     #[error(
         "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite"
     )]
@@ -113,5 +114,12 @@ impl EnrolError {
             self,
             Self::Unreachable { .. } | Self::RateLimited | Self::Unavailable | Self::Expired { .. }
         )
+    }
+
+    /// Returns `true` if a renewal may have failed because the CA no longer accepts the
+    /// certificate. Such requests share the rate limit of their source address, whereas enrolments
+    /// do not.
+    pub(super) fn may_be_unrenewable(&self) -> bool {
+        matches!(self, Self::NotRenewable | Self::RateLimited)
     }
 }

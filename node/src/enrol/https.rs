@@ -1,5 +1,5 @@
-//! Sends a single request over TLS 1.3 to a CA that is pinned by its root's fingerprint, directly or
-//! through an HTTP proxy.
+//! Sends a single request over TLS 1.3 to a CA that is pinned by its root's fingerprint, directly
+//! or through an HTTP proxy.
 
 use super::{error::EnrolError, proxy};
 use crate::{
@@ -206,8 +206,8 @@ impl ServerCertVerifier for PinnedRoot {
 }
 
 /// Returns the first root in `chain` if it descends from the pinned root. Each root is followed by
-/// its cross certificate and the root that signed it. The expiry of a cross certificate ends trust in
-/// the older root, not in the newer one, so it is ignored.
+/// its cross certificate and the root that signed it. The expiry of a cross certificate ends trust
+/// in the older root, not in the newer one, so it is ignored.
 fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root> {
     let (first, older) = chain.split_first()?;
     let current = Root::parse(first, &RingVerifier).ok()?;

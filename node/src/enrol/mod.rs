@@ -4,8 +4,8 @@
 //! them on blocking threads.
 //!
 //! The CA presents its root certificate in the TLS handshake. The root must be, or descend from,
-//! the one in the invite, and must have issued the service's certificate. No data, and in particular not
-//! the invite's secret, is sent until this check has passed.
+//! the one in the invite, and must have issued the service's certificate. No data, and in
+//! particular not the invite's secret, is sent until this check has passed.
 
 mod error;
 mod https;
@@ -38,8 +38,9 @@ use serde::de::IgnoredAny;
 use std::{net::SocketAddr, time::Duration};
 
 impl CaRequest {
-    /// Sends the request to the CA. Blocks on DNS and for up to [`CA_REQUEST_TIMEOUT`](crate::limits::CA_REQUEST_TIMEOUT) on the CA, so **call
-    /// it on another thread**: a member whose event loop is blocked is reported down.
+    /// Sends the request to the CA. Blocks on DNS and for up to
+    /// [`CA_REQUEST_TIMEOUT`](crate::limits::CA_REQUEST_TIMEOUT) on the CA, so **call it on another
+    /// thread**: a member whose event loop is blocked is reported down.
     pub fn perform(self) -> CaResponse {
         let Self { ca, identity, invite, kind, now } = self;
         let outcome = match kind {
@@ -65,7 +66,8 @@ impl CaRequest {
     }
 }
 
-/// Renews a running member's certificate. If the CA no longer does that, enrols again with `invite`.
+/// Renews a running member's certificate. If the CA no longer does that, enrols again with
+/// `invite`.
 fn renew_or_enrol(
     ca: &str,
     identity: &Identity,
@@ -73,7 +75,7 @@ fn renew_or_enrol(
     now: Wall,
 ) -> Result<Identity, EnrolError> {
     let enrolment = match (renew(ca, identity, now), invite) {
-        (Err(EnrolError::NotRenewable), Some(invite)) => {
+        (Err(error), Some(invite)) if error.may_be_unrenewable() => {
             let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
             request_enrolment(
                 &invite,

@@ -1,4 +1,5 @@
-//! Selects the HTTP proxy for the CA from `HTTPS_PROXY` and `NO_PROXY`, with the rules of curl and Go.
+//! Selects the HTTP proxy for the CA from `HTTPS_PROXY` and `NO_PROXY`, with the rules of curl and
+//! Go.
 //!
 //! The HTTP client's own detection would also apply `HTTP_PROXY`, and ignores the address ranges
 //! that container platforms put into `NO_PROXY`.

@@ -33,9 +33,9 @@ use std::{collections::BTreeSet, net::SocketAddr};
 /// | a revoked member | [`EnrolError::Revoked`] |
 /// | a member of another network than the invite's | [`EnrolError::OtherNetwork`] |
 ///
-/// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed certificate
-/// is used without being saved. `addrs` are the addresses at which peers will reach this member; the
-/// CA hands out the first to members that enrol later.
+/// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed
+/// certificate is used without being saved. `addrs` are the addresses at which peers will reach
+/// this member; the CA hands out the first to members that enrol later.
 ///
 /// # Errors
 /// Returns an [`EnrolError`] on failure. A generated key remains in the directory and is reused by
@@ -160,13 +160,23 @@ fn replace(
         cas.dedup();
         for ca in cas {
             match request_renewal(&ca, root, der, key, now) {
-                Ok(renewed) => return Ok(save(store, &ca, renewed)),
+                Ok(renewed) => {
+                    if invite.is_some() {
+                        tracing::warn!(
+                            "the certificate was renewed, so the invite is not used; the member keeps its name and roles. To change them, use a new directory"
+                        );
+                    }
+                    return Ok(save(store, &ca, renewed));
+                }
                 Err(error @ (EnrolError::Revoked | EnrolError::Clock(_))) => return Err(error),
                 Err(error) => refusal = error,
             }
         }
     }
-    let Some(invite) = invite.filter(|_| !refusal.is_temporary()) else { return Err(refusal) };
+    let Some(invite) = invite.filter(|_| refusal.may_be_unrenewable() || !refusal.is_temporary())
+    else {
+        return Err(refusal);
+    };
     let key = load_or_generate_key(store)?;
     let mut enrolment =
         request_enrolment(invite, &key, files.certificate.as_deref(), addrs.first().copied(), now)?;
@@ -176,8 +186,8 @@ fn replace(
     Ok(save(store, &invite.ca, enrolment))
 }
 
-/// Saves what the CA has returned. The key is already on disk, so the next start can obtain the rest
-/// again if this fails.
+/// Saves what the CA has returned. The key is already on disk, so the next start can obtain the
+/// rest again if this fails.
 fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment) -> Identity {
     let saved = [
         store.save_contacts(contacts),

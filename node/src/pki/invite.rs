@@ -23,9 +23,9 @@ const CHECK_LEN: usize = 4;
 /// ifrit1/192.0.2.1:8300/NETWORK/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
 /// ```
 ///
-/// The parts are the CA's address, the network's id (16 hex digits), the SHA-256 of the root's key (52 characters of base32),
-/// the secret (26 characters), addresses of members to contact first, and a checksum of 4
-/// characters that detects copying errors.
+/// The parts are the CA's address, the network's id (16 hex digits), the SHA-256 of the root's key
+/// (52 characters of base32), the secret (26 characters), addresses of members to contact first,
+/// and a checksum of 4 characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
     /// Address of the CA, as `host:port`.

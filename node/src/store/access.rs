@@ -12,12 +12,14 @@ pub struct Untrusted {
     problem: String,
 }
 
-/// Checks that only this user and root can modify `dir` and the named files in it. Paths that do not
-/// exist pass.
+/// Checks that only this user and root can modify `dir` and the named files in it. Paths that do
+/// not exist pass.
 ///
-/// Write permissions are ignored on a read-only file system, such as a Kubernetes Secret. A group may
-/// have them if this process belongs to it, or if the directory is set-group-ID, as `fsGroup` leaves
-/// it. On other platforms than Unix, nothing is checked.
+/// Write permissions are ignored on a read-only file system, such as a Kubernetes Secret. The
+/// primary group of this process may have them, and so may its other groups if the directory is
+/// set-group-ID, as `fsGroup` leaves it. A volume that root owns may be world-writable, as an
+/// `emptyDir` is; the files in it are still checked. On other platforms than Unix, nothing is
+/// checked.
 ///
 /// # Errors
 /// Returns [`Untrusted`] for the first path that fails.
@@ -49,15 +51,14 @@ fn problem(path: &Path, dir: &Path) -> Option<String> {
         ));
     }
     let target = target?;
-    let mut groups =
-        process::getgroups().unwrap_or_default().into_iter().chain([process::getegid()]);
-    let is_own_group = groups.any(|group| group.as_raw() == target.gid());
     let is_set_group = dir.metadata().is_ok_and(|dir| dir.mode() & 0o2000 != 0);
-    // Kubernetes makes an `emptyDir` world-writable, although only its pod can reach it.
-    let is_pod_volume = target.is_dir() && target.uid() == 0 && is_set_group && is_own_group;
+    let groups = process::getgroups().ok().filter(|_| is_set_group).unwrap_or_default();
+    let is_own_group =
+        groups.into_iter().chain([process::getegid()]).any(|group| group.as_raw() == target.gid());
     let others = match target.mode() {
-        mode if mode & 0o002 != 0 && !is_pod_volume => "every user",
-        mode if mode & 0o020 != 0 && !is_own_group && !is_set_group => "a group of other users",
+        _ if target.is_dir() && target.uid() == 0 && is_mount_point(path) => return None,
+        mode if mode & 0o002 != 0 => "every user",
+        mode if mode & 0o020 != 0 && !is_own_group => "a group of other users",
         _ => return None,
     };
     let is_read_only =
@@ -65,6 +66,18 @@ fn problem(path: &Path, dir: &Path) -> Option<String> {
     (!is_read_only).then(|| {
         format!("{others} can write to it; check its contents and run `chmod go-w` on it, or use a new subdirectory")
     })
+}
+
+#[cfg(target_os = "linux")]
+fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    statx(CWD, path, AtFlags::empty(), StatxFlags::empty())
+        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(all(unix, not(target_os = "linux")))]
+fn is_mount_point(_: &Path) -> bool {
+    false
 }
 
 #[cfg(not(unix))]

@@ -49,10 +49,13 @@ pub(crate) fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
+/// Maximum number of unusable files kept per name, so that a recurring fault cannot fill the disk.
+pub(super) const SET_ASIDE_MAX: u32 = 16;
+
 /// Renames `path` to an unused name next to it, and returns that name.
 pub(crate) fn set_aside(path: &Path) -> io::Result<PathBuf> {
     let name = |n: u32| PathBuf::from(format!("{}.unusable-{n}", path.display()));
-    let unused = (1..=u32::MAX).map(name).find(|name| name.symlink_metadata().is_err());
+    let unused = (1..=SET_ASIDE_MAX).map(name).find(|name| name.symlink_metadata().is_err());
     let unused = unused.ok_or(io::ErrorKind::AlreadyExists)?;
     fs::rename(path, &unused).map(|()| unused)
 }

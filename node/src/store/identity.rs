@@ -37,8 +37,8 @@ impl Identity {
     /// marks the enrolment as complete.
     ///
     /// # Errors
-    /// Returns [`IdentityError::KeyExists`] if `dir` holds another key, or [`IdentityError::Io`] if a
-    /// write fails. Files that were already written are kept.
+    /// Returns [`IdentityError::KeyExists`] if `dir` holds another key, or [`IdentityError::Io`] if
+    /// a write fails. Files that were already written are kept.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         save_key(&self.signer, dir)?;
         write(&dir.join(ROOT_FILE), &root_pem(&self.root))?;

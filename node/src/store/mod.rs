@@ -463,19 +463,29 @@ impl Drop for Lock {
 
 /// Locks the directory and writes this process's id into the lock file.
 fn lock(dir: &Path) -> Result<Lock, StoreError> {
-    check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE])?;
+    // The state decides which members are revoked, and `ca` where certificates come from.
+    check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"])?;
     let path = dir.join("lock");
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
     #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    {
+        use {rustix::fs::OFlags, std::os::unix::fs::OpenOptionsExt};
+        // The file is truncated below, so a symbolic link must not be followed.
+        options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    }
     // An enrolled member must be able to run from a directory that it cannot write to.
-    let opened = options
-        .open(&path)
+    let opened = options.open(&path);
+    let is_writable = opened.is_ok();
+    let opened = opened
         .or_else(|error| File::open(if path.is_file() { &path } else { dir }).map_err(|_| error));
     let mut lock = opened.map_err(StoreError::io(&path))?;
     match lock.try_lock() {
         Ok(()) => {}
+        // NFS grants exclusive locks only on files that are open for writing.
+        Err(TryLockError::Error(error)) if !is_writable => {
+            tracing::warn!(%error, "failed to lock the read-only directory; never run two members from it");
+        }
         Err(TryLockError::Error(error)) => return Err(StoreError::io(&path)(error)),
         Err(TryLockError::WouldBlock) => {
             let pid = file::read_regular(&path).ok();

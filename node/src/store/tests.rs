@@ -179,21 +179,27 @@ fn loading_identity_fails_only_if_corrupt() {
     assert!(matches!(store.identity(), Err(StoreError::Identity(_))));
 }
 
+/// Replaces a file with a directory that cannot be set aside, so that renames fail even for root.
+#[cfg(unix)]
+fn block_rename_to(path: &Path) -> Vec<std::path::PathBuf> {
+    fs::remove_file(path).expect("file should exist");
+    let taken =
+        (1..=file::SET_ASIDE_MAX).map(|n| format!("{}.unusable-{n}", path.display()).into());
+    let obstacles: Vec<_> = taken.chain([path.to_owned()]).collect();
+    obstacles.iter().try_for_each(fs::create_dir).expect("failed to create directory");
+    obstacles
+}
+
 #[cfg(unix)]
 #[test]
 fn failed_save_keeps_old_state() {
-    use std::os::unix::fs::symlink;
     let dir = temp_dir();
     fill(dir.path());
     let mut store = open(dir.path());
-    // Replace the previous version with a directory, so that the first rename fails even when
-    // running as root.
-    fs::remove_file(dir.path().join("records.old")).expect("file should exist");
-    fs::create_dir(dir.path().join("records.old")).expect("failed to create directory");
-    symlink("x", dir.path().join("records.old/full")).expect("failed to create symlink");
+    let obstacles = block_rename_to(&dir.path().join("records.old"));
     store.save(&Save::Records(vec![9; 5])).expect_err("rename should fail");
     drop(store);
-    fs::remove_dir_all(dir.path().join("records.old")).expect("directory should exist");
+    obstacles.iter().try_for_each(fs::remove_dir).expect("directory should exist");
     assert_eq!(loaded(dir.path()).stored.records, vec![2; 300]);
     assert_eq!(
         fs::read_dir(dir.path()).expect("failed to read directory").count(),
@@ -312,8 +318,7 @@ fn corrupt_version_file_is_rewritten() {
 fn full_disk_allows_start_only_if_clock_is_past_ceiling() {
     let dir = temp_dir();
     fill(dir.path());
-    fs::remove_file(dir.path().join("epoch.old")).expect("file should exist");
-    fs::create_dir_all(dir.path().join("epoch.old/full")).expect("failed to create directory");
+    block_rename_to(&dir.path().join("epoch.old"));
     let mut store = open(dir.path());
     assert!(
         matches!(store.reserve(Wall(19_999)), Err(StoreError::Io { .. })),

@@ -7,7 +7,7 @@ use ifrit_core::records::{Cause, Note};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    fs, io,
+    io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::Path,
     process::ExitStatus,
@@ -101,7 +101,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// Fails if the process left no wills because it never joined, if another process is now running
 /// this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
-    let content: Content = serde_json::from_slice(&fs::read(dir.join(FILE))?)?;
+    let content: Content = serde_json::from_slice(&super::file::read_regular(&dir.join(FILE))?)?;
     if content.pid != pid {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -148,6 +148,7 @@ fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::store::Store;
+    use std::fs;
 
     #[test]
     fn publishing_succeeds_if_any_copy_is_sent() {

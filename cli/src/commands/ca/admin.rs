@@ -34,8 +34,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// Timeout for a complete request/response exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum length of a request or response in bytes. The longest holds all revocations, at 150 bytes
-/// each.
+/// Maximum length of a request or response in bytes. The longest holds all revocations, at 150
+/// bytes each.
 const LINE_MAX: u64 = 256 * 1024 * 1024;
 /// Backoff after a failed `accept`, for example when out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

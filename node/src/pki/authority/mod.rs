@@ -124,8 +124,8 @@ impl Authority {
     /// root is valid from `not_before`, or from just after the start of this one if that is later.
     ///
     /// # Errors
-    /// Returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`] if
-    /// any other parameter changes or the network is open.
+    /// Returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`]
+    /// if any other parameter changes or the network is open.
     pub fn reissue(
         &self,
         params: &NetworkParams,
@@ -266,8 +266,8 @@ fn root(
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
-/// Returns a non-critical extension. The value is wrapped in an OCTET STRING so that other tools can
-/// print the certificate.
+/// Returns a non-critical extension. The value is wrapped in an OCTET STRING so that other tools
+/// can print the certificate.
 fn extension(oid: &[u64], value: &[u8]) -> CustomExtension {
     let value = OctetString::new(value).and_then(|value| value.to_der());
     CustomExtension::from_oid_content(oid, value.expect("extension values are small"))

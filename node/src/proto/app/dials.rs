@@ -68,6 +68,9 @@ impl Dials {
         transport: &Transport,
         view: &dyn Directory,
     ) -> Result<Option<VecDeque<SocketAddr>>, AddressError> {
+        if view.is_revoked(&to) {
+            return Err(AddressError::Unknown);
+        }
         if transport.is_up(&to) || self.waiting.contains_key(&to) {
             return Ok(None);
         }

@@ -10,6 +10,8 @@ pub(crate) trait Directory {
     fn admits(&self, member: &MemberId) -> bool;
     /// Returns `true` if the member is known to be down or to have left.
     fn is_gone(&self, member: &MemberId) -> bool;
+    /// Returns `true` if the member is revoked. Its link may still be open to deliver the proof.
+    fn is_revoked(&self, member: &MemberId) -> bool;
     /// Returns the member's addresses, or `None` if the member is unknown.
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;
     /// Returns the member's public key, or `None` if the member is unknown.
@@ -33,6 +35,10 @@ impl Directory for Protocol {
 
     fn is_gone(&self, member: &MemberId) -> bool {
         matches!(self.view().state_of(member), Some(State::Down | State::Left))
+    }
+
+    fn is_revoked(&self, member: &MemberId) -> bool {
+        self.view().revocations().contains(member)
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {

@@ -311,6 +311,9 @@ impl<'a> Session<'a> {
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
         let Self { parts, io } = self;
         parts.fail_waiters(io.dials.take_waiters(&member), io);
+        if io.view.is_revoked(&member) {
+            parts.relay.remove_neighbour(member, io);
+        }
         let Some(link) = io.transport.link_to(&member) else { return };
         for (key, owner) in io.streams.of_link(link) {
             match owner {

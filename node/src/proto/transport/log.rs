@@ -29,9 +29,10 @@ impl LinkLog {
         let (addr, reason) = (link.remote_addr(), describe_close(error));
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error)
+            && !reason.contains("another network")
             && let Some(suppressed) = self.rejected.check(at)
         {
-            return tracing::warn!(
+            tracing::warn!(
                 %addr, %reason, suppressed,
                 "a peer rejected this member's certificate: if others do too, check this machine's clock and that it can reach the CA"
             );

@@ -112,13 +112,55 @@ fn r16_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
 }
 
 #[test]
+fn r16_restore_over_the_existing_file_is_detected() {
+    let (dir, ca) = temp_ca();
+    drop(ca);
+    let path = dir.path().join(DATABASE_FILE);
+    let saved = fs::read(&path).expect("read succeeds");
+    assert!(Ca::open(dir.path()).expect("CA opens").check_settled().is_ok());
+    fs::write(&path, saved).expect("write succeeds");
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, None);
+}
+
+#[test]
+fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let [online, offline] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
+    for now in [NOW, NOW + MINUTE] {
+        assert!(matches!(restored.rotate(HOUR, now), Err(CaError::Restored)));
+        let (der, csr) = (online.1.der(), generate_csr(&online.0));
+        let addr = Some(([192, 0, 2, 1], 1).into());
+        restored.check_in(der, &csr, addr, MINUTE, now).expect("member is recognised");
+    }
+    restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
+    assert!(matches!(renew(&restored, &offline, NOW + DAY), Err(Refusal::NotRenewable)));
+    assert!(renew(&restored, &offline, NOW + MINUTE * 2).is_ok());
+}
+
+#[test]
+fn invite_that_a_restore_reopened_does_not_duplicate_a_name() {
+    let (dir, ca) = temp_ca();
+    let grant = Grant::default().with_name("db-1");
+    let invite = ca.invite_with("ca:1", 1, HOUR, &grant, NOW).expect("grant is valid");
+    let ((_copy, restored), key) = (backup(&dir), generate_key());
+    let enrol = |ca: &Ca, key| ca.enrol(&invite.secret, &generate_csr(key), None, "", NOW);
+    let first = parse(&ca, &enrol(&ca, &key).expect("invite is open").certificate);
+    renew(&restored, &(key.clone(), first), NOW).expect("member is recognised");
+    assert!(matches!(enrol(&restored, &generate_key()), Err(Refusal::UsedUpInvite)));
+}
+
+#[test]
 fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
     let (dir, ca) = temp_ca();
     let (_copy, thief) = backup(&dir);
     let known = member(&ca, &Grant::default(), NOW);
     ca.rotate(HOUR, NOW).expect("rotation succeeds");
     let forged = member(&thief, &Grant::default(), NOW);
-    assert!(matches!(renew(&ca, &forged, NOW + DAY), Err(Refusal::NotRenewable)));
+    for now in [NOW, NOW + DAY] {
+        assert!(matches!(renew(&ca, &forged, now), Err(Refusal::NotRenewable)));
+    }
     // Even during the overlap, the former key can neither take over an id nor add a role.
     let admin = Grant::default().with_role("admin");
     let forge = |key: P256Signer| {

@@ -351,7 +351,7 @@ impl Relay {
     }
 
     /// Abandons both streams of a neighbour and discards the announcements received from it.
-    fn remove_neighbour(&mut self, id: MemberId, io: &mut Io<'_>) {
+    pub(crate) fn remove_neighbour(&mut self, id: MemberId, io: &mut Io<'_>) {
         let Some(neighbour) = self.neighbours.remove(&id) else { return };
         for key in [neighbour.local.stream, neighbour.remote.stream].into_iter().flatten() {
             io.streams.remove(key);

@@ -271,6 +271,9 @@ impl OutgoingRequests {
     /// Sets the recipient of a request sent by address, once the member at that address is known
     /// and connected.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
+        if io.view.is_revoked(&to) {
+            return self.end(id, Err(RequestError::UnknownMember), io);
+        }
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
         }

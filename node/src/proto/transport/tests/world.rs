@@ -44,6 +44,10 @@ impl Directory for FakeView {
         self.admits
     }
 
+    fn is_revoked(&self, _: &MemberId) -> bool {
+        false
+    }
+
     fn is_gone(&self, _: &MemberId) -> bool {
         false
     }

@@ -1,0 +1,93 @@
+//! Detects that the database has been restored from a backup, and limits what the CA claims until
+//! its members have checked in.
+
+use super::{
+    database::{Ca, META, file_identity, read_meta},
+    error::CaError,
+};
+use ifrit_core::Wall;
+use redb::{ReadableTable, WriteTransaction};
+use std::{fs, time::Duration};
+
+/// Time after a restore for which the number of members is reported as unknown, so that a newcomer
+/// does not found a second network. Some member checks in every ten seconds on average.
+const WAIT: Duration = Duration::from_secs(30);
+/// Time after a restore by which every running member has checked in, with a wide margin.
+const RECOVERY: Duration = Duration::from_secs(86_400);
+
+/// Key in [`META`] that is present until members have had time to check in after a restore.
+const RESTORED: &str = "restored";
+/// Key in [`META`] for the time at which [`RESTORED`] was last removed.
+const SETTLED_AT: &str = "settled_at";
+/// Key in [`META`] for the number of times that the database has been opened.
+const GENERATION: &str = "generation";
+/// Name prefix of an empty file whose name ends in the generation. Copying a backup over the
+/// directory does not remove it.
+const MARKER: &str = ".generation-";
+
+impl Ca {
+    /// Marks the database as restored if it is a copy of the file that was last opened, or is older
+    /// than its directory. A rollback of the whole file system cannot be detected.
+    pub(super) fn detect_restore(&self) -> Result<(), CaError> {
+        let mut markers = Vec::new();
+        for entry in fs::read_dir(&self.dir).map_err(CaError::io(&self.dir))?.flatten() {
+            let name = entry.file_name();
+            let number = name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse().ok());
+            markers.extend(number.map(|number: u64| (number, entry.path())));
+        }
+        let (file, generation) = (file_identity(&self.dir), self.read_number(GENERATION)?);
+        let is_restored = read_meta(&self.db, "file")?.as_deref() != Some(file.as_bytes())
+            || markers.iter().any(|(number, _)| Some(*number) > generation);
+        let next = markers.iter().map(|(number, _)| *number).chain(generation).max();
+        let next = next.map_or(0, |last| last.saturating_add(1));
+        let write = self.begin()?;
+        {
+            let mut meta = write.open_table(META)?;
+            meta.insert("file", file.as_bytes())?;
+            meta.insert(GENERATION, &next.to_be_bytes()[..])?;
+            if is_restored {
+                meta.insert(RESTORED, &[][..])?;
+            }
+        }
+        write.commit()?;
+        let marker = self.dir.join(format!("{MARKER}{next}"));
+        // A stale marker is harmless, because its number is not above the database's.
+        markers.iter().for_each(|(_, path)| _ = fs::remove_file(path));
+        fs::write(&marker, "").map_err(CaError::io(&marker))
+    }
+
+    /// Returns `true` once members have been checking in for long enough since the last restore.
+    pub(super) fn settle(
+        &self,
+        write: &WriteTransaction,
+        serving_since: Wall,
+        now: Wall,
+    ) -> Result<bool, CaError> {
+        let mut meta = write.open_table(META)?;
+        if now.since(serving_since) >= WAIT && meta.remove(RESTORED)?.is_some() {
+            meta.insert(SETTLED_AT, &now.0.to_be_bytes()[..])?;
+        }
+        Ok(meta.get(RESTORED)?.is_none())
+    }
+
+    /// Fails until members have had time to return revocations after a restore. Lists that were
+    /// signed with a former key are not merged, because that key may have been stolen.
+    pub(super) fn check_settled(&self) -> Result<(), CaError> {
+        read_meta(&self.db, RESTORED)?.map_or(Ok(()), |_| Err(CaError::Restored))
+    }
+
+    /// Returns `true` if the root was rotated so soon after a restore that the database may lack
+    /// certificates of the former root.
+    pub(super) fn may_lack_former_certificates(&self) -> Result<bool, CaError> {
+        let root = self.root();
+        let rotated_at = root.not_before + root.params.max_clock_skew();
+        Ok(self
+            .read_number(SETTLED_AT)?
+            .is_some_and(|at| rotated_at <= Wall(at) + RECOVERY && Wall(at) <= rotated_at + WAIT))
+    }
+
+    fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
+        let decode = |bytes: Vec<u8>| bytes.try_into().map_err(|_| CaError::Damaged(key));
+        read_meta(&self.db, key)?.map(|bytes| decode(bytes).map(u64::from_be_bytes)).transpose()
+    }
+}
