@@ -2,9 +2,10 @@
 # for example under systemd on a separate host, because anyone who controls it controls the network.
 # Members need it only for enrolment and renewal.
 #
-#   ifrit ca invite --dir ca --uses 5 | kubectl create secret generic ifrit-invite
-#   --from-file=invite=/dev/stdin kubectl apply -f ifrit.yaml kubectl exec ifrit-0 -- ifrit members
-#   --dir /var/lib/ifrit/member
+#   ifrit ca invite --dir ca --uses 5 |
+#       kubectl create secret generic ifrit-invite --from-file=invite=/dev/stdin
+#   kubectl apply -f ifrit.yaml
+#   kubectl exec ifrit-0 -- ifrit members --dir /var/lib/ifrit/member
 #
 # Build the image with ../docker/Dockerfile and push it to your registry.
 apiVersion: v1

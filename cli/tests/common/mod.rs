@@ -137,6 +137,16 @@ impl Ca {
         line.unwrap_or_else(|| panic!("no invite in {text}")).trim().to_owned()
     }
 
+    /// Enrols an agent with a new invite, and waits until it has started.
+    pub(crate) fn admit(&self, world: &World, name: &str, invite_args: &[&str]) -> Agent {
+        world.agent(name, &["--join", &self.invite(world, invite_args)]).started()
+    }
+
+    /// Returns the JSON rows of `ifrit ca list`.
+    pub(crate) fn list(&self, world: &World) -> Vec<Value> {
+        json_lines(&world.ok(&["ca", "list", "--json", "--dir", &self.dir]))
+    }
+
     /// Issues an identity into the test subdirectory `name`.
     pub(crate) fn issue(&self, world: &World, name: &str) {
         world.ok(&["ca", "issue", "--dir", &self.dir, "--out", world.path(name).to_str().unwrap()]);

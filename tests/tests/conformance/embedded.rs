@@ -158,6 +158,12 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     D::within("renewal", has_renewed_twice).await.expect("member is running");
     assert_ne!(std::fs::read(own.path().join("cert.pem")).ok(), Some(first));
 
+    // The certificate of the revoked member must not expire before the example's next check-in.
+    ca.ca().set_lifetime(std::time::Duration::from_secs(3600)).expect("lifetime is saved");
+    let horizon = ifrit_node::ca::wall() + std::time::Duration::from_secs(600);
+    let is_lasting = peer.wait_for(move |view| view.own_certificate().not_after > horizon);
+    D::within("renewal", is_lasting).await.expect("member is running");
+    D::within("request", peer.request(id, "hello")).await.expect("example responds");
     peer.abort().await.expect("member was running");
     ca.revoke(peer.id()).await.expect("member is known");
     program.wait_for_line("Revoked");

@@ -22,6 +22,7 @@ mod network;
 mod observed;
 mod record;
 mod renewal;
+mod roles;
 mod signatures;
 mod start;
 mod streams;
@@ -157,6 +158,8 @@ on_both_drivers![
     renewal::r14_stream_survives_automatic_renewal,
     renewal::r14_stream_survives_root_rotation,
     renewal::r14_revocation_propagates_and_persists,
+    roles::attested_roles_authorise_requests_and_select_owners,
+    roles::r14_revoked_member_is_not_ready_and_owns_no_keys,
     record::recorded_run_replays_exactly,
     record::recording_does_not_overwrite_existing_file,
     signatures::signature_verifies_everywhere_for_signed_bytes_only,

@@ -1,0 +1,77 @@
+//! Attested roles and readiness, as an application sees them.
+
+use crate::{
+    cluster::{Cluster, local_spec},
+    driver::Driver,
+};
+use ifrit_core::certificate::Grant;
+use ifrit_node::{
+    RequestError, ca,
+    client::{CODE_FORBIDDEN, Readiness},
+};
+use std::time::Duration;
+
+pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Driver>() {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    let ca = ca::builder(dir.path().join("ca")).network(local_spec());
+    let ca = ca.start().await.expect("CA is created");
+    let start = async |name: &str, grant| {
+        let invite = ca.invite_with(1, Duration::from_secs(600), grant).await;
+        let builder = D::builder()
+            .data_dir(dir.path().join(name))
+            .invite(invite.expect("grant is valid"))
+            .tags([("name", "admin-1"), ("role", "admin")])
+            .on_request(|context, body| async move {
+                context.require_role("admin")?;
+                Ok(body)
+            });
+        builder.start().await.expect("enrolment succeeds")
+    };
+    let liar = start("liar", Grant::default()).await;
+    let mut watch = liar.watch().await.expect("member is running");
+    let admin = start("admin", Grant::default().with_name("admin-1").with_role("admin")).await;
+    for member in [&liar, &admin] {
+        let joined = member.wait_for(|view| view.is_ready() && view.live() == 2);
+        D::within("join", joined).await.expect("member is running");
+        for key in 0..16 {
+            let owner = member.with_role("admin").owner([key]).await.expect("member is running");
+            assert_eq!(owner.map(|owner| owner.id), Some(admin.id()));
+        }
+        let row = member.member(liar.id()).await.expect("member is running");
+        assert_eq!(row.map(|row| (row.name, row.roles.len())), Some((None, 0)));
+    }
+    loop {
+        let live = D::within("watch", watch.next()).await.expect("member is running");
+        if live.members.contains_key(&admin.id()) {
+            assert_eq!(live.me.name, None);
+            break;
+        }
+    }
+    assert_eq!(admin.request(liar.id(), "go").await, Ok("go".into()));
+    let refused = liar.request(admin.id(), "go").await;
+    assert!(
+        matches!(&refused, Err(RequestError::Remote(failure)) if failure.code == CODE_FORBIDDEN),
+        "{refused:?}"
+    );
+    for member in [liar, admin] {
+        member.stop().await.expect("member was running");
+    }
+}
+
+pub(crate) async fn r14_revoked_member_is_not_ready_and_owns_no_keys<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(3).await;
+    let revoked = cluster.members.pop().expect("cluster has three members");
+    let list = cluster.revoke(1, &[revoked.id()]);
+    cluster.members[0].set_revocations(list).await.expect("list is signed by the CA");
+    let notified = revoked.wait_for(|view| view.readiness() == Readiness::Revoked);
+    D::within("revocation", notified).await.expect("member is running");
+    // The link is still open to deliver the proof, but carries nothing else.
+    let peer = &cluster.members[0];
+    assert_eq!(peer.request(revoked.id(), "secret").await, Err(RequestError::UnknownMember));
+    for key in 0..16 {
+        assert_eq!(revoked.owns([key]).await, Ok(false));
+    }
+    assert!(revoked.joined().await.is_err());
+    revoked.stop().await.ok();
+    cluster.stop::<D>().await;
+}
