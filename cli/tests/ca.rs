@@ -19,7 +19,7 @@ fn init_applies_requested_parameters() {
     let created = json(&world.ok(&["ca", "init", "--dir", text(&ca), "--json"]));
     assert_eq!(
         (created["rings"].as_u64(), created["members"].as_u64()),
-        (Some(23), Some(1000)),
+        (Some(35), Some(1000)),
         "{created}"
     );
     let wan = world.path("wan");

@@ -116,7 +116,7 @@ fn directory_that_others_can_write_is_refused() {
 fn start_proxy(port: u16) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (url, (sender, requests)) =
-        (format!("http://{}", listener.local_addr().unwrap()), mpsc::channel());
+        (format!("http://{}", listener.local_addr().unwrap()), mpsc::sync_channel(64));
     let pipe = |mut from: TcpStream, mut to: TcpStream| {
         thread::spawn(move || {
             io::copy(&mut from, &mut to).and_then(|_| to.shutdown(Shutdown::Write))

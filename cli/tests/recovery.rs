@@ -115,7 +115,7 @@ fn r14_expired_or_damaged_member_enrols_again() {
     site.ca.stop();
     site.ca.start(&site.world, &["--grace", "0s"]);
     let id = stop(member);
-    site.peer.wait_for_state(&site.world, &id, "expired");
+    site.peer.wait_for_log("event=expired");
     site.world.agent("member", &[]).process.expect_failure(2, &["new invite"]);
     let member = site.start_agent(title, &[]);
     site.expect_live(&member);

@@ -1,5 +1,4 @@
 //! Faults in logging, signals, paths and cache files must never stop a member.
-#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World, wait_for};
 use std::{

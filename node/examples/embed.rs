@@ -44,7 +44,7 @@ fn run() -> Result<std::convert::Infallible, Box<dyn Error>> {
     let (results, finished) = mpsc::sync_channel(16);
     let in_background = |work: Box<dyn FnOnce() -> Input<'static> + Send>| {
         let (results, waker) = (results.clone(), waker.clone());
-        thread::spawn(move || results.send(work()).map(|()| waker.wake()));
+        thread::spawn(move || results.send(work()).ok().map(|()| waker.wake()));
     };
     let (mut events, mut buffer) = (Events::with_capacity(2), [0; 65_536]);
     loop {

@@ -20,7 +20,8 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
         let builder = D::builder()
             .data_dir(dir.path().join(name))
             .invite(invite.expect("grant is valid"))
-            .tags([("name", "admin-1"), ("role", "admin")])
+            .tags([("role", "admin")])
+            .name("admin-1")
             .on_request(|context, body| async move {
                 context.require_role("admin")?;
                 Ok(body)

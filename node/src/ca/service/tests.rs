@@ -196,3 +196,14 @@ fn arbitrary_body_does_not_panic() {
         }
     });
 }
+
+#[test]
+fn fresh_keys_do_not_escape_the_rate_limit_of_their_invite() {
+    let (_dir, service) = service();
+    let (busy, other) = (invite(&service, 9), invite(&service, 9));
+    let hash = crate::ca::invites::secret_hash(&busy.secret);
+    (1..INVITE_BURST).for_each(|_| assert!(charge(&service.invites, hash, NOW)));
+    let statuses =
+        [&busy, &busy, &other].map(|invite| post(&service, ENROL_PATH, &body(invite, "")).0);
+    assert_eq!(statuses, [200, 429, 200]);
+}

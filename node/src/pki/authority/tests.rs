@@ -14,8 +14,8 @@ fn signer(seed: u8) -> P256Signer {
 }
 
 fn authority(seed: u8) -> Authority {
-    Authority::create(signer(seed), NetworkId([seed; 32]), &NetworkSpec::default(), START, END)
-        .expect("default spec is valid")
+    let spec = NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() };
+    Authority::create(signer(seed), NetworkId([seed; 32]), &spec, START, END).expect("valid spec")
 }
 
 #[test]
