@@ -185,8 +185,12 @@ fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Opti
         return None;
     }
     // R14: if the peer already has the note and accusations, it may be missing a renewed
-    // certificate.
-    let is_renewed = accusations.is_empty() && !is_newer && members.peer(ix).renewed;
+    // certificate. This member cannot tell if the renewal predates its own start, but if nothing
+    // else differs, the certificate must be the reason for the request.
+    let is_rest_equal = want.epoch == note.epoch()
+        && want.accusations.as_ref().map(Vec::len) == Some(members.valid_accusations(ix).count());
+    let is_renewed =
+        accusations.is_empty() && !is_newer && (members.peer(ix).renewed || is_rest_equal);
     let certificate =
         want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
     Some(bundle(members, ix, certificate, is_newer || want.certificate, &accusations))

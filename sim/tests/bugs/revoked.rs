@@ -6,7 +6,7 @@ use crate::{
     told::{converged, s},
 };
 use ifrit_core::{
-    Command, Lane, Notification,
+    Command, Lane,
     crypto::P256Signer,
     params::NetworkSpec,
     planted::Bug,

@@ -44,6 +44,20 @@ fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
 }
 
 #[test]
+fn r14_certificate_renewed_while_offline_reaches_all_members() {
+    let mut world = converged(8, 7, 1);
+    world.crash(3);
+    world.run_for(s(1));
+    world.renew_certificate(3, s(400 * 86_400));
+    world.restart(3);
+    world.run_for(s(30));
+    let (id, renewed) = (world.id(3), world.certificate(3));
+    for node in 0..8 {
+        assert_eq!(world.member(node).view().certificate(&id), Some(renewed), "{node}");
+    }
+}
+
+#[test]
 fn r14_revoked_member_is_not_ready() {
     let mut world = converged(5, 7, 1);
     let list = world.pki().revoke(1, &[world.id(2)]);
