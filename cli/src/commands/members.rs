@@ -100,6 +100,9 @@ fn tally(rows: &[MemberRow]) -> String {
         *states.entry(&row.state).or_default() += 1;
     }
     let states: Vec<_> = states.iter().map(|(state, n)| format!("{n} {state}")).collect();
+    if rows.is_empty() {
+        return "0 members".to_owned();
+    }
     let s = if rows.len() == 1 { "" } else { "s" };
     format!("{} member{s}: {}", rows.len(), states.join(", "))
 }

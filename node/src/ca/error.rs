@@ -58,10 +58,10 @@ pub enum CaError {
     /// The ID prefix matches more than one member.
     #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
     Ambiguous(String),
-    /// The key cannot be replaced yet, because members may hold revocations that the database
+    /// The operation must wait, because members may hold names or revocations that the database
     /// lacks.
     #[error(
-        "this CA has been restored or moved: keep its service running until members have checked in for a minute, so that they can return revocations"
+        "this CA has been restored or moved: run its service for a minute, so that members can check in, and try again"
     )]
     Restored,
     /// The name or a role is invalid.

@@ -102,6 +102,9 @@ impl Ca {
         fill_random(&mut secret);
         let invite_hash = secret_hash(&secret);
         let write = self.begin()?;
+        if grant.name.is_some() {
+            self.check_settled(&write, now)?;
+        }
         prune_invites(&write, now)?;
         self.check_grant(&write, grant, None, now)?;
         {

@@ -30,6 +30,9 @@ const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// certificate again, so that a member cannot fill up the database and the audit log.
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
+/// Recorded as the invite of a member that was recovered from its certificate.
+const UNKNOWN_INVITE: &str = "unknown";
+
 /// The result of a successful enrolment or renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enrolled {
@@ -80,21 +83,28 @@ impl Ca {
             return Err(Refusal::Revoked);
         }
         let invite_id = Some(id_from_hash(invite));
-        let lasting = last.as_ref().filter(|last| !last.grant.ephemeral);
-        let lasting_until = lasting.map(CertificateRecord::not_after).transpose()?;
-        let grant = match last.filter(|last| last.invite == invite_id) {
-            Some(last) if self.is_from_current_root(&last)? && now < last.not_after()? => {
+        let is_retry = last.as_ref().is_some_and(|last| last.invite == invite_id);
+        // Peers may still hold the old certificate, so an id keeps its grant while that is
+        // renewable.
+        let held = match (&last, previous) {
+            (Some(last), _) => Some((last.not_after()?, last.grant.clone())),
+            (None, previous) => previous.as_ref().map(|old| (old.not_after, old.grant())),
+        };
+        let kept = match held {
+            Some((until, grant)) if self.is_renewable(until, &grant, now)? => Some(grant),
+            Some(_) | None => None,
+        };
+        let grant = match (last, kept) {
+            (Some(last), _)
+                if is_retry && self.is_from_current_root(&last)? && now < last.not_after()? =>
+            {
                 let contacts = self.contacts(&write, Some(&id), addr, now)?;
                 return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
             }
-            // Replacing a certificate that is still renewable does not consume the invite.
-            Some(last) if self.is_renewable(last.not_after()?, &last.grant, now)? => last.grant,
-            _ => consume_invite(&write, invite, now)?,
+            // Replacing a renewable certificate with the invite that admitted it consumes no use.
+            (_, Some(grant)) if is_retry => grant,
+            (_, kept) => kept.unwrap_or(consume_invite(&write, invite, now)?),
         };
-        // The new certificate cannot expire before the old one, so it would not be short-lived.
-        if grant.ephemeral && lasting_until > Some(now) {
-            return Err(Refusal::NotRenewable);
-        }
         // A restore reopens invites, whose name may have been taken since.
         self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
             CaError::NameOfMember { .. } | CaError::NameOfInvite { .. } => Refusal::UsedUpInvite,
@@ -247,7 +257,7 @@ impl Ca {
             return Err(Refusal::NotRenewable);
         }
         let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
-        let invite = last.and_then(|last| last.invite);
+        let invite = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
         let row =
             CertificateRecord::new(*id, issued, invite, certificate.grant(), certificate.der());
         self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;

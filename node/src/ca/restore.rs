@@ -70,10 +70,12 @@ impl Ca {
         Ok(meta.get(RESTORED)?.is_none())
     }
 
-    /// Fails until members have had time to return revocations after a restore. Lists that were
-    /// signed with a former key are not merged, because that key may have been stolen.
-    pub(super) fn check_settled(&self) -> Result<(), CaError> {
-        read_meta(&self.db, RESTORED)?.map_or(Ok(()), |_| Err(CaError::Restored))
+    /// Fails until members have had time to return their names and revocations after a restore.
+    /// Lists that were signed with a former key are not merged, because that key may have been
+    /// stolen.
+    pub(super) fn check_settled(&self, write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
+        let serving_since = self.started_at.get().copied().unwrap_or(now);
+        self.settle(write, serving_since, now)?.then_some(()).ok_or(CaError::Restored)
     }
 
     /// Returns `true` if the root was rotated so soon after a restore that the database may lack

@@ -165,8 +165,8 @@ impl Ca {
         Ok(set)
     }
 
-    /// Looks up a member by its full ID or by an ID prefix (at least four characters, with or
-    /// without `m-`).
+    /// Looks up a member by its full ID, its attested name, or an ID prefix (at least four
+    /// characters, with or without `m-`).
     ///
     /// # Errors
     /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than
@@ -178,18 +178,21 @@ impl Ca {
         let not_found = || CaError::NoMember(text.to_owned());
         let lower = text.to_ascii_lowercase();
         let prefix = lower.strip_prefix("m-").unwrap_or(&lower);
-        if prefix.len() < PREFIX_MIN {
-            return Err(not_found());
-        }
         let read = self.db.begin_read()?;
         let issued = read.open_table(ISSUED)?;
-        let mut found = BTreeSet::new();
+        let (mut found, mut named) = (BTreeSet::new(), None);
         for entry in issued.iter()? {
-            let id = CertificateRecord::decode(entry?.1.value())?.id()?;
-            if id.base32().starts_with(prefix) {
+            let row = CertificateRecord::decode(entry?.1.value())?;
+            let id = row.id()?;
+            if prefix.len() >= PREFIX_MIN && id.base32().starts_with(prefix) {
                 found.insert(id);
             }
+            // A name passes to a new member only after the previous one is gone.
+            if row.grant.name.is_some_and(|name| name.eq_ignore_ascii_case(text)) {
+                named = Some(id);
+            }
         }
+        found.extend(named);
         match found.len() {
             0 | 1 => found.pop_first().ok_or_else(not_found),
             _ => Err(CaError::Ambiguous(text.to_owned())),

@@ -68,8 +68,8 @@ impl Ca {
         patience: Option<Duration>,
         now: Wall,
     ) -> Result<Rotated, CaError> {
-        self.check_settled()?;
         let write = self.begin()?;
+        self.check_settled(&write, now)?;
         let old = self.authority();
         let margin = old.root().params.max_clock_skew() * 2;
         if let Some(former) = old.root().former().filter(|former| former.until + margin >= now) {

@@ -191,6 +191,7 @@ impl Builder {
             limiter: ConnectionLimiter::new(CONNECTIONS_MAX),
             is_stopped: AtomicBool::new(false),
         });
+        shared.service.ca().started_at.get_or_init(wall);
         let accepting = shared.clone();
         let thread = thread::spawn(move || accept(listener, &accepting));
         Ok(Server { shared, local_addr, thread: Some(thread) })

@@ -81,12 +81,18 @@ pub fn obtain_identity(
                 IdentityError::Expired { ago, .. } if error.is_temporary() => EnrolError::Expired { ago, cause: Box::new(error) },
                 _ => error,
             })?;
-            if files.certificate.is_some() {
-                tracing::info!(id = %identity.id(), "the stored identity was unusable, and has been replaced by the CA");
+            if files.key.is_some() && files.root.is_some() {
+                let (id, grant) = (identity.id(), identity.certificate.grant());
+                tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the expired or damaged certificate");
             }
             identity
         }
     };
+    if let Some(invite) = invite.as_ref().filter(|_| store.ca().is_none())
+        && let Err(error) = store.save_ca(&invite.ca)
+    {
+        tracing::warn!(%error, "failed to save the CA's address from the invite");
+    }
     store.set_identity(identity.clone(), invite);
     Ok(identity)
 }

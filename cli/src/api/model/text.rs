@@ -71,7 +71,10 @@ pub(crate) fn event(row: &EventRow) -> String {
     let at = row.at_ms.map(|ms| std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms));
     let at = at.map(|at| humantime::format_rfc3339_millis(at).to_string()).unwrap_or_default();
     let member = row.member.as_deref().map(short).unwrap_or_default();
-    format!("{} {member:<SHORT$} {}", paint(DIM, at), event_summary(row))
+    let origin = if row.name_attested { "attested" } else { "declared" };
+    let name = row.name.iter().map(|name| format!(" {name} ({origin})"));
+    let who: String = name.chain(row.roles.iter().map(|role| format!(" role={role}"))).collect();
+    format!("{} {member:<SHORT$} {}{}", paint(DIM, at), event_summary(row), paint(DIM, who))
 }
 
 /// Like [`event`], but without colours.

@@ -56,7 +56,7 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
     }
     let is_wanted = |row: &IssuedRow| {
         let is_current = row.state == CertificateState::Current;
-        (!args.previous_root || row.former && is_current)
+        (!args.previous_root || row.former && row.state != CertificateState::Revoked)
             && (!args.unused || !row.in_use && is_current)
     };
     let mut rows: Vec<_> = rows.into_values().filter(is_wanted).collect();

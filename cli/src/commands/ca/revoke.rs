@@ -29,7 +29,7 @@ pub(crate) struct RevokeArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// The member's id, or a prefix of it.
+    /// The member's id, a prefix of it, or its attested name.
     pub(crate) member: String,
     /// Reason to record in `ifrit ca log`.
     #[arg(long)]

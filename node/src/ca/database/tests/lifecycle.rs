@@ -42,6 +42,21 @@ fn invite_grant_is_attested_and_survives_renewal() {
 }
 
 #[test]
+fn second_invite_does_not_change_the_grant_of_a_renewable_member() {
+    let (_dir, ca) = temp_ca();
+    let grant = Grant::default().with_name("db-1").with_role("db");
+    let (key, old) = member(&ca, &grant, NOW);
+    assert_eq!(ca.find("DB-1").ok(), Some(old.id));
+    let web = Grant::default().with_role("web");
+    for (now, expected) in [(NOW + DAY, &grant), (NOW + DAY * 999, &web)] {
+        let invite = ca.invite_with("ca:1", 1, HOUR, &web, now).expect("grant is valid");
+        let enrolled = ca.enrol(&invite.secret, &generate_csr(&key), None, "", now);
+        let new = parse(&ca, &enrolled.expect("invite is open").certificate);
+        assert_eq!((new.id, &new.grant()), (old.id, expected));
+    }
+}
+
+#[test]
 fn name_is_unique_until_its_holder_is_gone() {
     let (_dir, ca) = temp_ca();
     let named = |name| Grant::default().with_name(name);
@@ -117,7 +132,9 @@ fn r16_restore_over_the_existing_file_is_detected() {
     drop(ca);
     let path = dir.path().join(DATABASE_FILE);
     let saved = fs::read(&path).expect("read succeeds");
-    assert!(Ca::open(dir.path()).expect("CA opens").check_settled().is_ok());
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, Some(0));
+    drop(ca);
     fs::write(&path, saved).expect("write succeeds");
     let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, None);
@@ -128,12 +145,10 @@ fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let [online, offline] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
-    for now in [NOW, NOW + MINUTE] {
-        assert!(matches!(restored.rotate(HOUR, now), Err(CaError::Restored)));
-        let (der, csr) = (online.1.der(), generate_csr(&online.0));
-        let addr = Some(([192, 0, 2, 1], 1).into());
-        restored.check_in(der, &csr, addr, MINUTE, now).expect("member is recognised");
-    }
+    renew(&restored, &online, NOW).expect("member is recognised");
+    assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
+    let named = restored.invite_with("ca:1", 1, HOUR, &Grant::default().with_name("db-1"), NOW);
+    assert!(matches!(named, Err(CaError::Restored)));
     restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
     assert!(matches!(renew(&restored, &offline, NOW + DAY), Err(Refusal::NotRenewable)));
     assert!(renew(&restored, &offline, NOW + MINUTE * 2).is_ok());
