@@ -157,7 +157,10 @@ impl Protocol {
     fn confirm(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_confirmation() {
-            self.out.notify(Notification::Joined { unconfirmed: false });
+            // A member that is rejoining reports this once it is ready.
+            if self.validity == super::Validity::Valid {
+                self.out.notify(Notification::Joined { unconfirmed: false });
+            }
             return None;
         }
         let has_more = self.bootstrap.sample_more(exchange!(self), &mut self.rng, now);
