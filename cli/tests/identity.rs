@@ -153,5 +153,6 @@ fn agent_enrols_through_a_proxy_unless_the_ca_is_exempt() {
     enrol("a", &proxy, "example.org", "ca.invalid:8300");
     assert!(requests.recv().unwrap().starts_with("CONNECT ca.invalid:8300 "));
     let dead_proxy = format!("http://127.0.0.1:{}", free_port());
-    enrol("b", &dead_proxy, "127.0.0.0/8", &format!("127.0.0.1:{}", ca.port));
+    // Loopback always bypasses the proxy, but the unspecified address also reaches this host.
+    enrol("b", &dead_proxy, "0.0.0.0/8", &format!("0.0.0.0:{}", ca.port));
 }

@@ -223,7 +223,7 @@ impl Plan {
             row(
                 "",
                 parameters::odds(network.risk(self.members)),
-                "over a full turnover of the membership; --epsilon sets the first".to_owned(),
+                "over a full turnover of the membership".to_owned(),
             ),
             row(
                 "monitors",

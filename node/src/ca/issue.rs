@@ -158,7 +158,8 @@ impl Ca {
     /// Returns [`Refusal::NotRenewable`] unless `csr` proves possession of the key, and the
     /// member's latest certificate is valid or within its [grace period](Ca::set_grace). A
     /// certificate that is missing from the database must be signed by the current root, or by the
-    /// former root during the overlap. Returns [`Refusal::Revoked`] if the member has been revoked.
+    /// former root during an overlap that began soon after a restore. Returns
+    /// [`Refusal::Revoked`] if the member has been revoked.
     pub fn renew(
         &self,
         old: &[u8],

@@ -53,10 +53,12 @@ impl Ca {
         let marker = self.dir.join(format!("{MARKER}{next}"));
         // A stale marker is harmless, because its number is not above the database's.
         markers.iter().for_each(|(_, path)| _ = fs::remove_file(path));
-        fs::write(&marker, "").map_err(CaError::io(&marker))
+        // Root may run this in a service user's directory, so it must not follow a symbolic link.
+        fs::File::create_new(&marker).map(drop).map_err(CaError::io(&marker))
     }
 
-    /// Returns `true` once members have been checking in for long enough since the last restore.
+    /// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not
+    /// prove that any member has checked in.
     pub(super) fn settle(
         &self,
         write: &WriteTransaction,

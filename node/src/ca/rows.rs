@@ -57,7 +57,7 @@ impl Row for InviteRecord {
 pub(super) struct CertificateRecord {
     id: String,
     pub(super) at_ms: u64,
-    /// ID of the invite, or `None` if the operator issued the certificate or its record was lost.
+    /// ID of the invite, `unknown` after a restore, or `None` if the operator issued it.
     pub(super) invite: Option<String>,
     #[serde(default)]
     pub(super) grant: Grant,

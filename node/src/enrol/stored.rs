@@ -27,7 +27,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 ///
 /// | the directory holds | result |
 /// |---|---|
-/// | a valid identity | that identity; the CA is not contacted |
+/// | a valid identity | that identity; renewed first only if the invite names an unknown root |
 /// | an expired certificate | renewed, if the CA's grace period allows; otherwise as in the next row |
 /// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
 /// | a revoked member | [`EnrolError::Revoked`] |
