@@ -194,6 +194,11 @@ pub struct SetValue {
     /// Time after which the value is removed unless it is set again. Setting the same value again
     /// causes no traffic.
     pub lifetime: Option<Duration>,
+    /// Whether a later removal of this key bypasses the rate limit (R21), ahead of any delayed
+    /// changes. Use it for claims that must not outlive their truth, such as "healthy". A member
+    /// may have up to [`VALUES_WITHDRAWABLE_MAX`](crate::limits::VALUES_WITHDRAWABLE_MAX) such
+    /// keys.
+    pub is_withdrawable: bool,
 }
 
 /// The reason an event was rejected. The member's state is unchanged.

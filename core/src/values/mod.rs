@@ -217,26 +217,39 @@ impl Values {
         if self.local.expire(now) {
             self.changed.insert(me);
         }
-        if !self.local.is_due(limit, now) {
+        let is_due = self.local.is_due(limit, now);
+        if !is_due && !self.local.has_withdrawals() {
             return None;
         }
+        let pairs: Vec<_> = if is_due {
+            self.local.iter().collect()
+        } else {
+            // R21: only the withdrawals bypass the limit.
+            let signed = self.store.get(&me).into_iter().flat_map(ValueSet::iter);
+            signed.filter(|(key, _)| !self.local.is_withdrawn(key)).collect()
+        };
         let last = self.store.version(&me).number;
         let foreign = self.local.foreign_since(last);
         let previous = if foreign.is_none() { self.store.get(&me) } else { None };
         // This can only overflow if another process with this member's key has used the maximum
         // sequence number.
         let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
-        let has_changed = previous.is_none_or(|previous| !previous.iter().eq(self.local.iter()));
+        let has_changed =
+            previous.is_none_or(|previous| !previous.iter().eq(pairs.iter().copied()));
         let number = number.filter(|_| has_changed || self.local.is_promised());
         let sign =
-            |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
+            |number| ValueSet::sign(network, &me, number, previous, pairs.into_iter(), signer);
         let Some(set) = number.map(sign) else {
             self.local.on_unchanged();
             return None;
         };
         let (hash, size) = (*set.head().hash(), set.update_size(previous));
         let cost = VALUES_CHANGE + size;
-        self.local.on_signed(cost, limit, now);
+        if is_due {
+            self.local.on_signed(cost, limit, now);
+        } else {
+            self.local.on_withdrawn(cost, limit, now);
+        }
         self.store.put(me, set, cost, limit, now);
         Some((hash, size))
     }
@@ -294,7 +307,7 @@ impl Values {
     /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later
     /// comparison then finds the newest version.
     ///
-    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is
+    /// R22: a correct member rarely uses more than half of its limit. Higher usage suggests that a peer is
     /// replaying old sets one by one, so another neighbour, which probably has the newest set, is
     /// picked at random and queried first.
     fn add_request(
@@ -693,6 +706,6 @@ impl Values {
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let requests = self.requests.next(ctx.members.delta(), ctx.now);
-        self.local.next(publish_limit(ctx.members)).into_iter().chain(requests).min()
+        self.local.next(publish_limit(ctx.members), ctx.now).into_iter().chain(requests).min()
     }
 }

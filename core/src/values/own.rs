@@ -2,12 +2,16 @@
 
 use crate::{
     api::event::{Refused, SetValue},
-    limits::{VALUE_KEY_MAX, VALUES_MAX},
+    limits::{VALUE_KEY_MAX, VALUES_CHANGE, VALUES_MAX, VALUES_WITHDRAWABLE_MAX},
     rate_limit::{RateLimit, TokenBucket},
     records::values::PAIR_OVERHEAD,
     time::Mono,
 };
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct LocalValues {
@@ -22,12 +26,17 @@ pub(super) struct LocalValues {
     /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
+    /// The withdrawable keys in the last signed set.
+    withdrawable: BTreeSet<String>,
+    /// Upper bound on the cost of the next set if it has withdrawable keys, otherwise zero.
+    reserved: u64,
 }
 
 #[derive(Debug)]
 struct Published {
     value: Vec<u8>,
     until: Option<Mono>,
+    is_withdrawable: bool,
 }
 
 impl LocalValues {
@@ -36,26 +45,38 @@ impl LocalValues {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
             return Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         }
-        let stored =
-            self.pairs.iter().map(|(key, published)| (key.as_str(), Some(published.value.len())));
-        let new =
-            changes.iter().map(|change| (change.key.as_str(), change.value.as_ref().map(Vec::len)));
-        let after: BTreeMap<&str, Option<usize>> = stored.chain(new).collect();
-        let size =
-            |(key, len): (&str, Option<usize>)| len.map(|len| PAIR_OVERHEAD + key.len() + len);
-        let is_too_large = after.into_iter().filter_map(size).sum::<usize>() > VALUES_MAX;
-        if is_too_large { Err(Refused::TooLarge { limit: VALUES_MAX }) } else { Ok(()) }
+        let stored = self.pairs.iter().map(|(key, published)| {
+            (key.as_str(), Some((published.value.len(), published.is_withdrawable)))
+        });
+        let new = changes.iter().map(|SetValue { key, value, is_withdrawable, .. }| {
+            (key.as_str(), value.as_ref().map(|value| (value.len(), *is_withdrawable)))
+        });
+        let after: BTreeMap<&str, Option<(usize, bool)>> = stored.chain(new).collect();
+        let (mut size, mut withdrawable) = (0, 0);
+        for (key, (len, is_withdrawable)) in after.iter().filter_map(|(k, v)| Some((k, (*v)?))) {
+            size += PAIR_OVERHEAD + key.len() + len;
+            withdrawable += usize::from(is_withdrawable);
+        }
+        if size > VALUES_MAX {
+            Err(Refused::TooLarge { limit: VALUES_MAX })
+        } else if withdrawable > VALUES_WITHDRAWABLE_MAX {
+            Err(Refused::TooLarge { limit: VALUES_WITHDRAWABLE_MAX })
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies the changes. Returns `true` if any value changed.
     pub(super) fn set(&mut self, changes: Vec<SetValue>, now: Mono) -> bool {
         let mut has_changed = false;
-        for SetValue { key, value, lifetime } in changes {
+        for SetValue { key, value, lifetime, is_withdrawable } in changes {
             let until = lifetime.map(|lifetime| now + lifetime);
             let before = match value {
                 Some(value) => {
-                    has_changed |= self.pairs.get(&key).is_none_or(|stored| stored.value != value);
-                    self.pairs.insert(key, Published { value, until });
+                    has_changed |= self.pairs.get(&key).is_none_or(|stored| {
+                        stored.value != value || stored.is_withdrawable != is_withdrawable
+                    });
+                    self.pairs.insert(key, Published { value, until, is_withdrawable });
                     continue;
                 }
                 None => self.pairs.remove(&key),
@@ -76,6 +97,10 @@ impl LocalValues {
 
     fn finish_update(&mut self, has_changed: bool) -> bool {
         self.expires = self.pairs.values().filter_map(|published| published.until).min();
+        let has_withdrawable = self.pairs.values().any(|published| published.is_withdrawable);
+        let size: usize =
+            self.iter().map(|(key, value)| PAIR_OVERHEAD + key.len() + value.len()).sum();
+        self.reserved = if has_withdrawable { (VALUES_CHANGE + size) as u64 } else { 0 };
         self.is_stale |= has_changed;
         has_changed
     }
@@ -105,29 +130,49 @@ impl LocalValues {
     }
 
     /// Returns the earliest time at which the pending changes can be signed, if there are any.
+    ///
+    /// A set with withdrawable keys must not overdraw the budget, because its withdrawals will.
     pub(super) fn next_signature(&self, limit: RateLimit) -> Option<Mono> {
-        self.is_stale.then(|| self.spent.ready_at(1, limit))
+        self.is_stale.then(|| self.spent.ready_at(self.reserved.max(1), limit))
     }
 
     pub(super) fn is_due(&self, limit: RateLimit, now: Mono) -> bool {
-        self.is_stale && self.spent.has(1, limit, now)
+        self.next_signature(limit).is_some_and(|at| at <= now)
+    }
+
+    /// Returns `true` if `key` was signed as withdrawable and has since been removed.
+    pub(super) fn is_withdrawn(&self, key: &str) -> bool {
+        self.withdrawable.contains(key) && !self.pairs.contains_key(key)
+    }
+
+    pub(super) fn has_withdrawals(&self) -> bool {
+        self.withdrawable.iter().any(|key| !self.pairs.contains_key(key))
     }
 
     /// Records that the current pairs were signed, at a cost of `cost` bytes.
     pub(super) fn on_signed(&mut self, cost: usize, limit: RateLimit, now: Mono) {
-        self.is_stale = false;
+        self.on_unchanged();
         self.is_promised = false;
+        self.spent.take(cost as u64, limit, now);
+    }
+
+    /// Records that only the withdrawals were signed, at a cost of `cost` bytes.
+    pub(super) fn on_withdrawn(&mut self, cost: usize, limit: RateLimit, now: Mono) {
+        self.withdrawable.retain(|key| self.pairs.contains_key(key));
         self.spent.take(cost as u64, limit, now);
     }
 
     /// Records that the current pairs match the last signed set.
     pub(super) fn on_unchanged(&mut self) {
         self.is_stale = false;
+        let withdrawable = self.pairs.iter().filter(|(_, published)| published.is_withdrawable);
+        self.withdrawable = withdrawable.map(|(key, _)| key.clone()).collect();
     }
 
     /// Returns the time at which the next pair expires or the next set can be signed.
-    pub(super) fn next(&self, limit: RateLimit) -> Option<Mono> {
-        self.expires.into_iter().chain(self.next_signature(limit)).min()
+    pub(super) fn next(&self, limit: RateLimit, now: Mono) -> Option<Mono> {
+        let withdrawal = self.has_withdrawals().then_some(now);
+        self.expires.into_iter().chain(self.next_signature(limit)).chain(withdrawal).min()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
@@ -143,7 +188,7 @@ mod tests {
 
     fn change(key: &str, value: Option<usize>, seconds: Option<u64>) -> SetValue {
         let (value, lifetime) = (value.map(|len| vec![1; len]), seconds.map(Duration::from_secs));
-        SetValue { key: key.into(), value, lifetime }
+        SetValue { key: key.into(), value, lifetime, is_withdrawable: false }
     }
 
     #[test]
@@ -169,5 +214,8 @@ mod tests {
         let long = "k".repeat(VALUE_KEY_MAX + 1);
         let too_long = Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         assert_eq!(own.check(&[change(&long, None, None)]), too_long);
+        let claim = |n| SetValue { is_withdrawable: true, ..change(&"k".repeat(n), Some(0), None) };
+        let claims: Vec<_> = (0..=VALUES_WITHDRAWABLE_MAX).map(|n| claim(n + 1)).collect();
+        assert!(own.check(&claims).is_err() && own.check(&claims[1..]).is_ok());
     }
 }

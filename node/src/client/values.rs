@@ -87,7 +87,7 @@ pub struct ValueUpdate(pub(super) Vec<SetValue>);
 impl ValueUpdate {
     /// Sets a value.
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>) {
-        self.0.push(SetValue { key: key.into(), value: Some(value.into()), lifetime: None });
+        self.push(key.into(), Some(value.into()), None);
     }
 
     /// Sets a value that is removed after `lifetime`, unless it is set again.
@@ -97,16 +97,16 @@ impl ValueUpdate {
         value: impl Into<Vec<u8>>,
         lifetime: Duration,
     ) {
-        self.0.push(SetValue {
-            key: key.into(),
-            value: Some(value.into()),
-            lifetime: Some(lifetime),
-        });
+        self.push(key.into(), Some(value.into()), Some(lifetime));
     }
 
     /// Removes a value.
     pub fn remove(&mut self, key: impl Into<String>) {
-        self.0.push(SetValue { key: key.into(), value: None, lifetime: None });
+        self.push(key.into(), None, None);
+    }
+
+    fn push(&mut self, key: String, value: Option<Vec<u8>>, lifetime: Option<Duration>) {
+        self.0.push(SetValue { key, value, lifetime, is_withdrawable: false });
     }
 }
 

@@ -223,7 +223,12 @@ impl World {
     /// # Panics
     /// Panics if the member rejects the value.
     pub fn publish(&mut self, node: usize, key: &str, value: Option<&[u8]>) {
-        let change = SetValue { key: key.into(), value: value.map(<[u8]>::to_vec), lifetime: None };
+        let change = SetValue {
+            key: key.into(),
+            value: value.map(<[u8]>::to_vec),
+            lifetime: None,
+            is_withdrawable: false,
+        };
         self.command(node, Command::SetValues(vec![change]))
             .expect("member is running and value is small enough");
     }

@@ -2,10 +2,11 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Lane, MemberId, Mono, Notification, PersistedState,
+    Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue,
     internals::{FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL},
     limits::{
         VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE,
+        VALUES_WITHDRAWABLE_MAX,
     },
     view::State,
 };
@@ -215,6 +216,43 @@ fn r19_values_equivocation_resolves_to_same_set() {
     let is_equivocation = |notice: &Notification| matches!(notice, Notification::ValuesEquivocation { member, .. } if *member == attacker);
     assert!(observed.any(|seen| is_equivocation(&seen.notice)), "equivocation should be reported");
     assert_eq!(world.removals(Mono(0)), []);
+}
+
+/// Health checks flap, while the application changes a large value as fast as it can.
+#[test]
+fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
+    let (mut world, owner) = (converged(30, 7, 1), 7);
+    let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|n| format!("{n:0>128}")).collect();
+    let claim = |world: &mut World, key: &str, is_healthy: bool| {
+        let value = is_healthy.then(Vec::new);
+        let change = SetValue { key: key.into(), value, lifetime: None, is_withdrawable: true };
+        world.command(owner, Command::SetValues(vec![change])).expect("change is valid");
+    };
+    let seen_by = |world: &World, key: &str| {
+        let has_key = |node: &usize| {
+            let view = world.member(*node).view();
+            view.values(&world.id(owner)).any(|(found, _)| found == key)
+        };
+        (0..30).filter(|node| *node != owner).filter(has_key).count()
+    };
+    for round in 0..4 {
+        world.publish(owner, "large", Some(&[round; 12_000]));
+        for key in &keys {
+            claim(&mut world, key, true);
+        }
+        spread(&mut world, owner, s(120));
+        world.publish(owner, "large", Some(&[round + 100; 12_000]));
+        let pending = format!("pending/{round}");
+        world.publish(owner, &pending, Some(b""));
+        for key in &keys {
+            claim(&mut world, key, false);
+            let limit = Duration::from_millis(300);
+            let took = world.run_until_condition(limit, |world| seen_by(world, key) == 0);
+            assert!(took.is_some(), "round {round}: {} members kept a claim", seen_by(&world, key));
+        }
+        assert_eq!(seen_by(&world, &pending), 0, "other changes should wait for the budget");
+    }
+    spread(&mut world, owner, s(120));
 }
 
 /// A tenth of the members change all their values as fast as they can.
