@@ -305,7 +305,7 @@ pub const VALUES_BURST: u64 = 32 * 1024;
 /// Fixed overhead in bytes charged per change, for announcements, requests, the signature and
 /// packet headers (R21).
 pub const VALUES_CHANGE: usize = 768;
-/// Maximum number of withdrawable keys per member (R21). Removing all of them one by one fits in the
+/// Maximum number of withdrawable keys per member (R21). Withdrawing all of them one by one fits in the
 /// half of [`VALUES_BURST`] that other changes leave unused.
 pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
 /// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R22). It then

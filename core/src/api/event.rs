@@ -194,10 +194,10 @@ pub struct SetValue {
     /// Time after which the value is removed unless it is set again. Setting the same value again
     /// causes no traffic.
     pub lifetime: Option<Duration>,
-    /// Whether a later removal of this key bypasses the rate limit (R21), ahead of any delayed
-    /// changes. Use it for claims that must not outlive their truth, such as "healthy". A member
-    /// may have up to [`VALUES_WITHDRAWABLE_MAX`](crate::limits::VALUES_WITHDRAWABLE_MAX) such
-    /// keys.
+    /// Whether a later removal of this key bypasses the rate limit (R21). If other changes are
+    /// delayed, peers then see an empty value until those arrive. Use it for non-empty claims that
+    /// must not outlive their truth, such as "healthy". A member may have up to
+    /// [`VALUES_WITHDRAWABLE_MAX`](crate::limits::VALUES_WITHDRAWABLE_MAX) such keys.
     pub is_withdrawable: bool,
 }
 

@@ -307,7 +307,7 @@ impl Note {
     }
 
     /// Returns the lowest sequence number of a value set that is at least as new as this note.
-    pub(crate) fn values(&self) -> u64 {
+    pub fn values(&self) -> u64 {
         self.number(FIELD_VALUES).unwrap_or(0)
     }
 

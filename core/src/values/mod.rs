@@ -194,8 +194,7 @@ impl Values {
         if !self.local.is_stale() && last >= run {
             return Some(last);
         }
-        self.local.promise();
-        Some(last.saturating_add(1))
+        Some(self.local.promise(last))
     }
 
     /// Returns the time until the rate limit allows the pending changes to be signed (R21).
@@ -224,19 +223,25 @@ impl Values {
         let pairs: Vec<_> = if is_due {
             self.local.iter().collect()
         } else {
-            // R21: only the withdrawals bypass the limit.
+            // R21: only the withdrawals bypass the limit. They empty a value instead of removing
+            // its key, because removed keys accumulate until a change is sent as a full set (R20).
             let signed = self.store.get(&me).into_iter().flat_map(ValueSet::iter);
-            signed.filter(|(key, _)| !self.local.is_withdrawn(key)).collect()
+            signed
+                .map(|(key, value)| {
+                    (key, if self.local.is_withdrawn(key) { &[][..] } else { value })
+                })
+                .collect()
         };
         let last = self.store.version(&me).number;
         let foreign = self.local.foreign_since(last);
         let previous = if foreign.is_none() { self.store.get(&me) } else { None };
         // This can only overflow if another process with this member's key has used the maximum
         // sequence number.
-        let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
+        let lowest = if is_due { epoch.max(self.local.promised().unwrap_or(0)) } else { 0 };
+        let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(lowest));
         let has_changed =
             previous.is_none_or(|previous| !previous.iter().eq(pairs.iter().copied()));
-        let number = number.filter(|_| has_changed || self.local.is_promised());
+        let number = number.filter(|_| has_changed || !is_due || self.local.promised().is_some());
         let sign =
             |number| ValueSet::sign(network, &me, number, previous, pairs.into_iter(), signer);
         let Some(set) = number.map(sign) else {

@@ -21,8 +21,8 @@ pub(super) struct LocalValues {
     /// Whether a new set must be signed, because the pairs changed or peers have a set that this
     /// run did not sign.
     is_stale: bool,
-    /// Whether a note has announced the next set, which must then be signed (R24).
-    is_promised: bool,
+    /// The number under which a note has announced the next set, which must then be signed (R24).
+    promised: Option<u64>,
     /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
@@ -120,13 +120,16 @@ impl LocalValues {
         self.is_stale
     }
 
-    pub(super) fn promise(&mut self) {
+    /// Returns the lowest number of the next full update, given that of the `last` set. Withdrawals
+    /// may be signed before it, and must not pass for it.
+    pub(super) fn promise(&mut self, last: u64) -> u64 {
         self.is_stale = true;
-        self.is_promised = true;
+        let next = last.saturating_add(1 + self.withdrawable.len() as u64);
+        *self.promised.insert(next.max(self.promised.unwrap_or(0)))
     }
 
-    pub(super) fn is_promised(&self) -> bool {
-        self.is_promised
+    pub(super) fn promised(&self) -> Option<u64> {
+        self.promised
     }
 
     /// Returns the earliest time at which the pending changes can be signed, if there are any.
@@ -152,7 +155,7 @@ impl LocalValues {
     /// Records that the current pairs were signed, at a cost of `cost` bytes.
     pub(super) fn on_signed(&mut self, cost: usize, limit: RateLimit, now: Mono) {
         self.on_unchanged();
-        self.is_promised = false;
+        self.promised = None;
         self.spent.take(cost as u64, limit, now);
     }
 

@@ -8,6 +8,7 @@ use ifrit_core::{
         VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE,
         VALUES_WITHDRAWABLE_MAX,
     },
+    records::Note,
     view::State,
 };
 use ifrit_sim::{
@@ -224,14 +225,14 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
     let (mut world, owner) = (converged(30, 7, 1), 7);
     let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|n| format!("{n:0>128}")).collect();
     let claim = |world: &mut World, key: &str, is_healthy: bool| {
-        let value = is_healthy.then(Vec::new);
+        let value = is_healthy.then(|| vec![1]);
         let change = SetValue { key: key.into(), value, lifetime: None, is_withdrawable: true };
         world.command(owner, Command::SetValues(vec![change])).expect("change is valid");
     };
     let seen_by = |world: &World, key: &str| {
         let has_key = |node: &usize| {
             let view = world.member(*node).view();
-            view.values(&world.id(owner)).any(|(found, _)| found == key)
+            view.values(&world.id(owner)).any(|(found, value)| found == key && !value.is_empty())
         };
         (0..30).filter(|node| *node != owner).filter(has_key).count()
     };
@@ -243,7 +244,7 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
         spread(&mut world, owner, s(120));
         world.publish(owner, "large", Some(&[round + 100; 12_000]));
         let pending = format!("pending/{round}");
-        world.publish(owner, &pending, Some(b""));
+        world.publish(owner, &pending, Some(b"1"));
         for key in &keys {
             claim(&mut world, key, false);
             let limit = Duration::from_millis(300);
@@ -253,6 +254,27 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
         assert_eq!(seen_by(&world, &pending), 0, "other changes should wait for the budget");
     }
     spread(&mut world, owner, s(120));
+}
+
+#[test]
+fn r24_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
+    let (mut world, owner) = (converged(30, 7, 1), 7);
+    let claim =
+        |value| SetValue { key: "healthy".into(), value, lifetime: None, is_withdrawable: true };
+    world.command(owner, Command::SetValues(vec![claim(Some(vec![1]))])).expect("change is valid");
+    world.publish(owner, "large", Some(&[1; 16_000]));
+    spread(&mut world, owner, s(60));
+    world.publish(owner, "large", Some(&[2; 16_000]));
+    world.command(owner, Command::SetTags(b"new note".to_vec())).expect("tags are small");
+    world.run_for(s(1));
+    let view = world.member(3).view();
+    let note = view.note(&world.id(owner)).expect("owner is known");
+    let named = Note::parse(note, &view.root().params).expect("note is valid").values();
+    world.command(owner, Command::SetValues(vec![claim(None)])).expect("change is valid");
+    world.run_for(s(1));
+    assert!(world.member(3).view().values_number(&world.id(owner)) < named);
+    spread(&mut world, owner, s(120));
+    assert!(world.member(3).view().values_number(&world.id(owner)) >= named);
 }
 
 /// A tenth of the members change all their values as fast as they can.
