@@ -142,6 +142,7 @@
 
 pub mod adversary;
 pub mod app;
+mod duration;
 pub mod invariant;
 mod numbers;
 mod report;

@@ -25,7 +25,7 @@ impl StrategyInput<'_> {
     pub(super) fn duration(&self, params: &[Param], key: &str) -> Result<Duration, String> {
         let value = self.value(params, key);
         let text = value.as_ref().and_then(toml::Value::as_str);
-        let span = text.and_then(|text| humantime::parse_duration(text).ok());
+        let span = text.and_then(crate::duration::parse_duration);
         match span {
             // Virtual time would never advance.
             Some(span) if key == "every" && span < INTERVAL_MIN => {

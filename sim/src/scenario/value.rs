@@ -1,6 +1,6 @@
 //! Serde representations of scenario values that have no native TOML type.
 
-use crate::world::net::Latency;
+use crate::{duration::parse_duration, world::net::Latency};
 use core::{fmt, time::Duration};
 use ifrit_core::params::Preset;
 use serde::{
@@ -44,9 +44,7 @@ pub(super) mod duration {
         deserializer: D,
     ) -> Result<T, D::Error> {
         let expected = r#"a duration in quotes, such as "500ms", "5s" or "2m""#;
-        deserializer.deserialize_str(Parsed(expected, |text| {
-            humantime::parse_duration(text).ok().map(T::from)
-        }))
+        deserializer.deserialize_str(Parsed(expected, |text| parse_duration(text).map(T::from)))
     }
 }
 
@@ -65,8 +63,7 @@ pub(super) mod signed_ms {
             r#"a duration in quotes, such as "5s" or "-2m""#,
             |text| {
                 let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-                let ms =
-                    i64::try_from(humantime::parse_duration(magnitude).ok()?.as_millis()).ok()?;
+                let ms = i64::try_from(parse_duration(magnitude)?.as_millis()).ok()?;
                 Some(sign * ms)
             },
         ))

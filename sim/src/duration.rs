@@ -1,0 +1,19 @@
+//! Parses the durations in scenarios.
+
+use core::time::Duration;
+
+/// Parses a duration such as "500ms". humantime panics on some sums near the largest duration,
+/// which the limits on the length and on each number rule out.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && !c.is_whitespace());
+    let is_short = text.len() <= 64 && numbers.all(|number| number.trim().len() <= 10);
+    is_short.then(|| humantime::parse_duration(text).ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn overflowing_sum_is_rejected() {
+        assert_eq!(super::parse_duration("18446744073709551615s1000ms"), None);
+    }
+}
