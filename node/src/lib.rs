@@ -94,6 +94,10 @@ pub use self::{
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},
+        service::{
+            Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, SERVICES_MAX,
+            ServiceDefinition, ServiceReader,
+        },
         tags::{TagError, Tags, is_unprintable},
     },
 };

@@ -120,7 +120,9 @@ pub fn is_member_name(text: &str) -> bool {
         && !matches!(text.as_bytes(), [b'm' | b'M', b'-', ..])
 }
 
-fn is_role(text: &str) -> bool {
+/// Returns `true` if `text` is a valid role: `*`, or up to 63 characters of `a-z`, `0-9` and single
+/// inner hyphens, which makes it a DNS label.
+pub fn is_role(text: &str) -> bool {
     let is_word = |word: &str| {
         !word.is_empty() && word.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
     };

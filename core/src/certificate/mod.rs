@@ -39,7 +39,7 @@ use alloc::{format, string::String, sync::Arc};
 use core::time::Duration;
 use profile::Envelope;
 
-pub use grant::{GRANT_OID, Grant, GrantError, is_member_name};
+pub use grant::{GRANT_OID, Grant, GrantError, is_member_name, is_role};
 pub use open::{OPEN_SERIAL, open_id, open_signer};
 pub use params::{NETWORK_PARAMS_LEN, PARAMS_OID};
 pub use succession::FormerRoot;

@@ -1,13 +1,13 @@
 //! The context passed to handlers: the sender of a message and a handle to the local member.
 
-use super::{Client, Shared, Stopped};
+use super::{CONDITION_PERIOD, Client, Shared, Stopped};
 use crate::{
     driver::inbox::{Call, Peer},
     proto::{CODE_FORBIDDEN, Failure, Node},
 };
 use async_channel::WeakSender;
 use futures_channel::oneshot;
-use ifrit_core::{MemberId, certificate::Grant};
+use ifrit_core::{MemberId, Mono, certificate::Grant};
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},
@@ -44,6 +44,16 @@ impl WeakClient {
         };
         self.upgrade()?.call(Call::Apply(Box::new(query))).await?;
         result.await.map_err(|_| Stopped)
+    }
+
+    /// Waits until `condition` holds, without keeping the member running.
+    pub(super) async fn wait(
+        &self,
+        condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
+    ) -> Result<(), Stopped> {
+        let (done, met) = oneshot::channel();
+        self.upgrade()?.call(Call::WaitFor(Box::new(condition), CONDITION_PERIOD, done)).await?;
+        met.await.map_err(|_| Stopped)
     }
 }
 

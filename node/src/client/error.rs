@@ -6,7 +6,7 @@ use crate::{
     pki::identity::IdentityError,
     proto::{NodeError, Unfinished},
     store::StoreError,
-    types::tags::TagError,
+    types::{service::RegistrationError, tags::TagError},
 };
 use ifrit_core::{Refused, SendError};
 use std::{io, net::SocketAddr, path::PathBuf};
@@ -46,6 +46,9 @@ pub enum ClientError {
     /// A name or tag is invalid.
     #[error(transparent)]
     Tags(#[from] TagError),
+    /// A service is invalid, or the member's roles do not permit it.
+    #[error(transparent)]
+    Registration(#[from] RegistrationError),
     /// The member has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),

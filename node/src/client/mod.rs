@@ -6,6 +6,7 @@
 
 mod address;
 mod builder;
+mod catalog;
 mod context;
 mod error;
 mod events;
@@ -16,6 +17,7 @@ mod named;
 mod note;
 mod owners;
 mod service;
+mod services;
 mod shutdown;
 mod stream;
 mod values;
@@ -23,6 +25,7 @@ mod watch;
 
 pub use self::{
     builder::Builder,
+    catalog::{Catalog, Completeness},
     context::{Context, WeakClient},
     error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
     events::{Broadcasts, Events},
@@ -30,6 +33,7 @@ pub use self::{
     named::Named,
     owners::Among,
     service::Service,
+    services::{LookupError, ServiceWatch, Services},
     stream::{MessageStream, STREAM_OPEN_TIMEOUT, StreamReceiver, StreamSender},
     values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Live, Watch},
@@ -52,6 +56,7 @@ pub use crate::{
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},
+        service::{Health, Instance, RegistrationError, ServiceDefinition},
         tags::{TagError, Tags},
     },
 };
@@ -270,9 +275,7 @@ impl Client {
         &self,
         condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
     ) -> Result<(), Stopped> {
-        let (done, met) = oneshot::channel();
-        self.call(Call::WaitFor(Box::new(condition), CONDITION_PERIOD, done)).await?;
-        met.await.map_err(|_| Stopped)
+        self.downgrade().wait(condition).await
     }
 
     /// Returns all other live members, sorted by id. To track changes, use [`Client::watch`].

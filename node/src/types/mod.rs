@@ -4,4 +4,5 @@ pub(crate) mod addr;
 pub(crate) mod event;
 pub(crate) mod member;
 pub(crate) mod name;
+pub(crate) mod service;
 pub(crate) mod tags;

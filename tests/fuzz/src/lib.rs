@@ -12,6 +12,7 @@
 //! │ certificates  member certificates, roots, and root succession bundles            │
 //! │ requests      certificate requests (PKCS #10)                                    │
 //! │ service       CA responses to arbitrary JSON                                     │
+//! │ instances     service records in a peer's values                                 │
 //! │ invites       one line of text                                                   │
 //! │ documents     TOML, as used for scenarios and settings                           │
 //! └──────────────────────────────────────────────────────────────────────────────────┘
@@ -19,6 +20,7 @@
 
 mod certificates;
 mod documents;
+mod instances;
 mod invites;
 mod links;
 mod member;
@@ -32,13 +34,14 @@ mod world;
 pub type Target = fn(&[u8]);
 
 /// All targets by name, slowest first so that two parallel jobs finish at about the same time.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("member", member::run),
     ("links", links::run),
     ("service", service::run),
     ("records", records::run),
     ("certificates", certificates::run),
     ("requests", requests::run),
+    ("instances", instances::run),
     ("invites", invites::run),
     ("documents", documents::run),
 ];

@@ -23,6 +23,7 @@ mod observed;
 mod record;
 mod renewal;
 mod roles;
+mod services;
 mod signatures;
 mod start;
 mod streams;
@@ -160,6 +161,7 @@ on_both_drivers![
     renewal::r14_revocation_propagates_and_persists,
     roles::attested_roles_authorise_requests_and_select_owners,
     roles::r14_revoked_member_is_not_ready_and_owns_no_keys,
+    services::services_are_registered_looked_up_and_watched,
     record::recorded_run_replays_exactly,
     record::recording_does_not_overwrite_existing_file,
     signatures::signature_verifies_everywhere_for_signed_bytes_only,

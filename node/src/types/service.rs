@@ -1,0 +1,462 @@
+//! Service records, and the rules by which a reader accepts them.
+//!
+//! A member publishes two values per service:
+//!
+//! ```text
+//! ifrit/service/NAME        {"port":8080,"tags":["v2"],"maintenance":false}
+//! ifrit/passing/NAME/PORT   1 while the instance is healthy; otherwise empty or absent
+//! ```
+//!
+//! The second key is withdrawable (R21), so a failure never waits for the member's budget. It
+//! contains the port, so that a changed port also takes effect as a failure of the old one.
+
+use super::member::Member;
+use ifrit_core::{
+    MemberId, SetValue,
+    certificate::is_role,
+    limits::VALUES_WITHDRAWABLE_MAX,
+    view::{State, View},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
+
+/// Prefix of the value keys that Ifrit reserves for itself.
+pub const RESERVED_KEY_PREFIX: &str = "ifrit/";
+const DEFINITION_PREFIX: &str = "ifrit/service/";
+const PASSING_PREFIX: &str = "ifrit/passing/";
+
+/// Maximum number of services per member. Each needs one withdrawable key.
+pub const SERVICES_MAX: usize = VALUES_WITHDRAWABLE_MAX;
+/// Maximum number of tags per instance, which every reader stores and returns with every lookup.
+const TAGS_MAX: usize = 16;
+/// Maximum length of a tag in bytes: enough for a routing rule.
+const TAG_MAX: usize = 255;
+/// The role that permits tags other than plain words. Proxies read such tags as configuration, which
+/// can redirect the traffic of any service.
+const ROUTES_ROLE: &str = "routes";
+
+/// A service that a member offers. A member has at most one instance of each service, so that no
+/// member can attract more than its share of the traffic.
+///
+/// ```
+/// let web = ifrit_node::ServiceDefinition::new("web", 8080).with_tag("v2");
+/// assert!(web.validate().is_ok());
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceDefinition {
+    /// Up to 63 characters of `a-z`, `0-9` and single inner hyphens. The member's certificate must
+    /// have a role of the same name, or the role `*`.
+    pub name: String,
+    /// The port at which the service listens, on the member's advertised addresses.
+    pub port: u16,
+    /// Up to 16 tags of up to 255 printable ASCII characters. A tag with any character other than
+    /// letters, digits, `-`, `_` and `.` requires the role `routes`.
+    pub tags: BTreeSet<String>,
+}
+
+/// The health of a service instance. Only [`Health::Passing`] instances should receive traffic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// The member is live and reports the instance as healthy.
+    Passing,
+    /// The member reports the instance as unhealthy.
+    Critical,
+    /// The instance was taken out of service on purpose.
+    Maintenance,
+    /// The member is down or degraded. Only readers assign this; if published, it means critical.
+    Down,
+}
+
+/// An instance of a service, as accepted by the local member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Instance {
+    /// The name of the service.
+    pub service: String,
+    /// The member that offers the instance and has signed this record.
+    pub member: MemberId,
+    /// The name in the member's certificate, or else its id. Never a declared name, under which
+    /// a member could displace another's instance in a proxy.
+    pub node: String,
+    /// The member's advertised IP addresses, with the service's port. Never empty.
+    pub addrs: Vec<SocketAddr>,
+    /// The tags that the member's roles permit.
+    pub tags: BTreeSet<String>,
+    /// The instance's health.
+    pub health: Health,
+}
+
+/// The reason that a service cannot be registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RegistrationError {
+    /// The name is invalid.
+    #[error(
+        "invalid service name {0:?}: use up to 63 of a-z, 0-9 and `-`, without leading, trailing or consecutive hyphens; `{ROUTES_ROLE}` is reserved"
+    )]
+    Name(String),
+    /// The port is 0.
+    #[error("invalid port 0: use the port at which the service listens")]
+    Port,
+    /// There are too many tags, or one is invalid.
+    #[error(
+        "invalid tags: use at most {TAGS_MAX}, each of 1 to {TAG_MAX} printable ASCII characters"
+    )]
+    Tags,
+    /// The member's certificate lacks the role for this service.
+    #[error(
+        "this member's certificate lacks the role {0}, so no other member would list the service. Roles cannot be changed: enrol a new member in a new directory, with an invite from `ifrit ca invite --role {0}`"
+    )]
+    MissingRole(String),
+    /// The member's certificate lacks the role for this tag.
+    #[error(
+        "the tag {0:?} could reconfigure a proxy: use only letters, digits, `-`, `_` and `.`, or enrol a new member with an invite from `ifrit ca invite --role {ROUTES_ROLE}`"
+    )]
+    RoutingTag(String),
+    /// The member already has [`SERVICES_MAX`] other services.
+    #[error("a member can offer at most {SERVICES_MAX} services: deregister one")]
+    TooMany,
+}
+
+/// The value of a definition key. Unknown fields are ignored, so that later versions can add some.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    port: u16,
+    #[serde(default)]
+    tags: BTreeSet<String>,
+    #[serde(default)]
+    maintenance: bool,
+}
+
+impl ServiceDefinition {
+    /// Creates a definition without tags.
+    pub fn new(name: impl Into<String>, port: u16) -> Self {
+        Self { name: name.into(), port, tags: BTreeSet::new() }
+    }
+
+    /// Adds a tag.
+    #[must_use]
+    pub fn with_tag(mut self, tag: impl Into<String>) -> Self {
+        self.tags.insert(tag.into());
+        self
+    }
+
+    /// Checks the form of the name, port and tags, but not the roles that they require.
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub fn validate(&self) -> Result<(), RegistrationError> {
+        let is_tag = |tag: &String| {
+            (1..=TAG_MAX).contains(&tag.len()) && tag.bytes().all(|c| (b' '..=b'~').contains(&c))
+        };
+        if ["*", ROUTES_ROLE].contains(&self.name.as_str()) || !is_role(&self.name) {
+            Err(RegistrationError::Name(self.name.clone()))
+        } else if self.port == 0 {
+            Err(RegistrationError::Port)
+        } else if self.tags.len() > TAGS_MAX || !self.tags.iter().all(is_tag) {
+            Err(RegistrationError::Tags)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the changes for [`Command::SetValues`](ifrit_core::Command::SetValues) that publish
+    /// this service, replacing any of the same name. For custom event loops; a client has
+    /// `Services::register`.
+    ///
+    /// # Errors
+    /// Fails if other members would not list the service as defined.
+    pub fn publish(
+        &self,
+        health: Health,
+        view: &View<'_>,
+    ) -> Result<Vec<SetValue>, RegistrationError> {
+        self.validate()?;
+        let roles = view.own_certificate().grant().roles;
+        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
+        if !authority.permits_service(&self.name) {
+            return Err(RegistrationError::MissingRole(self.name.clone()));
+        }
+        if let Some(tag) = self.tags.iter().find(|tag| !authority.permits_tag(tag)) {
+            return Err(RegistrationError::RoutingTag(tag.clone()));
+        }
+        let me = view.me();
+        let names = view.values(&me).filter_map(|(key, _)| key.strip_prefix(DEFINITION_PREFIX));
+        if names.filter(|name| *name != self.name).count() >= SERVICES_MAX {
+            return Err(RegistrationError::TooMany);
+        }
+        let maintenance = health == Health::Maintenance;
+        let record = Record { port: self.port, tags: self.tags.clone(), maintenance };
+        let record = serde_json::to_vec(&record).expect("a record is plain data");
+        let mut changes = Self::unpublish(&self.name, view);
+        changes.push(change(format!("{DEFINITION_PREFIX}{}", self.name), Some(record)));
+        if health == Health::Passing {
+            let passing = change(passing_key(&self.name, self.port), Some(b"1".to_vec()));
+            changes.push(SetValue { is_withdrawable: true, ..passing });
+        }
+        Ok(changes)
+    }
+
+    /// Returns the changes that remove the local member's service `name`, which are none if it has
+    /// no such service.
+    pub fn unpublish(name: &str, view: &View<'_>) -> Vec<SetValue> {
+        let is_of_service = |key: &&str| {
+            let passing = key.strip_prefix(PASSING_PREFIX).and_then(|rest| rest.split('/').next());
+            key.strip_prefix(DEFINITION_PREFIX).or(passing) == Some(name)
+        };
+        let me = view.me();
+        let keys = view.values(&me).map(|(key, _)| key);
+        keys.filter(is_of_service).map(|key| change(key.to_owned(), None)).collect()
+    }
+}
+
+fn change(key: String, value: Option<Vec<u8>>) -> SetValue {
+    SetValue { key, value, lifetime: None, is_withdrawable: false }
+}
+
+fn passing_key(name: &str, port: u16) -> String {
+    format!("{PASSING_PREFIX}{name}/{port}")
+}
+
+/// What a member may claim. An open network has no roles, so all claims count there.
+struct Authority<'a> {
+    roles: &'a BTreeSet<String>,
+    is_open: bool,
+}
+
+impl Authority<'_> {
+    fn permits_service(&self, name: &str) -> bool {
+        self.is_open || self.roles.contains(name) || self.roles.contains("*")
+    }
+
+    fn permits_tag(&self, tag: &str) -> bool {
+        let is_plain = tag.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c));
+        is_plain || self.is_open || self.roles.contains(ROUTES_ROLE)
+    }
+}
+
+/// The facts about the local member on which it depends which records it accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ServiceReader {
+    is_open: bool,
+    is_on_loopback: bool,
+    is_link_local: bool,
+}
+
+impl ServiceReader {
+    /// Describes the owner of `view`.
+    pub fn new(view: &View<'_>) -> Self {
+        let addrs = view.member(&view.me()).map(|me| me.addrs).unwrap_or_default();
+        let ips = || addrs.iter().map(|addr| addr.ip().to_canonical());
+        Self {
+            is_open: view.root().is_open(),
+            is_on_loopback: ips().any(|ip| ip.is_loopback()),
+            is_link_local: ips().any(is_link_local),
+        }
+    }
+
+    /// Returns `false` for an address that would lead a proxy to its own host or to a cloud's
+    /// metadata service, unless this network uses such addresses.
+    fn accepts(self, ip: IpAddr) -> bool {
+        let is_host = !ip.is_unspecified() && !ip.is_multicast() && ip != Ipv4Addr::BROADCAST;
+        is_host
+            && (self.is_on_loopback || !ip.is_loopback())
+            && (self.is_link_local || !is_link_local(ip))
+    }
+}
+
+fn is_link_local(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    }
+}
+
+impl Instance {
+    /// Returns the instances in a member's `values` that its roles permit, sorted by service.
+    ///
+    /// The values are untrusted: invalid records are skipped, tags that the roles do not permit are
+    /// dropped, and at most [`SERVICES_MAX`] records are parsed. A member that has left, has
+    /// expired or is revoked has no instances.
+    pub fn list<'a>(
+        member: &Member,
+        values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
+        reader: ServiceReader,
+    ) -> Vec<Self> {
+        let is_listed =
+            member.state.is_live() || matches!(member.state, State::Down | State::Degraded);
+        let ips: Vec<_> = member
+            .addrs
+            .iter()
+            .map(|addr| addr.ip().to_canonical())
+            .filter(|ip| reader.accepts(*ip))
+            .collect();
+        if !is_listed || ips.is_empty() {
+            return Vec::new();
+        }
+        let values: BTreeMap<_, _> = values.into_iter().collect();
+        let authority = Authority { roles: &member.roles, is_open: reader.is_open };
+        let node = member.name.clone().filter(|_| member.name_attested);
+        let node = node.unwrap_or_else(|| member.id.to_string());
+        let parse = |(name, value): (&str, &[u8])| {
+            let Record { port, tags, maintenance } = serde_json::from_slice(value).ok()?;
+            let mut definition = ServiceDefinition { name: name.to_owned(), port, tags };
+            definition.validate().ok()?;
+            definition.tags.retain(|tag| authority.permits_tag(tag));
+            let health = match (member.state.is_live(), maintenance) {
+                (false, _) => Health::Down,
+                (true, true) => Health::Maintenance,
+                _ if values
+                    .get(&*passing_key(name, port))
+                    .is_some_and(|value| !value.is_empty()) =>
+                {
+                    Health::Passing
+                }
+                _ => Health::Critical,
+            };
+            Some(Self {
+                service: definition.name,
+                member: member.id,
+                node: node.clone(),
+                addrs: ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect(),
+                tags: definition.tags,
+                health,
+            })
+        };
+        let records = values.iter();
+        let records =
+            records.filter_map(|(key, value)| Some((key.strip_prefix(DEFINITION_PREFIX)?, *value)));
+        let permitted = records.filter(|(name, _)| authority.permits_service(name));
+        permitted.take(SERVICES_MAX).filter_map(parse).collect()
+    }
+
+    /// Returns the address to connect to: the first of [`Instance::addrs`].
+    ///
+    /// # Panics
+    /// Panics if the caller has emptied `addrs`.
+    pub fn addr(&self) -> SocketAddr {
+        self.addrs[0]
+    }
+
+    /// Returns `true` if the instance should receive traffic.
+    pub fn is_passing(&self) -> bool {
+        self.health == Health::Passing
+    }
+}
+
+impl Health {
+    /// Returns the lower-case name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Passing => "passing",
+            Self::Critical => "critical",
+            Self::Maintenance => "maintenance",
+            Self::Down => "down",
+        }
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(roles: &[&str]) -> Member {
+        Member {
+            id: MemberId([1; 32]),
+            state: State::Live,
+            name: Some("web-1".into()),
+            name_attested: false,
+            roles: roles.iter().map(|role| (*role).to_owned()).collect(),
+            addrs: vec![([192, 0, 2, 1], 8301).into()],
+            tags: BTreeMap::new(),
+            epoch: 1,
+            run: 1,
+        }
+    }
+
+    fn claim(member: &Member, name: &str, record: &str, is_open: bool) -> Vec<Instance> {
+        let keys = [format!("{DEFINITION_PREFIX}{name}"), passing_key(name, 80)];
+        Instance::list(
+            member,
+            [(&*keys[0], record.as_bytes()), (&*keys[1], &b"1"[..])],
+            ServiceReader { is_open, ..ServiceReader::default() },
+        )
+    }
+
+    const PLAIN: &str = r#"{"port":80,"later":1}"#;
+
+    #[test]
+    fn service_requires_its_role_unless_the_network_is_open() {
+        assert_eq!(claim(&member(&["cache", "routes"]), "web", PLAIN, false), []);
+        for (roles, is_open) in [(&["web"][..], false), (&["*"], false), (&[], true)] {
+            let found = claim(&member(roles), "web", PLAIN, is_open);
+            assert!(found[0].is_passing() && found[0].addr() == ([192, 0, 2, 1], 80).into());
+        }
+    }
+
+    #[test]
+    fn names_that_a_proxy_would_normalise_are_rejected() {
+        for name in ["web-", "-web", "we--b", "Web", "web.", "web_", "web/80", "*", ""] {
+            assert_eq!(claim(&member(&["*"]), name, PLAIN, true), [], "{name}");
+        }
+    }
+
+    #[test]
+    fn addresses_that_lead_to_the_readers_own_host_are_dropped() {
+        for ip in
+            ["127.0.0.1", "[::1]", "[::ffff:127.0.0.1]", "0.0.0.0", "169.254.169.254", "[fe80::1]"]
+        {
+            let mut member = member(&["web"]);
+            member.addrs.insert(0, format!("{ip}:1").parse().expect("address is valid"));
+            assert_eq!(claim(&member, "web", PLAIN, false)[0].addrs, [([192, 0, 2, 1], 80).into()]);
+        }
+    }
+
+    #[test]
+    fn declared_name_is_never_the_node_name() {
+        let declared = member(&["web"]);
+        assert_eq!(claim(&declared, "web", PLAIN, false)[0].node, declared.id.to_string());
+        let attested = Member { name_attested: true, ..declared };
+        assert_eq!(claim(&attested, "web", PLAIN, false)[0].node, "web-1");
+    }
+
+    #[test]
+    fn routing_tags_require_the_routes_role() {
+        let record =
+            r#"{"port":80,"tags":["v1.2","traefik.http.routers.web.priority=9","urlprefix-/"]}"#;
+        let tags = |roles| claim(&member(roles), "cache", record, false).remove(0).tags;
+        assert!(tags(&["cache"]).iter().eq(["v1.2"]) && tags(&["*"]).len() == 1);
+        assert_eq!(tags(&["cache", "routes"]).len(), 3);
+    }
+
+    #[test]
+    fn health_follows_the_member_and_the_current_port() {
+        let health = |state, record| {
+            let found = claim(&Member { state, ..member(&["web"]) }, "web", record, false);
+            found.first().map(|instance| instance.health)
+        };
+        assert_eq!(health(State::Accused, PLAIN), Some(Health::Passing));
+        assert_eq!(health(State::Live, r#"{"port":81}"#), Some(Health::Critical));
+        assert_eq!(
+            health(State::Live, r#"{"port":80,"maintenance":true}"#),
+            Some(Health::Maintenance)
+        );
+        assert_eq!(health(State::Down, PLAIN), Some(Health::Down));
+        assert_eq!(health(State::Degraded, PLAIN), Some(Health::Down));
+        for state in [State::Left, State::Revoked, State::Expired, State::Remembered] {
+            assert_eq!(health(state, PLAIN), None);
+        }
+    }
+}
