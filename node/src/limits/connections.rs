@@ -45,7 +45,10 @@ pub struct ConnectionPermit {
 
 /// A guard that protects a connection from eviction until it is dropped.
 #[derive(Debug)]
-pub struct BusyGuard<'a>(&'a ConnectionPermit);
+pub struct BusyGuard {
+    limiter: Arc<ConnectionLimiter>,
+    number: u64,
+}
 
 impl ConnectionLimiter {
     /// Creates a limiter with a capacity of `max` connections.
@@ -135,16 +138,16 @@ impl fmt::Debug for Entry {
 impl ConnectionPermit {
     /// Marks the connection as busy, for work that does not wait for the peer. Returns `None` if it
     /// has already been evicted.
-    pub fn mark_busy(&self) -> Option<BusyGuard<'_>> {
+    pub fn mark_busy(&self) -> Option<BusyGuard> {
         self.limiter.table().open.get_mut(&self.number)?.is_busy = true;
-        Some(BusyGuard(self))
+        Some(BusyGuard { limiter: self.limiter.clone(), number: self.number })
     }
 }
 
-impl Drop for BusyGuard<'_> {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
-        let limiter = &self.0.limiter;
-        if let Some(open) = limiter.table().open.get_mut(&self.0.number) {
+        let limiter = &self.limiter;
+        if let Some(open) = limiter.table().open.get_mut(&self.number) {
             open.is_busy = false;
         }
         limiter.changed.notify_all();

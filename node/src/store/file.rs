@@ -16,8 +16,9 @@ const TEMP_PREFIX: &str = ".unfinished-";
 /// Atomically replaces the contents of `path` with `bytes`, using mode 0600. Writes a temporary
 /// file in the same directory, syncs and renames it, then syncs the directory.
 ///
+/// # Errors
 /// On error, the old file is left intact and the temporary file is removed.
-pub(crate) fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, None)
 }
 
@@ -42,7 +43,10 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io:
 }
 
 /// Reads a file, unless it is a pipe or device, which could block forever.
-pub(crate) fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
+///
+/// # Errors
+/// Fails if the file is unreadable or not a regular file.
+pub fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
@@ -53,7 +57,10 @@ pub(crate) fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
 pub(super) const SET_ASIDE_MAX: u32 = 16;
 
 /// Renames `path` to an unused name next to it, and returns that name.
-pub(crate) fn set_aside(path: &Path) -> io::Result<PathBuf> {
+///
+/// # Errors
+/// Fails if the file cannot be renamed, or if 16 such names are taken.
+pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     let name = |n: u32| PathBuf::from(format!("{}.unusable-{n}", path.display()));
     let unused = (1..=SET_ASIDE_MAX).map(name).find(|name| name.symlink_metadata().is_err());
     let unused = unused.ok_or(io::ErrorKind::AlreadyExists)?;
@@ -92,7 +99,10 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
 }
 
 /// Creates `dir` and any missing parents with mode 0700.
-pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// Fails if a directory cannot be created.
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }

@@ -25,6 +25,7 @@ mod wills;
 
 pub use self::{
     access::{Untrusted, check_trusted},
+    file::{create_private_dir, read_regular, set_aside, write_atomic},
     identity::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_root, save_key},
     wills::{exit_cause, publish_will},
 };
