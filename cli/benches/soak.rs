@@ -300,9 +300,17 @@ impl Soak {
             let from = self.below(agents.len());
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
             let from = &self.site.agents[agents[from]];
-            let send =
-                |to: &String| self.site.world.run(&["request", "--dir", from.dir(), to, "hello"]);
-            let done = [&self.site.agents[to].id, &self.broadcaster.0].map(send);
+            // The agents have no application, so only the broadcaster can respond to a request.
+            let ping = [
+                "ping",
+                "--dir",
+                from.dir(),
+                &self.site.agents[to].id,
+                "--count=1",
+                "--timeout=10s",
+            ];
+            let request = ["request", "--dir", from.dir(), &self.broadcaster.0, "hello"];
+            let done = [self.site.world.run(&ping), self.site.world.run(&request)];
             for failed in done.iter().filter(|done| done.code != Some(0)) {
                 self.report_failure(&format!("no reply: {failed:?}"));
             }

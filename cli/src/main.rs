@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! commands   one module per subcommand: arguments, help, logic and output
-//! api        the agent's control socket, metrics endpoint and web page, and their data model
-//! agent      process management: logging, signals, systemd and the supervisor
+//! api        what the agent serves: its HTTP API, Consul's API, DNS, metrics and the web page
+//! agent      what the agent runs: health checks, delivery to the application, logging, signals
+//! http       the HTTP server and client behind all of these
 //! settings   flags, environment variables and the config file
 //! output     terminal output
 //! ```
@@ -14,6 +15,7 @@
 mod agent;
 mod api;
 mod commands;
+mod http;
 mod output;
 mod settings;
 

@@ -141,8 +141,9 @@ fn env_overrides_file_and_flags_override_env() {
 fn limits_from_config_file_are_applied() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
-    enrolled(&world, &ca, "a", "handlers = 0\n");
-    enrolled(&world, &ca, "b", "history = 1\n");
+    let app = format!("app = \"{}\"\n", crate::common::http::echo_url());
+    enrolled(&world, &ca, "a", &format!("handlers = 0\n{app}"));
+    enrolled(&world, &ca, "b", &format!("history = 1\n{app}"));
     let mut a = world.agent("a", &[]).started();
     let b = world.agent("b", &["--seed-addr", &a.addr]).started();
     b.wait_for_live(&world, 2);

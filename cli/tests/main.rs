@@ -1,12 +1,12 @@
 //! Integration tests for the `ifrit` command, built as a single binary so that they link once and
 //! run in parallel.
 
+mod api;
 mod bad_input;
 mod ca;
 mod ca_crash;
 mod common;
 mod config;
-mod control;
 mod demo;
 mod disk;
 mod examples;
@@ -17,10 +17,12 @@ mod namespaces;
 mod network;
 mod open;
 mod operating;
+mod programs;
 mod record;
 mod recovery;
 mod revoke;
 mod rotate;
+mod services;
 mod side_matters;
 mod supervisor;
 mod systemd;

@@ -27,9 +27,8 @@ fn network(world: &World, count: usize) -> Vec<(Agent, u16)> {
     let ca = Ca::init(world, "ca");
     let mut agents = vec![agent(world, &ca, "node0", &[])];
     let seed = agents[0].0.addr.clone();
-    agents.extend(
-        (1..count).map(|n| agent(world, &ca, &format!("node{n}"), &["--seed-addr", &seed])),
-    );
+    let args = ["--seed-addr", &seed, "--app", crate::common::http::echo_url()];
+    agents.extend((1..count).map(|n| agent(world, &ca, &format!("node{n}"), &args)));
     for (agent, _) in &agents {
         agent.wait_for_live(world, count);
     }
@@ -237,7 +236,7 @@ fn metrics_server_rejects_unknown_host_names() {
     let port = free_port();
     let addr = format!("0.0.0.0:{port}");
     let _open =
-        world.agent("open", &["--metrics", &addr, "--metrics-name", "node1.example"]).started();
+        world.agent("open", &["--metrics", &addr, "--allowed-host", "node1.example"]).started();
     let hosts = ["localhost", "10.0.0.1:8390", "node1.example:8390", "evil.example"];
     assert_eq!(hosts.map(|host| status(port, host)), ["200", "200", "200", "421"]);
 }

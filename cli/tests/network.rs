@@ -10,7 +10,14 @@ const MEMBERS: usize = 4;
 fn network(world: &World) -> (Ca, Vec<Agent>) {
     let ca = Ca::init(world, "ca").serve(world);
     let invite = ca.invite(world, &["--uses", &MEMBERS.to_string()]);
-    let join = |n| world.agent(&format!("node{n}"), &["--join", &invite]).started();
+    let join = |n| {
+        world
+            .agent(
+                &format!("node{n}"),
+                &["--join", &invite, "--app", crate::common::http::echo_url()],
+            )
+            .started()
+    };
     let agents: Vec<_> = (0..MEMBERS).map(join).collect();
     for agent in &agents {
         agent.wait_for_live(world, MEMBERS);

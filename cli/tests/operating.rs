@@ -30,7 +30,10 @@ fn pages() -> Vec<(String, String)> {
     assert!(files.len() >= 6, "{files:?}");
     let named =
         files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
-    named.chain([("OPERATING.md".to_owned(), guide())]).collect()
+    let services = fs::read_to_string(crate_dir().join("SERVICES.md")).unwrap();
+    named
+        .chain([("OPERATING.md".to_owned(), guide()), ("SERVICES.md".to_owned(), services)])
+        .collect()
 }
 
 /// Returns every word in `text` that starts with `prefix`.
@@ -102,7 +105,7 @@ fn check_command(line: &str, helps: &mut HelpCache) -> Option<String> {
 fn command_lines(text: &str) -> Vec<&str> {
     let begins = text.match_indices("ifrit ").filter(|(at, _)| {
         // Skip matches that are part of a longer word.
-        !text[..*at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+        !text[..*at].ends_with(|c: char| c.is_ascii_alphanumeric() || "-_.".contains(c))
     });
     let ends = |c: char| "`|#);&\"\n".contains(c);
     begins
@@ -142,7 +145,8 @@ fn every_documented_variable_and_metric_exists() {
             seen += 1;
             assert!(known.contains(variable), "{name}: {variable}");
         }
-        for metric in words(&text, "ifrit_") {
+        // Prometheus's discovery labels are not metrics.
+        for metric in words(&text.replace("__meta_ifrit_", ""), "ifrit_") {
             let metric = metric.strip_suffix("_bucket").unwrap_or(metric);
             assert!(metrics.contains(metric), "{name}: {metric}");
         }

@@ -21,7 +21,12 @@ fn r14_root_can_be_rotated_without_downtime() {
     let mut ca = Ca::init(&world, "ca").serve(&world);
     let invite = ca.invite(&world, &["--uses", "9"]);
     let join = |name: &str, more: &[&str]| {
-        world.agent(name, &[&["--join", &invite], more].concat()).started()
+        world
+            .agent(
+                name,
+                &[&["--join", &invite, "--app", crate::common::http::echo_url()], more].concat(),
+            )
+            .started()
     };
     let a = join("a", &[]);
     let seed = ["--seed-addr", &a.addr];

@@ -43,12 +43,12 @@ fn page_requires_token() {
     let get = |path: &str, headers: &[&str]| request(port, "GET", path, headers).unwrap();
     // Unauthorised requests reveal nothing about the member.
     let wrong = format!("/?token={}", "0".repeat(64));
-    let bad_cookie = format!("Cookie: ifrit-{port}={}", "0".repeat(64));
+    let cookie = format!("Cookie: ifrit-{port}={}", token(&url));
     let attempts: [(&str, &[&str]); 5] = [
         ("/", &[]),
         (&wrong, &[]),
         ("/?token=", &[]),
-        ("/", &[&bad_cookie]),
+        ("/", &[&cookie]),
         ("/", &["Authorization: Bearer x"]),
     ];
     for (path, headers) in attempts {
@@ -58,15 +58,9 @@ fn page_requires_token() {
             !response.body.contains(&agent.id[..10]) && response.header("set-cookie").is_none()
         );
     }
-    // The server exchanges the token in the URL for a cookie that scripts and other sites cannot
-    // use.
-    let redirect = get(&format!("/?token={}", token(&url)), &[]);
-    assert_eq!((redirect.status, redirect.header("location")), (303, Some("/")));
-    let cookie = redirect.header("set-cookie").unwrap().to_owned();
-    assert!(cookie.contains("httponly") && cookie.contains("samesite=strict"), "{cookie}");
-    let cookie = format!("Cookie: other=1; ifrit-{port}={}", token(&url));
-    for headers in [&[cookie.as_str()][..], &[bearer(&url).as_str()]] {
-        let page = get("/", headers);
+    // A browser would send a cookie to every other port of this host.
+    for page in [get(&format!("/?token={}", token(&url)), &[]), get("/", &[&bearer(&url)])] {
+        assert_eq!(page.header("set-cookie"), None);
         assert_eq!(page.status, 200);
         assert!(page.body.contains(&agent.id));
     }
@@ -167,6 +161,12 @@ fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
         agents.push(world.agent(&name, &args).started());
     }
     agents[0].wait_for_live(world, 6);
+    let dir = world.path("backend");
+    world.ok(&["ca", "issue", "--dir", &ca.dir, "--out", dir.to_str().unwrap(), "--role", "shop"]);
+    let backend = world.agent("backend", &["--seed-addr", &agents[0].addr]).started();
+    backend.api("PUT agent/services/shop", r#"{"port":8080,"tags":["canary"]}"#).expect(200);
+    agents[0].wait_for_ports("shop", &[8080]);
+    agents.insert(1, backend);
     let victim = agents.pop().unwrap();
     let id = victim.id.clone();
     drop(victim);
@@ -192,7 +192,9 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
         "Accusations and rebuttals",
         "Round trip",
         "all UDP",
-        "5</span>",
+        "6</span>",
+        "● passing",
+        "canary",
     ];
     let parts: Vec<_> = parts.into_iter().chain(ids).collect();
     let page = || request(port, "GET", "/", &[&bearer(&url)]).unwrap().body;
@@ -215,8 +217,7 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = std::env::var_os("KEEP_REPORTS").map_or_else(|| scratch.path().into(), PathBuf::from);
     for (scheme, background) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {
-        // Load the page in a real browser, which exercises the cookie exchange and the stylesheet's
-        // CSP hash.
+        // Load the page in a real browser, which exercises the stylesheet's CSP hash.
         let screenshot = browser.screenshot_url(
             scheme,
             &url,

@@ -1,6 +1,9 @@
 //! Process management for long-running commands: supervision, signals, systemd and logging.
 
+pub(crate) mod app;
+mod check;
 pub(crate) mod logging;
+pub(crate) mod registry;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod systemd;

@@ -1,14 +1,20 @@
 //! `/metrics` for Prometheus; `/healthz` and `/readyz` for Kubernetes.
 
-use super::http::{self, Request, Response};
-use hyper::StatusCode;
+use super::state::Shared;
+use axum::{
+    Router,
+    extract::State,
+    http::{StatusCode, header::CONTENT_TYPE},
+    response::{IntoResponse, Response},
+    routing::get,
+};
 use ifrit_node::{
     MetricsSample,
-    prometheus_client::{encoding::text, registry::Registry},
+    prometheus_client::{encoding, registry::Registry},
 };
-use ifrit_tokio::{Client, Readiness};
+use ifrit_tokio::{Client, Readiness, Stopped};
 use std::{fmt, time::Duration};
-use tokio::{net::TcpListener, sync::watch, time::timeout};
+use tokio::time::timeout;
 
 /// Timeout after which an unresponsive member is considered hung and should be restarted.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -16,40 +22,36 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// `Content-Type` of the `/metrics` response.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Receives the member's client once the member has started.
-pub(crate) type Started = watch::Receiver<Option<Client>>;
-
-/// Serves requests until dropped. Until the member has started, the agent is healthy but not ready.
-pub(crate) async fn serve(listener: TcpListener, names: Vec<String>, started: Started) {
-    http::serve(listener, names, move |request| handle(request, started.clone())).await;
-}
-
-async fn handle(request: Request, started: Started) -> Response {
-    let client = started.borrow().clone();
-    match (request.path.as_str(), client) {
-        ("/metrics" | "/healthz" | "/readyz", None) => match request.path.as_str() {
-            "/healthz" => Response::text(StatusCode::OK, "starting"),
-            _ => Response::text(StatusCode::SERVICE_UNAVAILABLE, "starting"),
-        },
-        ("/metrics", Some(client)) => metrics(&client).await,
-        ("/healthz", Some(client)) => health(&client).await,
-        ("/readyz", Some(client)) => ready(&client).await,
-        _ => Response::text(StatusCode::NOT_FOUND, "not found; try /metrics, /healthz or /readyz"),
-    }
+/// Returns the endpoints. Until the member has started, the agent is healthy but not ready.
+pub(crate) fn router(shared: Shared) -> Router {
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/healthz", get(health))
+        .route("/readyz", get(ready))
+        .fallback(async || {
+            text(StatusCode::NOT_FOUND, "not found; try /metrics, /healthz or /readyz")
+        })
+        .method_not_allowed_fallback(async || {
+            text(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed")
+        })
+        .with_state(shared)
 }
 
 /// Takes a snapshot of the member's metrics and those of the process.
-pub(crate) async fn sample(client: &Client) -> anyhow::Result<MetricsSample> {
+pub(crate) async fn sample(client: &Client) -> Result<MetricsSample, Stopped> {
     let mut sample = client.sample().await?;
     sample.dropped_log_lines = crate::output::stream::dropped_log_lines();
     Ok(sample)
 }
 
-async fn metrics(client: &Client) -> Response {
-    match timeout(RESPONSE_TIMEOUT, sample(client)).await {
+async fn metrics(State(shared): State<Shared>) -> Response {
+    let Some(agent) = shared.running.get() else {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
+    };
+    match timeout(RESPONSE_TIMEOUT, sample(&agent.client)).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
-            Ok(text) => Response::new(StatusCode::OK, OPEN_METRICS, text),
-            Err(error) => Response::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+            Ok(body) => ([(CONTENT_TYPE, OPEN_METRICS)], body).into_response(),
+            Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         },
         _ => unavailable(),
     }
@@ -59,25 +61,33 @@ fn open_metrics(sample: MetricsSample) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(sample));
     let mut out = String::new();
-    text::encode(&mut out, &registry)?;
+    encoding::text::encode(&mut out, &registry)?;
     Ok(out)
 }
 
-async fn health(client: &Client) -> Response {
-    match timeout(RESPONSE_TIMEOUT, client.query(|_| ())).await {
-        Ok(Ok(())) => Response::text(StatusCode::OK, "ok"),
+async fn health(State(shared): State<Shared>) -> Response {
+    let Some(agent) = shared.running.get() else { return text(StatusCode::OK, "starting") };
+    match timeout(RESPONSE_TIMEOUT, agent.client.query(|_| ())).await {
+        Ok(Ok(())) => text(StatusCode::OK, "ok"),
         _ => unavailable(),
     }
 }
 
-async fn ready(client: &Client) -> Response {
-    match timeout(RESPONSE_TIMEOUT, client.readiness()).await {
-        Ok(Ok(ready @ Readiness::Ready)) => Response::text(StatusCode::OK, ready.to_string()),
-        Ok(Ok(reason)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
+async fn ready(State(shared): State<Shared>) -> Response {
+    let Some(agent) = shared.running.get() else {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
+    };
+    match timeout(RESPONSE_TIMEOUT, agent.client.readiness()).await {
+        Ok(Ok(ready @ Readiness::Ready)) => text(StatusCode::OK, ready.to_string()),
+        Ok(Ok(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
         _ => unavailable(),
     }
 }
 
 fn unavailable() -> Response {
-    Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member has stopped or is not responding")
+    text(StatusCode::SERVICE_UNAVAILABLE, "the member has stopped or is not responding")
+}
+
+fn text(status: StatusCode, line: impl fmt::Display) -> Response {
+    (status, format!("{line}\n")).into_response()
 }

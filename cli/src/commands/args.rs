@@ -1,5 +1,6 @@
 //! Arguments shared by several commands.
 
+use crate::api::client::Api;
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,10 @@ pub(crate) struct RunningAgent {
 impl RunningAgent {
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    pub(crate) fn api(&self) -> Api<'_> {
+        Api(&self.dir)
     }
 }
 

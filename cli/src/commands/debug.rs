@@ -6,10 +6,7 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::{Api, MEMBERS, member_path},
         model::{AboutRow, MemberRow},
     },
     output::{
@@ -23,7 +20,7 @@ use clap::{Args, Subcommand};
 use flate2::{Compression, write::GzEncoder};
 use ifrit_node::store::{CERTIFICATE_FILE, ROOT_FILE};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     fs::{self, File},
     io::{self, BufWriter, ErrorKind, Write},
@@ -55,12 +52,13 @@ pub(crate) struct BundleArgs {
     pub(crate) out: PathBuf,
 }
 
-/// Output files and the requests whose responses they store, one JSON object per line.
-const QUERIES: [(&str, Request); 4] = [
-    ("members.jsonl", Request::Members),
-    ("metrics.jsonl", Request::Metrics),
-    ("round-trips.jsonl", Request::RoundTrips),
-    ("events.jsonl", Request::History),
+/// Output files and the endpoints whose rows they store, one JSON object per line.
+const QUERIES: [(&str, &str); 5] = [
+    ("members.jsonl", MEMBERS),
+    ("metrics.jsonl", "/v1/agent/metrics"),
+    ("round-trips.jsonl", "/v1/agent/round-trips"),
+    ("events.jsonl", "/v1/history"),
+    ("services.jsonl", "/v1/agent/services"),
 ];
 /// Maximum number of members to explain. Only the agent itself and non-live members are included.
 const EXPLAINED_MAX: usize = 100;
@@ -68,10 +66,7 @@ const EXPLAINED_MAX: usize = 100;
 pub(crate) fn bundle(args: &BundleArgs, out: Out) -> anyhow::Result<()> {
     let (dir, to) = (args.agent.dir(), &args.out);
     // Query the agent first, so that no file is created if it is not running.
-    let Some(Response::About(about)) = ask(dir, &Request::About, Some(ANSWER_TIMEOUT))?.next()?
-    else {
-        return unexpected();
-    };
+    let about: AboutRow = Api(dir).get("/v1/agent")?;
     let files = create(dir, &about, to)?;
     let path = to.display().to_string();
     out.print(
@@ -126,8 +121,8 @@ fn archive_root(file: &Path) -> String {
 /// Writes all bundle files to `to` and returns their names.
 fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>> {
     let mut files = write_about(about, to)?;
-    for (name, request) in QUERIES {
-        write_responses(dir, &request, &to.join(name))?;
+    for (name, path) in QUERIES {
+        write_lines(&to.join(name), Api(dir).get::<Vec<Value>>(path)?)?;
         files.push(name);
     }
     write_explanations(dir, &to.join("explain.jsonl"))?;
@@ -169,38 +164,15 @@ fn write_about(about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>>
     Ok(vec!["settings.toml", "log.txt", "about.json"])
 }
 
-fn write_responses(dir: &Path, request: &Request, file: &Path) -> anyhow::Result<()> {
-    let mut responses = ask(dir, request, Some(ANSWER_TIMEOUT))?;
-    let mut to = BufWriter::new(File::create(file)?);
-    while let Some(response) = responses.next()? {
-        let line = match response {
-            Response::Member(row) => serde_json::to_string(&row)?,
-            Response::Figure(row) => serde_json::to_string(&row)?,
-            Response::Watched(row) => serde_json::to_string(&row)?,
-            Response::Event(row) => serde_json::to_string(&row)?,
-            _ => return unexpected(),
-        };
-        writeln!(to, "{line}")?;
-    }
-    Ok(to.flush()?)
-}
-
 /// Writes explanations of member states, including the signed evidence.
 fn write_explanations(dir: &Path, file: &Path) -> anyhow::Result<()> {
-    let mut rows = Vec::new();
-    let mut responses = ask(dir, &Request::Members, Some(ANSWER_TIMEOUT))?;
-    while let Some(response) = responses.next()? {
-        match response {
-            Response::Member(row) => rows.extend((row.me || row.state != "live").then_some(row)),
-            _ => return unexpected(),
-        }
-    }
+    let mut rows: Vec<MemberRow> = Api(dir).get(MEMBERS)?;
+    rows.retain(|row| row.me || row.state != "live");
     rows.sort_by_key(|row| !row.me);
     let mut to = BufWriter::new(File::create(file)?);
     for MemberRow { id, .. } in rows.into_iter().take(EXPLAINED_MAX) {
-        match ask(dir, &Request::Explain { member: id }, Some(ANSWER_TIMEOUT))?.next() {
-            Ok(Some(Response::Explained(row))) => writeln!(to, "{}", serde_json::to_string(&row)?)?,
-            Ok(_) => return unexpected(),
+        match Api(dir).get::<Value>(&member_path(&id)?) {
+            Ok(row) => writeln!(to, "{row}")?,
             // The member has since been removed from the agent's view.
             Err(error) if exit_code(&error) == 2 => {}
             Err(error) => return Err(error),

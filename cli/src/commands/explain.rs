@@ -3,10 +3,7 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::member_path,
         model::{
             AccusationRow, ExplainRow, MonitorRow, PastRow,
             text::{event_summary, name, ring_list, roles, short, style_of, tags},
@@ -30,11 +27,8 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
-    let request = Request::Explain { member: args.member.clone() };
-    match ask(args.agent.dir(), &request, Some(ANSWER_TIMEOUT))?.next()? {
-        Some(Response::Explained(row)) => out.print(&row, describe(&row)),
-        _ => unexpected(),
-    }
+    let row: ExplainRow = args.agent.api().get(&member_path(&args.member)?)?;
+    out.print(&row, describe(&row))
 }
 
 fn describe(row: &ExplainRow) -> String {

@@ -1,13 +1,8 @@
 //! `ifrit leave`: makes a running agent leave the network.
 
 use super::args::RunningAgent;
-use crate::{
-    api::control::{
-        Request,
-        client::{ask, unexpected},
-    },
-    output::{GOOD, Out, format_duration, paint},
-};
+use crate::output::{GOOD, Out, format_duration, paint};
+use axum::http::Method;
 use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -28,10 +23,7 @@ pub(crate) struct LeaveArgs {
 
 pub(crate) fn run(args: &LeaveArgs, out: Out) -> anyhow::Result<()> {
     let started = Instant::now();
-    let mut responses = ask(args.agent.dir(), &Request::Leave, Some(LEAVE_TIMEOUT))?;
-    if responses.next()?.is_some() {
-        return unexpected();
-    }
+    args.agent.api().send(Method::POST, "/v1/agent/leave", "", LEAVE_TIMEOUT)?;
     let elapsed = started.elapsed();
     out.print(
         &json!({ "left": true, "ms": elapsed.as_millis() as u64 }),

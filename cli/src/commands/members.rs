@@ -3,17 +3,13 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::{MEMBERS, escape},
         model::{
             MemberRow,
             text::{self, short, style_of},
         },
     },
     output::{Out, format_ms, table},
-    settings::tags,
 };
 use anstyle::Style;
 use clap::Args;
@@ -54,23 +50,13 @@ pub(crate) struct MembersArgs {
 }
 
 pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
-    let mut responses = ask(args.agent.dir(), &Request::Members, Some(ANSWER_TIMEOUT))?;
-    let mut rows = Vec::new();
-    let wanted = |row: &MemberRow| {
-        let is_in_state = args.state.is_empty() || args.state.contains(&row.state);
-        is_in_state
-            && args.role.iter().all(|role| row.roles.contains(role))
-            && args.tag.iter().all(|tag| tags::matches(&row.tags, tag))
-    };
-    while let Some(response) = responses.next()? {
-        match response {
-            Response::Member(row) if !wanted(&row) => {}
-            Response::Member(row) if out.json() => out.json_line(&row)?,
-            Response::Member(row) => rows.push(row),
-            _ => return unexpected(),
-        }
-    }
-    if out.json() { Ok(()) } else { out.text(describe(&rows, args.full)) }
+    let filters = [("state", &args.state), ("role", &args.role), ("tag", &args.tag)].into_iter();
+    let filters = filters.flat_map(|(name, values)| {
+        values.iter().map(move |value| format!("&{name}={}", escape(value)))
+    });
+    let rows: Vec<MemberRow> =
+        args.agent.api().get(&format!("{MEMBERS}{}", String::from_iter(filters)))?;
+    out.rows(&rows, || describe(&rows, args.full))
 }
 
 fn describe(rows: &[MemberRow], full: bool) -> String {

@@ -1,10 +1,7 @@
 //! `ifrit metrics`: prints an agent's metrics.
 
 use crate::{
-    api::control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
+    api::client::Api,
     output::{BOLD, DIM, Out, paint},
 };
 use clap::Args;
@@ -29,14 +26,8 @@ pub(crate) struct MetricsArgs {
 
 pub(crate) fn run(args: &MetricsArgs, out: Out) -> anyhow::Result<()> {
     let Some(dir) = &args.dir else { return list(out) };
-    let mut responses = ask(dir, &Request::Metrics, Some(ANSWER_TIMEOUT))?;
-    while let Some(response) = responses.next()? {
-        match response {
-            Response::Figure(row) => out.print(&row, format_value(&row))?,
-            _ => return unexpected(),
-        }
-    }
-    Ok(())
+    let rows: Vec<MetricValue> = Api(dir).get("/v1/agent/metrics")?;
+    rows.iter().try_for_each(|row| out.print(row, format_value(row)))
 }
 
 fn list(out: Out) -> anyhow::Result<()> {

@@ -17,7 +17,9 @@ mod ping;
 mod plan;
 mod request;
 mod revocations;
+mod services;
 mod top;
+mod watch;
 mod web;
 
 use crate::output::Out;
@@ -100,6 +102,12 @@ pub(crate) enum Command {
     Members(members::MembersArgs),
     /// Explain why a member is live, accused or down, with the signed evidence.
     Explain(explain::ExplainArgs),
+    /// List service instances and their health.
+    Services(services::ServicesArgs),
+    /// Take one of an agent's services out of lookups, or put it back.
+    Maintenance(services::MaintenanceArgs),
+    /// Run a command whenever members or services change.
+    Watch(watch::WatchArgs),
     /// Print events as they happen.
     Monitor(monitor::MonitorArgs),
     /// Watch members, events and traffic in the terminal.
@@ -140,6 +148,9 @@ impl Command {
             Self::Plan(args) => plan::run(&args, out),
             Self::Members(args) => members::run(&args, out),
             Self::Explain(args) => explain::run(&args, out),
+            Self::Services(args) => services::list(&args, out),
+            Self::Maintenance(args) => services::maintenance(&args, out),
+            Self::Watch(args) => watch::run(&args),
             Self::Monitor(args) => monitor::run(&args, out),
             Self::Request(args) => request::run(&args, out),
             Self::Revocations(args) => revocations::run(&args, out),

@@ -2,18 +2,11 @@
 
 use super::args::RunningAgent;
 use crate::{
-    api::{
-        control::{
-            Request, Response,
-            client::{ask, unexpected},
-        },
-        model::{EventRow, text},
-    },
+    api::model::{EventRow, text},
     output::Out,
 };
 use anyhow::bail;
-use clap::Args;
-use clap::builder::PossibleValuesParser;
+use clap::{Args, builder::PossibleValuesParser};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -30,7 +23,7 @@ pub(crate) struct MonitorArgs {
 }
 
 pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
-    let mut responses = ask(args.agent.dir(), &Request::Monitor, None)?;
+    let mut events = args.agent.api().events()?;
     // Always print the initial event and any event that reports dropped events.
     let always = ["watching", "lagged"];
     let is_wanted = |row: &EventRow| {
@@ -38,12 +31,10 @@ pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
             || always.contains(&row.event.as_str())
             || args.event.contains(&row.event)
     };
-    loop {
-        match responses.next()? {
-            Some(Response::Event(row)) if !is_wanted(&row) => {}
-            Some(Response::Event(row)) => out.print(&row, text::event(&row))?,
-            None => bail!("the agent has stopped"),
-            Some(_) => return unexpected(),
+    while let Some(row) = events.next()? {
+        if is_wanted(&row) {
+            out.print(&row, text::event(&row))?;
         }
     }
+    bail!("the agent has stopped")
 }

@@ -3,19 +3,18 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::member_path,
         model::{
             MonitoredRow, PongRow,
             text::{ring_list, short},
         },
     },
     output::{BAD, Out, WARN, paint, table},
+    settings::values::parse_duration,
 };
 use anstyle::Style;
 use anyhow::bail;
+use axum::http::Method;
 use clap::Args;
 use std::{
     thread::park_timeout,
@@ -41,11 +40,11 @@ pub(crate) struct PingArgs {
     pub(crate) count: u32,
     /// Interval between pings.
     #[arg(long, value_name = "TIME", requires = "member", default_value = "1s",
-        value_parser = humantime::parse_duration)]
+        value_parser = parse_duration)]
     pub(crate) interval: Duration,
     /// Timeout for each reply.
     #[arg(long, value_name = "TIME", requires = "member", default_value = "5s",
-        value_parser = humantime::parse_duration)]
+        value_parser = parse_duration)]
     pub(crate) timeout: Duration,
 }
 
@@ -57,16 +56,8 @@ pub(crate) fn run(args: &PingArgs, out: Out) -> anyhow::Result<()> {
 }
 
 fn list_round_trips(args: &PingArgs, out: Out) -> anyhow::Result<()> {
-    let mut responses = ask(args.agent.dir(), &Request::RoundTrips, Some(ANSWER_TIMEOUT))?;
-    let mut rows = Vec::new();
-    while let Some(response) = responses.next()? {
-        match response {
-            Response::Watched(row) if out.json() => out.json_line(&row)?,
-            Response::Watched(row) => rows.push(row),
-            _ => return unexpected(),
-        }
-    }
-    if out.json() { Ok(()) } else { out.text(round_trips(&rows)) }
+    let rows: Vec<MonitoredRow> = args.agent.api().get("/v1/agent/round-trips")?;
+    out.rows(&rows, || round_trips(&rows))
 }
 
 fn round_trips(rows: &[MonitoredRow]) -> String {
@@ -90,21 +81,14 @@ fn round_trips(rows: &[MonitoredRow]) -> String {
 }
 
 fn ping_member(args: &PingArgs, member: &str, out: Out) -> anyhow::Result<()> {
-    let timeout_ms = args.timeout.as_millis().try_into().unwrap_or(u64::MAX);
-    let request = Request::Ping { member: member.to_owned(), timeout_ms };
+    let path = format!("{}/ping?timeout={}ms", member_path(member)?, args.timeout.as_millis());
     let mut rtts = Vec::new();
     for sequence in 0..args.count {
         let started = Instant::now();
-        match ask(args.agent.dir(), &request, Some(args.timeout.saturating_add(ANSWER_TIMEOUT)))?
-            .next()?
-        {
-            Some(Response::Pong(row)) => {
-                let row = PongRow { sequence, ..row };
-                out.print(&row, pong(&row))?;
-                rtts.extend(row.rtt_ms);
-            }
-            _ => return unexpected(),
-        }
+        let row = args.agent.api().send(Method::POST, &path, "", args.timeout)?.json()?;
+        let row = PongRow { sequence, ..row };
+        out.print(&row, pong(&row))?;
+        rtts.extend(row.rtt_ms);
         if sequence + 1 < args.count {
             wait_until(started + args.interval);
         }

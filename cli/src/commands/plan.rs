@@ -3,8 +3,9 @@
 //! Most values come from [`ifrit_core::params`]; the constants below are based on measurements.
 
 use super::args::{Ppm, Preset, parse_fraction};
-use crate::output::{
-    BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters,
+use crate::{
+    output::{BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters},
+    settings::values::parse_duration,
 };
 use clap::Args;
 use ifrit_core::{
@@ -40,7 +41,7 @@ pub(crate) struct PlanArgs {
     pub(crate) preset: Preset,
     /// Maximum time a healthy member can pause without being reported down [default: depends on the
     /// preset, 2s for lan]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
 }
 

@@ -2,21 +2,22 @@
 
 use super::args::RunningAgent;
 use crate::{
-    api::control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
+    api::{client::member_path, model::to_ms},
     output::{Out, sanitise},
+    settings::values::parse_duration,
 };
+use axum::http::Method;
 use clap::Args;
-use std::time::Duration;
+use serde_json::json;
+use std::time::{Duration, Instant};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ifrit request --dir node1 m-kq5hzg3x hello
 
-An agent echoes the request. A program built on the library may reply differently.")]
+An agent posts the request to the URL in its `app` setting, and fails it if there is none. To test the \
+connection alone, use `ifrit ping`.")]
 pub(crate) struct RequestArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -25,19 +26,19 @@ pub(crate) struct RequestArgs {
     /// The request body.
     pub(crate) text: String,
     /// Timeout for the reply.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub(crate) timeout: Duration,
 }
 
 pub(crate) fn run(args: &RequestArgs, out: Out) -> anyhow::Result<()> {
-    let request = Request::Send {
-        member: args.member.clone(),
-        text: args.text.clone(),
-        timeout_ms: args.timeout.as_millis().try_into().unwrap_or(u64::MAX),
-    };
-    let timeout = args.timeout.saturating_add(ANSWER_TIMEOUT);
-    match ask(args.agent.dir(), &request, Some(timeout))?.next()? {
-        Some(Response::Reply(reply)) => out.print(&reply, sanitise(&reply.text)),
-        _ => unexpected(),
-    }
+    let path =
+        format!("{}/request?timeout={}ms", member_path(&args.member)?, args.timeout.as_millis());
+    let started = Instant::now();
+    let response = args.agent.api().send(Method::POST, &path, args.text.as_str(), args.timeout)?;
+    let from = response.header("ifrit-from").map(str::to_owned);
+    let text = String::from_utf8_lossy(&response.bytes()?).into_owned();
+    out.print(
+        &json!({ "from": from, "text": text, "ms": to_ms(started.elapsed()) }),
+        sanitise(&text),
+    )
 }

@@ -3,20 +3,21 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::Api,
         model::{RevocationsRow, RevokedRow},
     },
     output::{BAD, DIM, Out, error::bad_input, paint, timestamp},
 };
+use axum::http::Method;
 use clap::Args;
 use ifrit_node::{ca::lists_from_pem, pki::pem};
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::Duration,
 };
+
+const PATH: &str = "/v1/revocations";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -42,7 +43,7 @@ pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
     });
     let row = match list.transpose()? {
         Some(list) => import(args.agent.dir(), list)?,
-        None => query_agent(args.agent.dir(), None)?,
+        None => args.agent.api().get(PATH)?,
     };
     print(&row, out)
 }
@@ -51,17 +52,10 @@ pub(crate) fn import(dir: &Path, list: String) -> anyhow::Result<RevocationsRow>
     let lists = lists_from_pem(&list).ok_or_else(|| {
         bad_input("the file contains no revocation list: export one with `ifrit ca revocations --out FILE`")
     })?;
-    // One request per list keeps each within the control socket's limit.
+    // One request per list keeps each within the API's limit.
     lists.iter().try_fold(RevocationsRow::default(), |_, list| {
-        query_agent(dir, Some(pem("IFRIT REVOCATIONS", list)))
+        Api(dir).send(Method::POST, PATH, pem("IFRIT REVOCATIONS", list), Duration::ZERO)?.json()
     })
-}
-
-fn query_agent(dir: &Path, import: Option<String>) -> anyhow::Result<RevocationsRow> {
-    match ask(dir, &Request::Revocations { import }, Some(ANSWER_TIMEOUT))?.next()? {
-        Some(Response::Revocations(row)) => Ok(row),
-        _ => unexpected(),
-    }
 }
 
 pub(crate) fn print(row: &RevocationsRow, out: Out) -> anyhow::Result<()> {

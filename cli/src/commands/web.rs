@@ -1,15 +1,8 @@
 //! `ifrit web`: prints the URL of an agent's web page.
 
 use super::args::RunningAgent;
-use crate::{
-    api::control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
-    output::Out,
-};
+use crate::{api::model::PageRow, output::Out};
 use clap::Args;
-use serde_json::json;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -25,8 +18,6 @@ pub(crate) struct WebArgs {
 }
 
 pub(crate) fn run(args: &WebArgs, out: Out) -> anyhow::Result<()> {
-    match ask(args.agent.dir(), &Request::Web, Some(ANSWER_TIMEOUT))?.next()? {
-        Some(Response::Page { url }) => out.print(&json!({ "url": url }), &url),
-        _ => unexpected(),
-    }
+    let page: PageRow = args.agent.api().get("/v1/agent/web")?;
+    out.print(&page, &page.url)
 }

@@ -51,6 +51,19 @@ impl Out {
         if self.json { self.json_line(value) } else { self.text(text) }
     }
 
+    /// Prints one line per row in JSON mode, and `text` otherwise.
+    pub(crate) fn rows(
+        self,
+        rows: &[impl Serialize],
+        text: impl FnOnce() -> String,
+    ) -> anyhow::Result<()> {
+        if self.json() {
+            rows.iter().try_for_each(|row| self.json_line(row))
+        } else {
+            self.text(text())
+        }
+    }
+
     /// Prints a line of JSON.
     pub(crate) fn json_line(self, value: &impl Serialize) -> anyhow::Result<()> {
         let mut line = serde_json::to_vec(value)?;

@@ -2,8 +2,12 @@
 
 use super::{
     flags::{Settings, defaults},
+    service::ServiceSetting,
     tags::{self, Name, Tag},
-    values::{Endpoint, HostName, HostPort, LogFilter, LogFormat, Secret, Size, Span, ip_port},
+    values::{
+        Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Size, Span,
+        ip_port,
+    },
 };
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
@@ -73,18 +77,70 @@ pub(crate) struct AgentSettings {
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', help_heading = "Metadata")]
     pub(crate) tags: Vec<Tag>,
 
+    /// Service to offer, with a TCP check, or an HTTP check if there is a path; can be repeated
+    ///
+    /// The certificate must have a role of the same name. In the config file, a `[[service]]` table
+    /// has `name`, `port`, and optionally `tags` and `check`, such as `{ http = "/health" }`,
+    /// `{ tcp = 8080 }` or `{ ttl = "10s" }`.
+    #[arg(long, value_name = "NAME:PORT[/PATH]", value_delimiter = ',', help_heading = "Services")]
+    pub(crate) service: Vec<ServiceSetting>,
+    /// Answer DNS queries for NAME.service.ifrit over UDP and TCP; a bare port binds to loopback
+    ///
+    /// There is no authentication.
+    #[arg(long, value_name = "[ADDR:]PORT", help_heading = "Services")]
+    pub(crate) dns: Option<Endpoint>,
+    /// Serve the read-only part of Consul's API that proxies use; a bare port binds to loopback
+    ///
+    /// On any other address, clients must present the API's read token.
+    #[arg(long, value_name = "[ADDR:]PORT", help_heading = "Services")]
+    pub(crate) consul_api: Option<Endpoint>,
+
+    /// Serve the HTTP API on TCP as well as on the control socket; a bare port binds to loopback
+    ///
+    /// Clients must present a token. The connection is not encrypted.
+    #[arg(long, value_name = "[ADDR:]PORT", help_heading = "API")]
+    pub(crate) api: Option<Endpoint>,
+    /// File with the token for read-only access, instead of read.token in the directory
+    ///
+    /// Created with a random token if missing.
+    #[arg(long, value_name = "FILE", help_heading = "API")]
+    pub(crate) read_token_file: Option<PathBuf>,
+    /// File with the token for full access, instead of write.token in the directory
+    ///
+    /// Created with a random token if missing.
+    #[arg(long, value_name = "FILE", help_heading = "API")]
+    pub(crate) write_token_file: Option<PathBuf>,
+    /// URL to which requests and broadcasts from other members are posted
+    ///
+    /// Without it, requests fail and broadcasts are only relayed.
+    #[arg(long, value_name = "URL", help_heading = "API")]
+    pub(crate) app: Option<HttpUrl>,
+    /// Path of the Unix socket for the API and `ifrit members`, instead of control.sock in the
+    /// directory
+    ///
+    /// Pass this path to the tools as --dir. Other users cannot enter the agent's directory, so a
+    /// shared socket must be elsewhere.
+    #[arg(long, value_name = "PATH", help_heading = "API")]
+    pub(crate) control_socket: Option<PathBuf>,
+    /// Name or id of the group that owns the control socket and has full access to the API
+    #[arg(long, value_name = "GROUP", help_heading = "API")]
+    pub(crate) control_socket_group: Option<String>,
+    /// Permissions of the control socket; 0660 if it has a group, otherwise 0600
+    #[arg(long, value_name = "MODE", help_heading = "API")]
+    pub(crate) control_socket_mode: Option<Mode>,
+    /// Host name to accept in HTTP requests, in addition to addresses and `localhost`; can be
+    /// repeated
+    ///
+    /// Other names are rejected, because any web page could use a name that resolves to this agent
+    /// (DNS rebinding).
+    #[arg(long, value_name = "HOST", value_delimiter = ',', help_heading = "API")]
+    pub(crate) allowed_host: Vec<HostName>,
+
     /// Serve Prometheus /metrics, /healthz and /readyz over HTTP; a bare port binds to loopback
     ///
     /// There is no authentication. The metrics contain member ids, but no secrets.
     #[arg(long, value_name = "[ADDR:]PORT", help_heading = "Monitoring")]
     pub(crate) metrics: Option<Endpoint>,
-    /// Host name to accept in metrics requests, in addition to addresses and `localhost`; can be
-    /// repeated
-    ///
-    /// Other names are rejected, because any web page could use a name that resolves to this agent
-    /// (DNS rebinding).
-    #[arg(long, value_name = "HOST", value_delimiter = ',', help_heading = "Monitoring")]
-    pub(crate) metrics_name: Vec<HostName>,
     /// Serve a read-only web page on this loopback port; `ifrit web` prints its URL
     #[arg(long, value_name = "PORT", help_heading = "Monitoring")]
     pub(crate) web: Option<Endpoint>,
@@ -120,12 +176,6 @@ pub(crate) struct AgentSettings {
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
     pub(crate) supervisor: bool,
-    /// Path of the control socket for `ifrit members` and other tools, instead of control.sock in
-    /// the directory
-    ///
-    /// Pass this path to the tools as --dir.
-    #[arg(long, value_name = "PATH", help_heading = "Behaviour")]
-    pub(crate) control_socket: Option<PathBuf>,
     /// Time for which an agent stays degraded after its connectivity has recovered
     ///
     /// Doubles with each recurrence, up to --degraded-max.
@@ -170,7 +220,7 @@ impl Default for AgentSettings {
 impl Settings for AgentSettings {
     const PREFIX: &'static str = "IFRIT_";
     const LIVE: &'static [&'static str] =
-        &["advertise", "seed_addr", "name", "tags", "log", "leave_on_stop"];
+        &["advertise", "seed_addr", "name", "tags", "service", "log", "leave_on_stop"];
 
     fn directory(&self) -> Option<&Path> {
         self.dir.as_deref()

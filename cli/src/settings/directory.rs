@@ -4,13 +4,14 @@
 use crate::output::error::bad_input;
 use anyhow::Context;
 use ifrit_node::ca::DATABASE_FILE;
+use nix::unistd::Group;
 use std::{
     fs::{File, Permissions},
     io,
     os::{
         fd::AsRawFd,
         unix::{
-            fs::{MetadataExt, PermissionsExt},
+            fs::{FileTypeExt, MetadataExt, PermissionsExt},
             net::UnixStream,
         },
     },
@@ -60,20 +61,66 @@ pub(crate) fn remove_stale_temp_dirs(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Binds a socket at `path` in `dir`. The caller must hold the directory lock, so any existing file
-/// is stale.
+/// Who may connect to a socket.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Access {
+    mode: u32,
+    group: Option<u32>,
+}
+
+impl Access {
+    /// Only the process's user, and root.
+    pub(crate) const OWNER: Self = Self { mode: 0o600, group: None };
+
+    /// Resolves a group's name or id.
+    pub(crate) fn new(group: Option<&str>, mode: Option<u32>) -> anyhow::Result<Self> {
+        let resolve = |name: &str| match name.parse() {
+            Ok(id) => Ok(id),
+            Err(_) => Group::from_name(name)?.map(|group| group.gid.as_raw()).ok_or_else(|| {
+                bad_input(format!("control_socket_group: there is no group {name:?}"))
+            }),
+        };
+        let group = group.map(resolve).transpose()?;
+        let default = if group.is_some() { 0o660 } else { Self::OWNER.mode };
+        Ok(Self { mode: mode.unwrap_or(default), group })
+    }
+}
+
+/// Returns the socket in an agent's directory, or `dir` itself if it is a socket.
+pub(crate) fn control_socket_path(dir: &Path) -> PathBuf {
+    let is_socket = std::fs::metadata(dir).is_ok_and(|found| found.file_type().is_socket());
+    if is_socket { dir.into() } else { dir.join("control.sock") }
+}
+
+/// Checks that binding a socket at `path`, which no lock protects, would destroy nothing.
+pub(crate) fn check_socket_path(path: &Path) -> anyhow::Result<()> {
+    let problem = match path.symlink_metadata() {
+        Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
+        Ok(_) if connect_socket(path).is_ok() => "is in use by another process",
+        _ => return Ok(()),
+    };
+    Err(bad_input(format!("control_socket: {} {problem}: choose another path", path.display())))
+}
+
+/// Binds a socket at `path`. Any existing file is replaced.
 ///
-/// The socket is created in a directory with mode 0700 and then moved, so other users can never
-/// connect.
+/// The socket is created in a directory with mode 0700 and then moved, so it never has wider
+/// permissions than `access`.
 pub(crate) fn bind_socket(
-    dir: &Path,
     path: PathBuf,
+    access: Access,
 ) -> anyhow::Result<(UnixListener, PrivateSocket)> {
-    let private = tempfile::Builder::new().prefix(TEMPORARY.0).rand_bytes(4).tempdir_in(dir)?;
+    let dir =
+        path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let mut private = tempfile::Builder::new();
+    private.prefix(TEMPORARY.0).rand_bytes(4).permissions(Permissions::from_mode(0o700));
+    let private = private.tempdir_in(dir)?;
     let temporary = private.path().join("s");
     let listener = with_short_path(&temporary, |path| UnixListener::bind(path))
         .with_context(|| format!("failed to create a control socket in {}", dir.display()))?;
-    std::fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
+    std::os::unix::fs::chown(&temporary, None, access.group)
+        .context("failed to set the socket's group: the agent's user must belong to it")?;
+    std::fs::set_permissions(&temporary, Permissions::from_mode(access.mode))?;
     let inode = std::fs::metadata(&temporary)?.ino();
     std::fs::rename(&temporary, &path)
         .with_context(|| format!("failed to create {}", path.display()))?;

@@ -73,8 +73,17 @@ impl<S: Settings> File<S> {
         }
         let settings = toml::from_str(text).map_err(|error| {
             let at = start(&error);
-            let key = keys.range(..=at).next_back().map_or("", |(_, key)| *key);
-            fail(at, format!("{key}: {}", error.message()))
+            // The span of a table begins before its key.
+            let end = at + text[at..].bytes().take_while(|byte| *byte == b'[').count();
+            let key = keys.range(..=end).next_back().map_or("", |(_, key)| *key);
+            let is_single_table = key == "service" && text[at..].starts_with("[service]");
+            fail(
+                at,
+                format!(
+                    "{key}: {}",
+                    if is_single_table { "write [[service]]" } else { error.message() }
+                ),
+            )
         })?;
         let lines = keys.iter().map(|(at, key)| ((*key).to_owned(), location(*at))).collect();
         Ok(Self { path, settings, lines })

@@ -13,6 +13,7 @@ mod file;
 mod flags;
 mod load;
 mod reload;
+pub(crate) mod service;
 pub(crate) mod tags;
 #[cfg(test)]
 mod tests;

@@ -51,6 +51,7 @@ fn errors_include_file_line_key_and_suggestion() {
         ("seed_addr = [\"here\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
         ("log_format = \"jsom\"", &["log_format: ", "`json`"]),
         ("leave_on_stop = 1", &["leave_on_stop: ", "boolean"]),
+        ("[service]\nname = \"a\"", &["ifrit.toml:1: service: write [[service]]"]),
         ("history = ", &["ifrit.toml:1: "]),
         ("patience = \"1s\"", &["patience: network-wide parameter", "ifrit ca init"]),
     ] {

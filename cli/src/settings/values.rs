@@ -1,6 +1,7 @@
 //! Value types that have the same text form in flags, environment variables and the config file.
 
 use super::tags::{Name, Tag};
+use axum::http::Uri;
 use bytesize::ByteSize;
 use clap::ValueEnum;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -51,15 +52,40 @@ macro_rules! text_value {
     };
 }
 
+/// Parses a duration with a unit. humantime panics on some sums near the largest duration, which the
+/// limits on the length and on each number rule out.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
+    if text.len() > 64
+        || text
+            .split(|c: char| !c.is_ascii_digit() && !c.is_whitespace())
+            .any(|number| number.trim().len() > 10)
+    {
+        return Err(humantime::DurationError::NumberOverflow);
+    }
+    humantime::parse_duration(text)
+}
+
 /// A duration, written with a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span(pub(crate) Duration);
 text_value!(
     Span,
-    |text| humantime::parse_duration(text).ok().map(Span),
+    |text| parse_duration(text).ok().map(Span),
     "expected a duration such as 500ms, 5s or 2m",
     |span| humantime::format_duration(span.0).to_string()
 );
+
+impl utoipa::PartialSchema for Span {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        let text = utoipa::openapi::ObjectBuilder::new().schema_type(utoipa::openapi::Type::String);
+        text.description(Some("A duration with a unit, such as `500ms`, `5s` or `2m`."))
+            .pattern(Some("^(0|([0-9]{1,6}(ms|s|m|h)){1,3})$"))
+            .examples(["5s"])
+            .into()
+    }
+}
+
+impl utoipa::ToSchema for Span {}
 
 /// A number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +144,40 @@ text_value!(
     },
     "expected a port such as 8390, or an address such as 192.0.2.7:8390",
     |endpoint| endpoint.0.to_string()
+);
+
+/// An `http://` URL. Its query may be a secret, and is redacted when it is printed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HttpUrl(pub(crate) Uri);
+text_value!(
+    HttpUrl,
+    |text| {
+        let url: Uri = text.parse().ok()?;
+        (url.scheme_str() == Some("http") && port_of(&url).is_some()).then_some(HttpUrl(url))
+    },
+    "expected an http:// URL without credentials, such as http://127.0.0.1:9000",
+    |url| match url.0.to_string().split_once('?') {
+        Some((public, _)) => format!("{public}?{}", Secret::REDACTED),
+        None => url.0.to_string(),
+    }
+);
+
+/// Returns the port of an `http://` URL, or `None` if it is invalid or the URL has credentials.
+pub(crate) fn port_of(url: &Uri) -> Option<u16> {
+    match url.authority()?.as_str().strip_prefix(url.host().filter(|host| !host.is_empty())?)? {
+        "" => Some(80),
+        port => port.strip_prefix(':')?.parse().ok().filter(|port| *port != 0),
+    }
+}
+
+/// File permissions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Mode(pub(crate) u32);
+text_value!(
+    Mode,
+    |text| u32::from_str_radix(text, 8).ok().filter(|mode| mode & !0o177 == 0o600).map(Mode),
+    "expected octal permissions that let the owner read and write, such as \"0660\"",
+    |mode| format!("{:04o}", mode.0)
 );
 
 /// A validated log filter, in `RUST_LOG` syntax.

@@ -2,14 +2,17 @@
 #![allow(dead_code, reason = "each test binary uses only some of the helpers")]
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
+pub(crate) mod dns;
 pub(crate) mod http;
 
 use serde_json::Value;
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::Read,
-    net::{Ipv4Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     ops::Range,
+    os::unix::net::UnixStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::Mutex,
@@ -139,7 +142,18 @@ impl Ca {
 
     /// Enrols an agent with a new invite, and waits until it has started.
     pub(crate) fn admit(&self, world: &World, name: &str, invite_args: &[&str]) -> Agent {
-        world.agent(name, &["--join", &self.invite(world, invite_args)]).started()
+        self.admit_with(world, name, invite_args, &[])
+    }
+
+    /// Like [`Ca::admit`], with flags for the agent.
+    pub(crate) fn admit_with(
+        &self,
+        world: &World,
+        name: &str,
+        invite_args: &[&str],
+        args: &[&str],
+    ) -> Agent {
+        world.agent(name, &[&["--join", &self.invite(world, invite_args)], args].concat()).started()
     }
 
     /// Returns the JSON rows of `ifrit ca list`.
@@ -311,6 +325,34 @@ impl Agent {
 
     pub(crate) fn dir(&self) -> &str {
         self.dir.to_str().unwrap()
+    }
+
+    /// Connects to the control socket.
+    pub(crate) fn connect(&self) -> UnixStream {
+        let stream = UnixStream::connect(self.dir.join("control.sock")).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream
+    }
+
+    /// Calls the API on the control socket. `call` is a method and a path under `/v1/`.
+    pub(crate) fn api(&self, call: &str, body: &str) -> http::Response {
+        let ((method, path), mut stream) = (call.split_once(' ').unwrap(), self.connect());
+        http::send(&mut stream, method, &format!("/v1/{path}"), &[], body);
+        http::receive(stream).unwrap_or_else(|| panic!("no response to {call}"))
+    }
+
+    /// Waits until this agent lists exactly these ports as passing for `service`.
+    pub(crate) fn wait_for_ports(&self, service: &str, ports: &[u16]) {
+        let port =
+            |row: &Value| row["addr"].as_str().unwrap().parse::<SocketAddr>().unwrap().port();
+        let is_listed = || {
+            let response = Some(self.api(&format!("GET services/{service}"), ""));
+            let rows = response.filter(|response| response.status == 200)?.json();
+            let found: BTreeSet<_> = rows.as_array()?.iter().map(port).collect();
+            (found == ports.iter().copied().collect()).then_some(())
+        };
+        let context = || self.api("GET services?all=true", "").body;
+        wait_with_context(&format!("{service} has the ports {ports:?}"), is_listed, context);
     }
 
     /// Runs a subcommand against this agent and returns its JSON output.

@@ -134,9 +134,12 @@ fn firewalled_members_are_reachable_over_outbound_links() {
         .flat_map(|from| firewalled.clone().map(move |to| (from, to)))
         .filter(|(from, to)| from != to)
     {
-        let reply =
-            site.agents[from].query(&site.world, "request", &[&site.agents[to].id, "hello"]);
-        assert_eq!(reply[0]["text"], "hello", "{from} to {to}: {reply:#?}");
+        let reply = site.agents[from].query(
+            &site.world,
+            "ping",
+            &[&site.agents[to].id, "--count=1", "--timeout=10s"],
+        );
+        assert!(reply[0]["rtt_ms"].is_number(), "{from} to {to}: {reply:#?}");
     }
     assert!(firewalled.clone().all(|host| site.lab.dropped(host) > 0));
     assert!(site.failure_events().is_empty(), "{:#?}", site.failure_events());

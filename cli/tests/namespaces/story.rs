@@ -278,10 +278,10 @@ impl Story {
                 for (from, to) in [(host, other), (other, host)] {
                     let reply = story.site.agents[from].query(
                         &story.site.world,
-                        "request",
-                        &[&story.site.agents[to].id, "hello"],
+                        "ping",
+                        &[&story.site.agents[to].id, "--count=1", "--timeout=10s"],
                     );
-                    assert_eq!(reply[0]["text"], "hello", "{reply:#?}");
+                    assert!(reply[0]["rtt_ms"].is_number(), "{reply:#?}");
                 }
                 // The request established a link, so each side knows the other's version.
                 let minor = |by: usize, of: usize| {

@@ -3,12 +3,14 @@
 use ifrit_core::{records::RevocationEntry, view::Monitored};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use utoipa::ToSchema;
 
 /// Round-trip statistics for a monitored member.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MonitoredRow {
     pub(crate) id: String,
     /// Rings on which the agent monitors the member.
+    #[schema(value_type = Vec<u32>)]
     pub(crate) rings: Vec<u8>,
     /// Number of pongs received.
     pub(crate) pongs: u64,
@@ -47,7 +49,7 @@ pub(crate) fn to_ms(span: Duration) -> f64 {
 }
 
 /// Result of a single ping.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct PongRow {
     pub(crate) from: String,
     /// Zero-based sequence number of the ping.
@@ -60,7 +62,7 @@ pub(crate) struct PongRow {
 }
 
 /// Information about the agent itself. Contains no secrets.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct AboutRow {
     pub(crate) version: String,
     pub(crate) id: String,
@@ -72,6 +74,8 @@ pub(crate) struct AboutRow {
     pub(crate) pid: u32,
     pub(crate) uptime_ms: u64,
     pub(crate) joined: bool,
+    /// Whether the network has no CA, so that any member can offer any service.
+    pub(crate) open: bool,
     pub(crate) rings: u8,
     pub(crate) patience_ms: u32,
     /// Problems found in the agent's directory at startup.
@@ -82,8 +86,15 @@ pub(crate) struct AboutRow {
     pub(crate) log: Vec<String>,
 }
 
+/// The agent's web page.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct PageRow {
+    /// Contains the token that opens the page.
+    pub(crate) url: String,
+}
+
 /// The CA's revocation list.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct RevocationsRow {
     /// Sequence number of the list, or 0 if there is no list.
     pub(crate) sequence: u64,
@@ -91,7 +102,7 @@ pub(crate) struct RevocationsRow {
 }
 
 /// A revoked member.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct RevokedRow {
     pub(crate) id: String,
     /// Expiry time of the member's last certificate. Lists issued after this time omit the member.

@@ -4,14 +4,32 @@ use crate::output::{format_ms, timestamp};
 use ifrit_core::Mono;
 use ifrit_tokio::{DownReason, Event, Evidence, MemberId, PastEvent};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use utoipa::ToSchema;
 
 pub(super) fn ms(later: Mono, earlier: Mono) -> u64 {
     later.since(earlier).as_millis().try_into().unwrap_or(u64::MAX)
 }
 
+/// A signed accusation.
+#[derive(ToSchema)]
+#[schema(as = Evidence)]
+#[expect(dead_code, reason = "describes the JSON of `Evidence`")]
+pub(crate) struct EvidenceSchema {
+    accused: String,
+    accuser: String,
+    ring: u8,
+    /// The accused member's epoch.
+    epoch: u64,
+    /// The signed record in hex.
+    signed: String,
+}
+
 /// An event from the agent's history.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct PastRow {
     pub(crate) ago_ms: u64,
     #[serde(flatten)]
@@ -26,7 +44,7 @@ impl PastRow {
 }
 
 /// A membership event as reported by the agent.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EventRow {
     /// Time at which the agent observed the event, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,6 +65,7 @@ pub(crate) struct EventRow {
     pub(crate) epoch: Option<u64>,
     /// The accusation that caused the event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<EvidenceSchema>)]
     pub(crate) evidence: Option<Evidence>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
@@ -67,6 +86,18 @@ impl EventRow {
         let detail = format!("{live} members are live; waiting for events");
         let member = Some(me.to_string());
         Self { event: Self::WATCHING.to_owned(), member, detail: Some(detail), ..Self::default() }
+            .stamped()
+    }
+
+    /// Creates the event that replaces events which a subscriber has missed.
+    pub(crate) fn gap(detail: String) -> Self {
+        Self { detail: Some(detail), ..Self::from(&Event::Lagged { missed: 0 }) }.stamped()
+    }
+
+    /// Sets the time of the event to now.
+    pub(crate) fn stamped(self) -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { at_ms: now.as_millis().try_into().ok(), ..self }
     }
 }
 

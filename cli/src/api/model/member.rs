@@ -1,6 +1,6 @@
 //! Members and explanations of their state.
 
-use super::event::{PastRow, ms};
+use super::event::{EvidenceSchema, PastRow, ms};
 use ifrit_core::{
     MemberId, Mono,
     view::{MemberView, State, StoredAccusation, View},
@@ -11,9 +11,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
 };
+use utoipa::ToSchema;
 
 /// A member in the agent's view.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MemberRow {
     pub(crate) id: String,
     /// Whether this member is the agent itself.
@@ -27,7 +28,9 @@ pub(crate) struct MemberRow {
     /// Epoch of the member's latest note.
     pub(crate) epoch: u64,
     /// Rings on which the member does not accept accusations.
+    #[schema(value_type = Vec<u32>)]
     pub(crate) disabled_rings: Vec<u8>,
+    #[schema(value_type = Vec<String>)]
     pub(crate) addrs: Vec<SocketAddr>,
     /// The advertised name and tags in their raw form, escaped.
     pub(crate) raw_tags: String,
@@ -89,7 +92,7 @@ impl MemberRow {
 }
 
 /// Explanation of a member's state.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ExplainRow {
     #[serde(flatten)]
     pub(crate) member: MemberRow,
@@ -148,16 +151,17 @@ impl ExplainRow {
 }
 
 /// A member's monitor on one ring.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MonitorRow {
     pub(crate) ring: u8,
     pub(crate) id: String,
 }
 
 /// An accusation stored by the agent.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct AccusationRow {
     #[serde(flatten)]
+    #[schema(value_type = EvidenceSchema)]
     pub(crate) evidence: Evidence,
     /// Whether the accusation is valid in the agent's view (R1).
     pub(crate) valid: bool,

@@ -12,6 +12,11 @@ pub(crate) fn short(id: &str) -> &str {
     id.get(..SHORT).unwrap_or(id)
 }
 
+/// Returns the node of a service instance: an attested name, or a short id.
+pub(crate) fn node(node: &str) -> &str {
+    if node.starts_with("m-") { short(node) } else { node }
+}
+
 pub(crate) fn tags(row: &MemberRow) -> String {
     // Quote raw tags in a foreign format, so that they cannot be mistaken for decoded tags.
     if row.tags.is_empty() && row.name.is_none() {
@@ -53,9 +58,9 @@ pub(crate) fn mark(state: &str) -> char {
 
 pub(crate) fn style_of(state: &str) -> Style {
     match state {
-        "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
+        "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
         "left" | "updated" | "timing-changed" | "values-changed" | "watching" => DIM,
-        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
+        "maintenance" | "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
         | "seeds-unreachable" => WARN,
         _ => BAD,
     }

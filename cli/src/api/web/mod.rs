@@ -1,29 +1,35 @@
 //! The agent's web page: read-only, bound to loopback and protected by a token.
 //!
-//! ```text
-//!  browser ──GET /?token=…──► 303, cookie          token   generated at startup, kept only in memory
-//!          ──GET / + cookie─► the page             page    self-contained document without scripts
-//! ```
-//! The page refreshes automatically. The token is never logged; `ifrit web` obtains it over the
-//! control socket.
+//! The page is a self-contained document without scripts, and refreshes automatically. Its token is
+//! generated at startup, kept in memory and never logged; `ifrit web` obtains it from the API. The
+//! token stays in the URL, because a browser would send a cookie to every other local port.
 
 mod page;
 mod rings;
 mod timeline;
-mod token;
 mod traffic;
 
-use super::{
-    control::queries,
-    http::{self, Request, Response},
-};
-use crate::output::error::bad_input;
-use hyper::{
-    StatusCode,
-    header::{
-        CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY, SET_COOKIE,
-        WWW_AUTHENTICATE, X_FRAME_OPTIONS,
+use super::{catalog::Snapshots, queries};
+use crate::{
+    http::{
+        ApiError,
+        server::{self, Policy},
+        token::{Token, bearer},
     },
+    output::error::bad_input,
+};
+use axum::{
+    Router,
+    extract::{RawQuery, State},
+    http::{
+        HeaderMap, StatusCode,
+        header::{
+            CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, REFERRER_POLICY, X_FRAME_OPTIONS,
+        },
+    },
+    middleware::map_response,
+    response::{Html, Response},
+    routing::get,
 };
 use ifrit_tokio::Client;
 use page::Snapshot;
@@ -33,7 +39,6 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
-use token::Token;
 use tokio::{net::TcpListener, time::timeout};
 use traffic::Log;
 
@@ -45,10 +50,10 @@ const RINGS_DRAWN: u8 = 12;
 const DRAWN_MEMBERS_MAX: usize = 400;
 
 /// The bound listener for the web page.
-#[derive(Debug)]
 pub(crate) struct Web {
     listener: TcpListener,
     addr: SocketAddr,
+    token: Token,
 }
 
 impl Web {
@@ -60,91 +65,62 @@ impl Web {
                  for remote access"
             )));
         }
-        let listener = http::bind(addr, "--web").await?;
+        let listener = server::bind(addr, "--web").await?;
         let addr = listener.local_addr()?;
-        Ok(Self { listener, addr })
+        Ok(Self { listener, addr, token: Token::random() })
     }
 
-    /// Returns the page's URL, including a fresh token, and a future that serves the page until
-    /// dropped.
-    pub(crate) fn open(self, client: Client) -> (String, impl Future<Output = ()> + use<>) {
-        let token = Token::random();
-        let url = format!("http://{}/?token={}", self.addr, token.text());
-        let log = Arc::new(Mutex::new(Log::default()));
-        let site = Site { token, port: self.addr.port(), log: log.clone(), client: client.clone() };
-        let site = Arc::new(site);
-        let server = http::serve(self.listener, Vec::new(), move |request| {
-            let site = site.clone();
-            async move { hardened(site.handle(&request).await) }
-        });
-        let serving = async move {
-            tokio::select! {
-                () = server => {}
-                () = traffic::record(&log, client) => {}
-            }
-        };
-        (url, serving)
+    /// Returns the page's URL, including its token.
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}/?token={}", self.addr, self.token.text())
+    }
+
+    /// Serves the page until dropped.
+    pub(crate) async fn serve(self, client: Client, catalog: Snapshots) {
+        let site = Arc::new(Site { token: self.token, log: Mutex::default(), client, catalog });
+        let router = Router::new()
+            .route("/", get(index))
+            .fallback(async || ApiError::not_found("not found; the only page is /"))
+            .method_not_allowed_fallback(async || {
+                ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed")
+            })
+            .layer(map_response(async |response| hardened(response)))
+            .with_state(site.clone());
+        tokio::select! {
+            () = server::serve(self.listener, router, Policy::OCCASIONAL, Vec::new()) => {}
+            () = traffic::record(&site.log, site.client.clone()) => {}
+        }
     }
 }
 
 struct Site {
     token: Token,
-    port: u16,
-    log: Arc<Mutex<Log>>,
+    log: Mutex<Log>,
     client: Client,
+    catalog: Snapshots,
+}
+
+async fn index(
+    State(site): State<Arc<Site>>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Html<String>, ApiError> {
+    let query = query.unwrap_or_default();
+    let token =
+        query.split('&').find_map(|pair| pair.strip_prefix("token=")).or_else(|| bearer(&headers));
+    if !site.token.matches(token.unwrap_or_default()) {
+        let message = "missing or invalid token: run `ifrit web --dir DIR` to get the URL";
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, message));
+    }
+    let snapshot = timeout(RESPONSE_TIMEOUT, site.snapshot()).await;
+    let snapshot =
+        snapshot.map_err(|_| ApiError::unavailable("the member is not responding"))??;
+    Ok(Html(page::page(&snapshot)))
 }
 
 impl Site {
-    async fn handle(&self, request: &Request) -> Response {
-        if request.path != "/" {
-            return Response::text(StatusCode::NOT_FOUND, "not found; the only page is /");
-        }
-        if let Some(token) = request.query.split('&').find_map(|pair| pair.strip_prefix("token=")) {
-            return if self.token.matches(token) { self.set_cookie() } else { unauthorised() };
-        }
-        if !self.is_authorised(request) {
-            return unauthorised();
-        }
-        match timeout(RESPONSE_TIMEOUT, self.snapshot(&self.client)).await {
-            Ok(Ok(seen)) => {
-                Response::new(StatusCode::OK, "text/html; charset=utf-8", page::page(&seen))
-            }
-            Ok(Err(error)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),
-            Err(_) => {
-                Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member is not responding")
-            }
-        }
-    }
-
-    /// Moves the token from the URL into a cookie, to keep it out of the browser history.
-    fn set_cookie(&self) -> Response {
-        let mut response = Response::text(StatusCode::SEE_OTHER, "see /");
-        response.headers.push((LOCATION, HeaderValue::from_static("/")));
-        let cookie = format!(
-            "{}={}; Path=/; HttpOnly; SameSite=Strict",
-            self.cookie_name(),
-            self.token.text()
-        );
-        response
-            .headers
-            .extend(HeaderValue::from_str(&cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
-        response
-    }
-
-    /// Returns a per-port cookie name, because browsers share cookies across all ports of a host.
-    fn cookie_name(&self) -> String {
-        format!("ifrit-{}", self.port)
-    }
-
-    fn is_authorised(&self, request: &Request) -> bool {
-        let bearer = request.authorization.as_deref().and_then(|text| text.strip_prefix("Bearer "));
-        let cookies = request.cookie.as_deref().unwrap_or_default().split("; ");
-        let name = self.cookie_name() + "=";
-        let mut tokens = cookies.filter_map(|cookie| cookie.strip_prefix(&name)).chain(bearer);
-        tokens.any(|token| self.token.matches(token))
-    }
-
-    async fn snapshot(&self, client: &Client) -> anyhow::Result<Snapshot> {
+    async fn snapshot(&self) -> Result<Snapshot, ApiError> {
+        let client = &self.client;
         let sample = client.sample().await?;
         let count: usize = sample.states.iter().sum();
         let mut rings = Vec::new();
@@ -156,6 +132,7 @@ impl Site {
         Ok(Snapshot {
             members: queries::members(client).await?,
             past: queries::history(client).await?,
+            catalog: self.catalog.latest(),
             rings,
             all_rings: client.network().rings,
             network: client.network().id.to_string(),
@@ -165,15 +142,6 @@ impl Site {
     }
 }
 
-fn unauthorised() -> Response {
-    let mut response = Response::text(
-        StatusCode::UNAUTHORIZED,
-        "missing or invalid token: run `ifrit web --dir DIR` to get the URL",
-    );
-    response.headers.push((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")));
-    response
-}
-
 /// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied
 /// text is ever left unescaped.
 fn hardened(mut response: Response) -> Response {
@@ -181,7 +149,7 @@ fn hardened(mut response: Response) -> Response {
         "default-src 'none'; style-src '{}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
         page::style_hash()
     );
-    response.headers.extend(
+    response.headers_mut().extend(
         HeaderValue::from_str(&policy).ok().map(|policy| (CONTENT_SECURITY_POLICY, policy)),
     );
     let fixed: [(HeaderName, &'static str); 4] = [
@@ -190,6 +158,8 @@ fn hardened(mut response: Response) -> Response {
         (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
         (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
     ];
-    response.headers.extend(fixed.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+        .headers_mut()
+        .extend(fixed.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
 }

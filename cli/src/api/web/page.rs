@@ -7,17 +7,18 @@ use super::{
 use crate::{
     api::model::{
         MemberRow, PastRow,
-        text::{label, mark, name, roles, short, tags},
+        text::{label, mark, name, node, roles, short, tags},
     },
     output::{bytes, format_duration, format_ms},
 };
 use data_encoding::BASE64;
 use ifrit_core::{crypto::hash, view::State};
 use ifrit_node::MetricsSample;
+use ifrit_tokio::{Catalog, Completeness, Health};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeMap;
 
-/// Maximum number of members to list. Non-live members come first.
+/// Maximum number of members, and of service instances, to list. Unhealthy ones come first.
 const MEMBERS_MAX: usize = 500;
 /// Maximum number of events to list.
 const EVENTS: usize = 60;
@@ -32,6 +33,7 @@ pub(super) struct Snapshot {
     pub(super) members: Vec<MemberRow>,
     /// Recent events, oldest first.
     pub(super) past: Vec<PastRow>,
+    pub(super) catalog: Catalog,
     pub(super) rings: Vec<Ring>,
     pub(super) all_rings: u8,
     pub(super) network: String,
@@ -70,6 +72,7 @@ pub(super) fn page(snapshot: &Snapshot) -> String {
                 main {
                     (head(snapshot, &name))
                     section { h2 { "Members" } (members(snapshot)) }
+                    section { h2 { "Services" } (services(&snapshot.catalog)) }
                     section { h2 { "Accusations and rebuttals" } figure { (timeline::render(&snapshot.past, display_name)) } (events(snapshot)) }
                     section { h2 { "Traffic" } div.pair { figure { (traffic::render(&snapshot.traffic)) } (purposes(&snapshot.sample)) } }
                     section { h2 { "Rings" } (ring_diagrams(snapshot)) }
@@ -128,6 +131,38 @@ fn members(snapshot: &Snapshot) -> Markup {
             }
         } }
         @if snapshot.members.len() > MEMBERS_MAX { p.soft { "and " (snapshot.members.len() - MEMBERS_MAX) " more members: run `ifrit members` for the full list" } }
+    }
+}
+
+fn services(catalog: &Catalog) -> Markup {
+    let by_health =
+        |is_passing| catalog.all().filter(move |instance| instance.is_passing() == is_passing);
+    let count = catalog.all().count();
+    // The member states with the same colour and symbol.
+    let state = |health| match health {
+        Health::Passing => "live",
+        Health::Maintenance => "left",
+        Health::Critical | Health::Down => "down",
+    };
+    html! {
+        @if catalog.completeness() != Completeness::Complete { p.soft { "Instances may be missing: " (catalog.completeness()) "." } }
+        @if count == 0 { p.calm { "No service is registered." } } @else {
+            div.scroll { table {
+                thead { tr { th { "Service" } th { "Member" } th { "Health" } th { "Address" } th { "Tags" } } }
+                tbody {
+                    @for instance in by_health(false).chain(by_health(true)).take(MEMBERS_MAX) {
+                        tr {
+                            td { (instance.service) }
+                            td title=(instance.member) { (node(&instance.node)) }
+                            td class={ "state " (state(instance.health)) } { (mark(state(instance.health))) " " (instance.health) }
+                            td { (instance.addr()) }
+                            td { @for tag in &instance.tags { (tag) " " } }
+                        }
+                    }
+                }
+            } }
+        }
+        @if count > MEMBERS_MAX { p.soft { "and " (count - MEMBERS_MAX) " more instances: run `ifrit services` for the full list" } }
     }
 }
 

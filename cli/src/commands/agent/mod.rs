@@ -6,11 +6,17 @@ mod servers;
 
 use crate::{
     agent::{
+        app,
         logging::Logging,
+        registry::Registry,
         signals::{Hangups, Signals},
         supervisor, systemd,
     },
-    api::control::{handlers::LeaveRequest, server},
+    api::{
+        event_log::EventLog,
+        model::EventRow,
+        state::{LeaveRequest, Running},
+    },
     output::{BOLD, Out, error::bad_input, paint, stream},
     settings::{
         self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca,
@@ -37,6 +43,8 @@ Examples:
   ifrit agent --dir node2 --join @invite --listen 0.0.0.0:8302     second agent on this host
   ifrit agent --dir node1 --advertise 203.0.113.5:8301   behind a NAT
   ifrit agent --dir node1 --metrics 8390                 serve Prometheus metrics
+  ifrit agent --dir node1 --service web:8080/health      offer a service, with a health check
+  ifrit agent --dir node1 --dns 8600 --consul-api 8500   let other programs find services
 
 Ctrl-C and SIGTERM stop the agent without leaving the network. Unless it restarts within about two \
 seconds, its peers report it down until it returns. Use `ifrit leave` to leave gracefully. Ephemeral \
@@ -57,7 +65,7 @@ pub(crate) struct AgentArgs {
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before retrying startup after a transient error.
 const START_RETRY: Duration = Duration::from_secs(3);
-/// Timeout for delivering the result of a leave request to the control client.
+/// Timeout for delivering the result of a leave request to the client.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the agent until it is stopped.
@@ -115,44 +123,54 @@ async fn run_agent(
         () = signals.next() => bail!("interrupted during startup"),
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
-    let is_ephemeral = client.query(|node| node.view().own_certificate().grant().ephemeral).await?;
-    let page = servers.member_started(&client);
-    let control = server::bind(settings.dir(), settings.control_socket.as_deref()).inspect_err(|error| {
-        tracing::warn!("tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path");
-    });
-    let control = control.ok();
+    // Subscribe before anything else can: only the first subscription receives all past events.
+    let events = client.events();
+    let grant = client.query(|node| node.view().own_certificate().grant()).await?;
+    let registry = match Registry::start(client.clone(), settings.dir(), &settings.service).await {
+        Ok(registry) => registry,
+        Err(error) => {
+            client.stop().await.ok();
+            return Err(bad_input(error.to_string()));
+        }
+    };
+    if client.query(|node| node.view().root().is_open()).await? {
+        tracing::warn!(
+            "this is an open network, so any member can offer any service, with any tags"
+        );
+    }
+    let (page, log) = (servers.page(), EventLog::new(settings.events));
+    let (updates, current) = watch::channel(settings.clone());
+    let (leave, mut leaves) = mpsc::channel(1);
+    let running = Running {
+        client: client.clone(),
+        node_name: grant.name.unwrap_or_else(|| client.id().to_string()),
+        registry: registry.clone(),
+        events: log.clone(),
+        settings: current.clone(),
+        leave,
+        page: page.clone(),
+        scan: Default::default(),
+    };
+    servers.member_started(running, &settings);
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
     tokio::spawn(systemd::report_status(client.clone()));
-    let (settings, current) = watch::channel(settings);
-    let live = reload::Live { client: client.clone(), logging, settings };
+    let live = reload::Live { client: client.clone(), registry, logging, settings: updates };
     let reloading = tokio::spawn(reload::reload_on_sighup(hangups, reload, live));
-    let (leave, mut leaves) = mpsc::channel(1);
-    // Subscribe before any control client can: only the first subscription receives all past
-    // events.
-    let events = client.events();
-    let (listener, socket) = control.unzip();
-    let serving = listener.map(|listener| {
-        tokio::spawn(server::serve(listener, client.clone(), leave.clone(), current.clone(), page))
-    });
     let end = tokio::select! {
         () = signals.next() => StopReason::Signal,
         Some(request) = leaves.recv() => StopReason::Leave(request),
-        end = wait_for_termination(events, client.id()) => end,
+        end = log_events(events, &log, client.id()) => end,
         () = supervisor.killed() => StopReason::SupervisorKilled,
     };
     systemd::stopping();
-    drop(servers);
     // Remove the socket while the directory is still locked, before another agent can create its
     // own.
-    drop(socket);
-    if let Some(serving) = serving {
-        serving.abort();
-    }
+    drop(servers);
     reloading.abort();
     let (leaves, dir) = {
         let settings = current.borrow();
-        (settings.leave_on_stop.unwrap_or(is_ephemeral), settings.dir().to_owned())
+        (settings.leave_on_stop.unwrap_or(grant.ephemeral), settings.dir().to_owned())
     };
     match end {
         StopReason::Signal if leaves => leave_network(&client, &mut signals, out).await,
@@ -190,9 +208,10 @@ enum StopReason {
     Died,
 }
 
-/// Waits until the CA revokes this member (R14) or its event loop exits.
-async fn wait_for_termination(mut events: Events, me: MemberId) -> StopReason {
+/// Feeds the API's event log until the CA revokes this member (R14) or its event loop exits.
+async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopReason {
     while let Some(event) = events.next().await {
+        log.push(EventRow::from(&event).stamped());
         if matches!(event, Event::Revoked { member } if member.id == me) {
             return StopReason::Revoked;
         }
@@ -225,8 +244,10 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         .data_dir(settings.dir())
         .bind(settings.listen)
         .limits(settings.limits())
-        .recovery(settings.recovery())
-        .on_request(|_, body| async move { Ok(body) });
+        .recovery(settings.recovery());
+    if let Some(url) = &settings.app {
+        builder = builder.handlers(app::handlers(url));
+    }
     if let Some(invite) = &settings.invite() {
         builder = builder.invite(invite);
     }
@@ -307,7 +328,7 @@ async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> a
     let left = leave(client).await.map_err(|error| error.to_string());
     let failed = left.clone().err();
     if request.done.send(left).is_ok() {
-        let _ = timeout(REPLY_TIMEOUT, request.answered).await;
+        let _ = timeout(REPLY_TIMEOUT, request.connection.closed()).await;
     }
     match failed {
         None => print_end(out, "left", "left the network and stopped"),

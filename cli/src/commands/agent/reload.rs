@@ -1,15 +1,17 @@
 //! Reloads the settings of a running agent on SIGHUP.
 
 use crate::{
-    agent::{logging::Logging, signals::Hangups, systemd},
+    agent::{logging::Logging, registry::Registry, signals::Hangups, systemd},
     settings::{Reload, agent::AgentSettings},
 };
 use ifrit_tokio::Client;
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Handles to the parts of a running agent that can be reconfigured.
 pub(super) struct Live {
     pub(super) client: Client,
+    pub(super) registry: Arc<Registry>,
     pub(super) logging: Logging,
     /// Current settings, for code that reads them on demand.
     pub(super) settings: watch::Sender<AgentSettings>,
@@ -48,6 +50,9 @@ impl Live {
             }
             "advertise" => self.client.set_addrs(settings.advertise.clone()).await?,
             "name" | "tags" => self.client.set_tags(settings.name_and_tags()).await?,
+            "service" => {
+                self.registry.configure(&settings.service).await.map_err(anyhow::Error::msg)?
+            }
             _ => {}
         }
         Ok(())

@@ -1,43 +1,165 @@
-//! The agent's HTTP servers: metrics and the web page.
+//! Binds and runs the agent's servers.
 
 use crate::{
-    api::{http, metrics, web::Web},
-    settings::agent::AgentSettings,
+    api::{
+        catalog::{Feed, Snapshots},
+        consul,
+        dns::Dns,
+        metrics,
+        state::{Running, Shared},
+        v1::{self, Tokens},
+        web::Web,
+    },
+    http::{
+        server::{Listener, Policy, bind, serve},
+        token::Token,
+    },
+    output::error::bad_input,
+    settings::{
+        Settings,
+        agent::AgentSettings,
+        directory::{
+            Access, PrivateSocket, bind_socket, check_socket_path, control_socket_path,
+            remove_stale_temp_dirs,
+        },
+        values::Endpoint,
+    },
 };
-use ifrit_tokio::Client;
-use tokio::{sync::watch, task::JoinSet};
+use anyhow::Context;
+use axum::Router;
+use ifrit_node::store::{check_trusted, create_private_dir};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::{path::PathBuf, sync::Arc};
+use tokio::task::JoinSet;
 
-/// The running HTTP servers. Dropping this value shuts them down.
+/// The running servers. Dropping this value stops them from accepting connections.
 pub(super) struct Servers {
     tasks: JoinSet<()>,
-    started: watch::Sender<Option<Client>>,
+    shared: Shared,
+    hosts: Vec<String>,
+    access: Access,
+    feed: Option<Feed>,
     web: Option<Web>,
+    socket: Option<PrivateSocket>,
 }
 
 impl Servers {
-    /// Binds the sockets and starts serving metrics. Called before the member starts, so that an
-    /// invalid address does not consume an invite.
+    /// Binds the network listeners. Called before the member starts, so that an invalid address
+    /// does not consume an invite.
     pub(super) async fn bind(settings: &AgentSettings) -> anyhow::Result<Self> {
-        let (started, member) = watch::channel(None);
-        let mut tasks = JoinSet::new();
-        if let Some(addr) = settings.metrics {
-            let listener = http::bind(addr.0, "--metrics").await?;
-            tracing::info!("serving metrics at http://{}/metrics", listener.local_addr()?);
-            let names = settings.metrics_name.iter().map(|name| name.0.clone()).collect();
-            tasks.spawn(metrics::serve(listener, names, member));
-        }
-        let web = match settings.web {
-            Some(addr) => Some(Web::bind(addr.0).await?),
-            None => None,
+        raise_file_limit();
+        settings.control_socket.as_deref().map(check_socket_path).transpose()?;
+        let (feed, catalog) = Snapshots::new();
+        let shared = Shared { catalog, running: Arc::default() };
+        let mode = settings.control_socket_mode.map(|mode| mode.0);
+        let mut servers = Self {
+            tasks: JoinSet::new(),
+            shared: shared.clone(),
+            hosts: settings.allowed_host.iter().map(|name| name.0.clone()).collect(),
+            access: Access::new(settings.control_socket_group.as_deref(), mode)?,
+            feed: Some(feed),
+            web: None,
+            socket: None,
         };
-        Ok(Self { tasks, started, web })
+        let read_token = || token(settings, settings.read_token_file.as_ref(), "read.token");
+        if let Some(Endpoint(addr)) = settings.metrics {
+            let listener = bind(addr, "--metrics").await?;
+            tracing::info!("serving metrics at http://{}/metrics", listener.local_addr()?);
+            servers.spawn(listener, metrics::router(shared.clone()), Policy::OCCASIONAL);
+        }
+        if let Some(Endpoint(addr)) = settings.api {
+            let listener = bind(addr, "--api").await?;
+            let (read, write) = (
+                read_token()?,
+                token(settings, settings.write_token_file.as_ref(), "write.token")?,
+            );
+            if read.matches(write.text()) {
+                return Err(bad_input(
+                    "the read token equals the write token, so readers could write: change one",
+                ));
+            }
+            tracing::info!("serving the API at http://{}/v1/", listener.local_addr()?);
+            if !addr.ip().is_loopback() {
+                tracing::warn!(
+                    "the API at {addr} is not encrypted: anyone on the path can read its tokens"
+                );
+            }
+            servers.spawn(
+                listener,
+                v1::router(shared.clone(), Some(Tokens { read, write })),
+                Policy::PERSISTENT,
+            );
+        }
+        if let Some(Endpoint(addr)) = settings.consul_api {
+            let listener = bind(addr, "--consul-api").await?;
+            let token = (!addr.ip().is_loopback()).then(read_token).transpose()?;
+            tracing::info!("serving Consul's API at http://{}/v1/", listener.local_addr()?);
+            servers.spawn(listener, consul::router(shared.clone(), token), Policy::PERSISTENT);
+        }
+        if let Some(Endpoint(addr)) = settings.dns {
+            let dns = Dns::bind(addr).await?;
+            tracing::info!("serving DNS at {}", dns.local_addr()?);
+            servers.tasks.spawn(dns.serve(shared.catalog));
+        }
+        if let Some(Endpoint(addr)) = settings.web {
+            servers.web = Some(Web::bind(addr).await?);
+        }
+        Ok(servers)
     }
 
-    /// Starts serving the web page, if enabled, once the member is running. Returns its URL.
-    pub(super) fn member_started(&mut self, client: &Client) -> Option<String> {
-        let _ = self.started.send(Some(client.clone()));
-        let (url, serving) = self.web.take()?.open(client.clone());
-        self.tasks.spawn(serving);
-        Some(url)
+    /// Returns the URL of the web page, if it is enabled.
+    pub(super) fn page(&self) -> Option<String> {
+        self.web.as_ref().map(Web::url)
+    }
+
+    /// Hands the running member to the servers, and creates the control socket, for which the
+    /// member must hold the directory's lock.
+    pub(super) fn member_started(&mut self, running: Running, settings: &AgentSettings) {
+        let client = running.client.clone();
+        self.shared.running.get_or_init(|| Arc::new(running));
+        if let Some(feed) = self.feed.take() {
+            self.tasks.spawn(feed.run(client.services().watch()));
+        }
+        if let Some(web) = self.web.take() {
+            self.tasks.spawn(web.serve(client, self.shared.catalog.clone()));
+        }
+        if let Err(error) = remove_stale_temp_dirs(settings.dir()) {
+            tracing::debug!("failed to remove temporary directories: {error:#}");
+        }
+        let path =
+            settings.control_socket.clone().unwrap_or_else(|| control_socket_path(settings.dir()));
+        match bind_socket(path, self.access) {
+            Ok((listener, socket)) => {
+                self.socket = Some(socket);
+                self.spawn(listener, v1::router(self.shared.clone(), None), Policy::PERSISTENT);
+            }
+            Err(error) => tracing::warn!(
+                "tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path"
+            ),
+        }
+    }
+
+    fn spawn(&mut self, listener: impl Listener, router: Router, policy: Policy) {
+        self.tasks.spawn(serve(listener, router, policy, self.hosts.clone()));
+    }
+}
+
+/// Loads the token in `file`, or else in the file `name` in the agent's directory.
+fn token(settings: &AgentSettings, file: Option<&PathBuf>, name: &str) -> anyhow::Result<Token> {
+    if let Some(file) = file {
+        return Token::load_or_create(file);
+    }
+    let dir = settings.dir();
+    create_private_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    check_trusted(dir, &[name]).map_err(|error| bad_input(error.to_string()))?;
+    Token::load_or_create(&dir.join(name))
+}
+
+/// Raises the soft limit on open files to the hard limit. The usual 1,024 is below the servers'
+/// own limits, so clients could use up the descriptors that checks and the store need.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::debug!("failed to raise the limit on open files: {error}");
     }
 }

@@ -1,13 +1,20 @@
 //! Admin access to the CA. Commands open the database directly or, while `ifrit ca serve` has it
-//! locked, use a Unix socket in the CA's directory (mode 0600). Requests and responses are one line
-//! of JSON each.
+//! locked, use a Unix socket in the CA's directory (mode 0600). Requests and responses are JSON
+//! over HTTP.
 
 use crate::{
     api::model::RevocationsRow,
+    http::{
+        ApiError,
+        client::LocalResponse,
+        extract::JsonBody,
+        server::{self, Policy},
+    },
     output::{error::bad_input, format_duration},
     settings::directory::connect_socket,
 };
-use anyhow::{Context, bail};
+use anyhow::bail;
+use axum::{Json, Router, http::Method, routing::post};
 use ifrit_core::{certificate::Grant, crypto::PublicKey, params::Preset};
 use ifrit_node::{
     ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall},
@@ -15,30 +22,19 @@ use ifrit_node::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    io::{BufRead, BufReader, ErrorKind, Read, Write},
     net::SocketAddr,
-    os::unix::net::UnixStream,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt},
-    net::UnixListener,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{net::UnixListener, task::spawn_blocking};
 
 /// Timeout for acquiring the database, which another command may hold briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// Timeout for a complete request/response exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum length of a request or response in bytes. The longest holds all revocations, at 150
-/// bytes each.
-const LINE_MAX: u64 = 256 * 1024 * 1024;
-/// Backoff after a failed `accept`, for example when out of file descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+const PATH: &str = "/v1/admin";
 /// Maximum number of rows per response. Each row is at most 700 bytes.
 pub(super) const PAGE_SIZE: usize = 256;
 /// Address embedded in invites if the CA service has never run. Matches the default of `ifrit ca
@@ -122,11 +118,6 @@ pub(super) enum Response {
         list: Option<String>,
         row: RevocationsRow,
     },
-    Failed {
-        error: String,
-        #[serde(default)]
-        bad_input: bool,
-    },
 }
 
 /// Returns the path of the CA service's admin socket.
@@ -137,7 +128,7 @@ pub(super) fn socket_path(dir: &Path) -> PathBuf {
 /// Sends a request to the CA in `dir`, whether or not its service is running.
 pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
-    let response = loop {
+    loop {
         match Ca::open(dir) {
             Ok(ca) => {
                 let address = ca.address().map_err(to_cli_error)?;
@@ -147,13 +138,16 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
                          If new members need a different address, start `ifrit ca serve` and create a new invite"
                     );
                 }
-                break execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
+                return execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
             }
             Err(CaError::Busy(_)) => {}
             Err(error) => return Err(to_cli_error(error)),
         }
         match connect_socket(&socket_path(dir)) {
-            Ok(stream) => break call_service(stream, request)?,
+            Ok(stream) => {
+                let request = (Method::POST, PATH, serde_json::to_vec(request)?);
+                return LocalResponse::fetch("the CA", stream, request, EXCHANGE_TIMEOUT)?.json();
+            }
             Err(_) if Instant::now() < deadline => pause(),
             Err(_) => {
                 bail!(
@@ -162,11 +156,6 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
                 )
             }
         }
-    };
-    match response {
-        Response::Failed { error, bad_input: true } => Err(bad_input(error)),
-        Response::Failed { error, .. } => bail!(error),
-        response => Ok(response),
     }
 }
 
@@ -220,53 +209,23 @@ fn is_bad_input(error: &CaError) -> bool {
     )
 }
 
-fn call_service(mut stream: UnixStream, request: &Request) -> anyhow::Result<Response> {
-    stream.set_read_timeout(Some(EXCHANGE_TIMEOUT))?;
-    stream.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
-    let mut line = serde_json::to_vec(request)?;
-    line.push(b'\n');
-    stream.write_all(&line).context("failed to send the request to the CA")?;
-    let mut line = String::new();
-    BufReader::new(stream.take(LINE_MAX))
-        .read_line(&mut line)
-        .context("no response from the CA")?;
-    serde_json::from_str(&line)
-        .context("invalid response from the CA: is it running a different version of ifrit?")
-}
-
 /// Serves admin requests while this process holds the database. Runs until dropped.
 pub(super) async fn serve(listener: UnixListener, ca: Arc<Ca>, address: String) {
-    // Handle requests sequentially: they come from operators and scripts, and each has a timeout.
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(ACCEPT_RETRY).await;
-            continue;
-        };
-        let exchange = timeout(EXCHANGE_TIMEOUT, serve_one(stream, ca.clone(), address.clone()));
-        if let Err(error) = exchange.await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())) {
-            tracing::debug!(%error, "admin request failed");
-        }
-    }
-}
-
-async fn serve_one(
-    mut stream: tokio::net::UnixStream,
-    ca: Arc<Ca>,
-    address: String,
-) -> std::io::Result<()> {
-    let mut line = String::new();
-    tokio::io::BufReader::new((&mut stream).take(LINE_MAX)).read_line(&mut line).await?;
-    let response = spawn_blocking(move || match serde_json::from_str(&line) {
-        Ok(request) => execute(&ca, &address, &request),
-        Err(error) => Response::Failed { error: error.to_string(), bad_input: false },
-    });
-    let mut line = serde_json::to_vec(&response.await?)?;
-    line.push(b'\n');
-    stream.write_all(&line).await
+    let handle = async move |JsonBody(request): JsonBody<Request>| {
+        let response = spawn_blocking(move || execute(&ca, &address, &request)).await;
+        Ok::<_, ApiError>(Json(response.map_err(anyhow::Error::from)??))
+    };
+    server::serve(
+        listener,
+        Router::new().route(PATH, post(handle)),
+        Policy::OCCASIONAL,
+        Vec::new(),
+    )
+    .await;
 }
 
 /// Executes an admin request. Blocks on disk I/O.
-fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
+fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response> {
     let result = match request {
         Request::Invite { uses, expires_ms, grant } => {
             let invite =
@@ -283,9 +242,7 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
                     Response::Issued { certificate, root, contacts: contacts.addrs, ca }
                 },
             ),
-            Err(_) => {
-                return Response::Failed { error: "invalid public key".into(), bad_input: false };
-            }
+            Err(_) => bail!("invalid public key"),
         },
         Request::Invites { skip } => ca.invites(*skip, PAGE_SIZE, wall()).map(Response::Invites),
         Request::Uninvite { id } => ca.uninvite(id, wall()).map(|row| Response::Invites(vec![row])),
@@ -334,10 +291,7 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
             ca.log(*before, (*count).min(PAGE_SIZE)).map(Response::Log)
         }
     };
-    result.unwrap_or_else(|error| Response::Failed {
-        error: error_message(&error),
-        bad_input: is_bad_input(&error),
-    })
+    result.map_err(to_cli_error)
 }
 
 /// Returns all revocation lists as PEM, newest first.

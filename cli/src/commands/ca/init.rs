@@ -4,6 +4,7 @@ use super::admin::to_cli_error;
 use crate::{
     commands::args::{Ppm, Preset, parse_fraction},
     output::{BOLD, DIM, Out, error::bad_input, format_duration, hex, paint, parameters},
+    settings::values::parse_duration,
 };
 use anyhow::Context;
 use clap::Args;
@@ -65,16 +66,16 @@ pub(crate) struct InitArgs {
     pub(crate) preset: Preset,
     /// Maximum time a healthy member can pause without being reported down. On a LAN, crash
     /// detection takes less than a second longer. [default: depends on the preset, 2s for lan]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
     /// Time after which a silent member is removed [default: 24h, longer above 10,000 members]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) cert_lifetime: Option<Duration>,
     /// Time after its expiry during which a certificate can still be renewed [default: 30d]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "open")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "open")]
     pub(crate) grace: Option<Duration>,
 }
 

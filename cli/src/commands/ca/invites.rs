@@ -5,7 +5,10 @@ use super::{
     grant::{GrantArgs, describe},
     list::{format_validity, print_table},
 };
-use crate::output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp};
+use crate::{
+    output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp},
+    settings::values::parse_duration,
+};
 use clap::Args;
 use ifrit_node::ca::{InviteState, wall};
 use serde_json::json;
@@ -30,7 +33,7 @@ pub(crate) struct InviteArgs {
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) uses: u32,
     /// Validity period of the invite.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
     pub(crate) expires: Duration,
     #[command(flatten)]
     pub(crate) grant: GrantArgs,

@@ -7,6 +7,7 @@ use super::{
 use crate::{
     commands::{args::Preset, revocations::import},
     output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
+    settings::values::parse_duration,
 };
 use anyhow::Context;
 use clap::Args;
@@ -37,13 +38,13 @@ pub(crate) struct RotateArgs {
     pub(crate) dir: PathBuf,
     /// Replace the key, and accept certificates from both keys for this long [default: 30d, unless
     /// only the timing changes]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
     /// Deployment environment. Brings its own default patience. [default: unchanged]
     #[arg(long, value_enum)]
     pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
     /// Cannot be changed. Accepted only so that attempts produce a helpful error.
     #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "lease"])]

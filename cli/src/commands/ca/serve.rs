@@ -11,7 +11,7 @@ use crate::{
     settings::{
         self, Flags, Loaded, Reload, Settings,
         ca::CaSettings,
-        directory::{bind_socket, connect_socket},
+        directory::{Access, bind_socket, connect_socket},
     },
 };
 use anyhow::{Context, bail};
@@ -65,7 +65,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         let server = start(&settings).await?;
         lifetime.map_or(Ok(()), |lifetime| server.ca().set_lifetime(lifetime)).map_err(to_cli_error)?;
         settings.grace.map_or(Ok(()), |grace| server.ca().set_grace(grace.0))?;
-        let (listener, _socket) = bind_socket(settings.dir(), socket_path(settings.dir()))?;
+        let (listener, _socket) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
         let mut admin_server = pin!(admin::serve(listener, server.ca().clone(), server.address().to_owned()));
         let network = server.ca().root().params.id.to_string();
         out.print(

@@ -6,13 +6,11 @@ mod state;
 use super::args::RunningAgent;
 use crate::{
     api::{
-        control::{
-            Request, Response,
-            client::{ANSWER_TIMEOUT, ask, unexpected},
-        },
+        client::{Api, MEMBERS},
         model::EventRow,
     },
     output::{Out, error::bad_input},
+    settings::values::parse_duration,
 };
 use clap::Args;
 use ratatui::{
@@ -40,7 +38,7 @@ pub(crate) struct TopArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
     /// Refresh interval.
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
     pub(crate) interval: Duration,
 }
 
@@ -60,8 +58,7 @@ pub(crate) fn run(args: &TopArgs, out: Out) -> anyhow::Result<()> {
     // Query the agent before switching to the alternate screen, so that errors remain visible.
     let mut state = State::default();
     refresh(args.agent.dir(), &mut state)?;
-    let mut past = ask(args.agent.dir(), &Request::History, Some(ANSWER_TIMEOUT))?;
-    while let Some(Response::Event(row)) = past.next()? {
+    for row in args.agent.api().get::<Vec<EventRow>>("/v1/history")? {
         state.push_event(row);
     }
     let events = subscribe(args.agent.dir())?;
@@ -73,10 +70,10 @@ pub(crate) fn run(args: &TopArgs, out: Out) -> anyhow::Result<()> {
 
 /// Spawns a thread that receives events until the agent or this process exits.
 fn subscribe(dir: &Path) -> anyhow::Result<Receiver<EventRow>> {
-    let mut responses = ask(dir, &Request::Monitor, None)?;
+    let mut events = Api(dir).events()?;
     let (sender, receiver) = sync_channel(EVENT_QUEUE_CAPACITY);
     thread::spawn(move || {
-        while let Ok(Some(Response::Event(row))) = responses.next() {
+        while let Ok(Some(row)) = events.next() {
             if sender.send(row).is_err() {
                 return;
             }
@@ -131,17 +128,7 @@ fn handle_key(key: KeyEvent, state: &mut State) -> bool {
 
 /// Fetches the current members and metrics from the agent.
 fn refresh(dir: &Path, state: &mut State) -> anyhow::Result<()> {
-    let (mut members, mut metrics) = (Vec::new(), Vec::new());
-    for request in [Request::Members, Request::Metrics] {
-        let mut responses = ask(dir, &request, Some(ANSWER_TIMEOUT))?;
-        while let Some(response) = responses.next()? {
-            match response {
-                Response::Member(row) => members.push(row),
-                Response::Figure(row) => metrics.push(row),
-                _ => return unexpected(),
-            }
-        }
-    }
+    let (members, metrics) = (Api(dir).get(MEMBERS)?, Api(dir).get("/v1/agent/metrics")?);
     state.update(members, metrics, Instant::now());
     Ok(())
 }

@@ -1,21 +1,21 @@
-//! What tools can ask about the running member.
+//! Reads of the running member, and the lookup of members by name.
 
-use super::Reply;
+use super::state::Running;
 use crate::{
     agent::logging::recent,
     api::model::{
         AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms,
     },
-    output::error::bad_input,
+    http::{ApiError, ErrorBody},
     settings::{Settings, agent::AgentSettings, as_toml},
 };
-use anyhow::Context;
+use axum::http::StatusCode;
 use ifrit_core::{
     MemberId, Refused,
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node, ca::lists_from_pem};
-use ifrit_tokio::{Client, ClientError, MemberReport, RequestError};
+use ifrit_tokio::{CODE_NO_HANDLER, Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.
@@ -27,7 +27,7 @@ const PREFIX_MIN: usize = 4;
 /// How many ids an error lists, if a beginning fits several members.
 const NAMED_MAX: usize = 5;
 
-pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
+pub(super) async fn members(client: &Client) -> Result<Vec<MemberRow>, ApiError> {
     let now = client.now().mono;
     let rows = move |node: &Node| {
         let view = node.view();
@@ -46,7 +46,7 @@ pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
     Ok(client.query(rows).await?)
 }
 
-pub(super) async fn explain(client: &Client, member: &str) -> anyhow::Result<ExplainRow> {
+pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow, ApiError> {
     let id = resolve(client, member).await?;
     let (why, now) = (client.explain(id).await?, client.now().mono);
     let row = move |node: &Node| {
@@ -60,46 +60,33 @@ pub(super) async fn explain(client: &Client, member: &str) -> anyhow::Result<Exp
     client.query(row).await?.ok_or_else(|| unknown(member))
 }
 
-/// Sends a text to a member and waits for its reply.
-pub(super) async fn send(
-    client: &Client,
-    member: &str,
-    text: String,
-    timeout: Duration,
-) -> anyhow::Result<Reply> {
-    let started = Instant::now();
-    let to = resolve_other(client, member).await?;
-    let reply = client.request_with(to, text, timeout).await;
-    let reply = reply.map_err(|error| explain_failure(error, member, timeout))?;
-    Ok(Reply {
-        from: to.to_string(),
-        text: String::from_utf8_lossy(&reply).into_owned(),
-        ms: to_ms(started.elapsed()),
-    })
-}
-
 pub(super) async fn ping(
     client: &Client,
+    to: MemberId,
     member: &str,
     timeout: Duration,
-) -> anyhow::Result<PongRow> {
-    let to = resolve_other(client, member).await?;
+) -> Result<PongRow, ApiError> {
+    if to == client.id() {
+        return Err(ApiError::bad_request(format!(
+            "{member} is this agent: choose another member"
+        )));
+    }
     let started = Instant::now();
     let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
         Ok(()) => (Some(to_ms(started.elapsed())), None),
-        Err(error) => (None, Some(explain_failure(error, member, timeout).to_string())),
+        Err(error) => (None, Some(request_failure(error, member, timeout).to_string())),
     };
     Ok(PongRow { from: to.to_string(), sequence: 0, rtt_ms, error })
 }
 
-pub(super) async fn round_trips(client: &Client) -> anyhow::Result<Vec<MonitoredRow>> {
+pub(super) async fn round_trips(client: &Client) -> Result<Vec<MonitoredRow>, ApiError> {
     Ok(client
         .query(|node| node.view().monitored().map(|watched| MonitoredRow::from(&watched)).collect())
         .await?)
 }
 
 /// The events that the agent remembers, oldest first.
-pub(crate) async fn history(client: &Client) -> anyhow::Result<Vec<PastRow>> {
+pub(super) async fn history(client: &Client) -> Result<Vec<PastRow>, ApiError> {
     let now = client.now().mono;
     Ok(client.history().await?.iter().map(|seen| PastRow::new(seen, now)).collect())
 }
@@ -108,13 +95,15 @@ pub(crate) async fn history(client: &Client) -> anyhow::Result<Vec<PastRow>> {
 pub(super) async fn revocations(
     client: &Client,
     import: Option<&str>,
-) -> anyhow::Result<RevocationsRow> {
+) -> Result<RevocationsRow, ApiError> {
     if let Some(text) = import {
-        let list = lists_from_pem(text)
-            .and_then(|mut lists| lists.pop())
-            .context("not a revocation list")?;
+        let list = lists_from_pem(text).and_then(|mut lists| lists.pop()).ok_or_else(|| {
+            ApiError::bad_request(
+                "not a revocation list: export one with `ifrit ca revocations --out FILE`",
+            )
+        })?;
         client.set_revocations(list).await.map_err(|error| match error {
-            ClientError::Refused(Refused::WrongRevocations) => bad_input(
+            ClientError::Refused(Refused::WrongRevocations) => ApiError::bad_request(
                 "this network's CA has not signed that list: it belongs to another network",
             ),
             error => error.into(),
@@ -124,18 +113,22 @@ pub(super) async fn revocations(
     Ok(RevocationsRow::new(list.sequence(), list.entries()))
 }
 
-pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::Result<AboutRow> {
+pub(super) async fn about(client: &Client, settings: &AgentSettings) -> Result<AboutRow, ApiError> {
     let now = client.now();
     let network = client.query(|node| node.view().root().params).await?;
     Ok(AboutRow {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         id: client.id().to_string(),
         network: network.id.to_string(),
-        dir: std::path::absolute(settings.dir())?.display().to_string(),
+        dir: std::path::absolute(settings.dir())
+            .map_err(anyhow::Error::from)?
+            .display()
+            .to_string(),
         listens: client.local_addr().to_string(),
         pid: std::process::id(),
         uptime_ms: now.mono.0 / 1_000_000,
         joined: client.query(|node| node.view().is_ready()).await?,
+        open: client.query(|node| node.view().root().is_open()).await?,
         rings: network.rings,
         patience_ms: network.patience_ms,
         warnings: client.warnings().iter().map(ToString::to_string).collect(),
@@ -144,23 +137,46 @@ pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::
     })
 }
 
-fn explain_failure(error: RequestError, member: &str, timeout: Duration) -> anyhow::Error {
-    match error {
+/// Describes the failure of a request to `member`.
+pub(super) fn request_failure(error: RequestError, member: &str, timeout: Duration) -> ApiError {
+    let (status, message) = match &error {
         RequestError::TooLarge { limit } => {
-            bad_input(format!("the text is too long: at most {limit} bytes"))
+            (StatusCode::PAYLOAD_TOO_LARGE, format!("the body is too long: at most {limit} bytes"))
         }
-        RequestError::UnknownMember => unknown(member),
-        RequestError::Timeout => anyhow::anyhow!(
-            "no reply from {member} within {}: `ifrit explain` shows its state",
-            humantime::format_duration(timeout)
+        RequestError::UnknownMember => return unknown(member),
+        RequestError::Timeout => (
+            StatusCode::GATEWAY_TIMEOUT,
+            format!(
+                "no reply from {member} within {}: `ifrit explain` shows its state",
+                humantime::format_duration(timeout)
+            ),
         ),
-        RequestError::Unreachable => {
-            anyhow::anyhow!("cannot reach {member}: `ifrit explain` shows its state and addresses")
-        }
-        RequestError::Refused => anyhow::anyhow!(
-            "{member} refused the request: it does not see this agent as live, or gets too many requests from it"
+        RequestError::Unreachable => (
+            StatusCode::BAD_GATEWAY,
+            format!("cannot reach {member}: `ifrit explain` shows its state and addresses"),
         ),
-        other => anyhow::anyhow!("{member}: {other}"),
+        RequestError::Refused => (
+            StatusCode::BAD_GATEWAY,
+            format!(
+                "{member} refused the request: it does not see this agent as live, or gets too many requests from it"
+            ),
+        ),
+        RequestError::Remote(failure) if failure.code == CODE_NO_HANDLER => (
+            StatusCode::BAD_GATEWAY,
+            format!(
+                "{member} has no application to handle requests: if it is an agent, start it with --app URL"
+            ),
+        ),
+        other => (StatusCode::BAD_GATEWAY, format!("{member}: {other}")),
+    };
+    // The library's own codes, from `CODE_NO_HANDLER` up, are described in the message.
+    let code = match &error {
+        RequestError::Remote(failure) => Some(failure.code).filter(|code| *code < CODE_NO_HANDLER),
+        _ => None,
+    };
+    ApiError {
+        status,
+        body: ErrorBody { error: message, may_have_run: Some(error.may_have_run()), code },
     }
 }
 
@@ -176,12 +192,12 @@ fn revoked(view: &View<'_>) -> Vec<MemberView> {
 /// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced
 /// may have had the same name, so live ones come first. A declared name proves nothing, so only
 /// one live member may have it. It never matches if another member's certificate has that name.
-async fn resolve(client: &Client, text: &str) -> anyhow::Result<MemberId> {
+pub(super) async fn resolve(client: &Client, text: &str) -> Result<MemberId, ApiError> {
     find(client, text, None).await
 }
 
 /// `last` is meant only if no other member has the name.
-async fn find(client: &Client, text: &str, last: Option<MemberId>) -> anyhow::Result<MemberId> {
+async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<MemberId, ApiError> {
     if let Ok(id) = text.parse() {
         return Ok(id);
     }
@@ -189,8 +205,11 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> anyhow::Re
     let look = move |node: &Node| {
         let mut found = Found::default();
         let view = node.view();
+        // Otherwise a member whose id happens to start with the name would receive its requests.
+        let is_attested = view.is_name_attested(&name);
         for member in view.members().chain(revoked(&view)) {
-            let begins = prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
+            let begins =
+                !is_attested && prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
             let has_name = || Member::new(member.clone(), &view).name.as_deref() == Some(&*name);
             if begins || has_name() {
                 found.add(&member, begins, last == Some(member.id));
@@ -235,16 +254,16 @@ impl Found {
     }
 }
 
-async fn resolve_other(client: &Client, text: &str) -> anyhow::Result<MemberId> {
-    match find(client, text, Some(client.id())).await? {
-        id if id == client.id() => {
-            Err(bad_input(format!("{text} is this agent: choose another member")))
-        }
-        id => Ok(id),
+/// Like [`resolve`], but prefers other members to this agent.
+pub(super) async fn resolve_peer(agent: &Running, text: &str) -> Result<MemberId, ApiError> {
+    if let Ok(id) = text.parse() {
+        return Ok(id);
     }
+    let _scan = agent.scan.lock().await;
+    find(&agent.client, text, Some(agent.client.id())).await
 }
 
-fn pick(text: &str, found: &[MemberId]) -> anyhow::Result<MemberId> {
+fn pick(text: &str, found: &[MemberId]) -> Result<MemberId, ApiError> {
     match found {
         [] => Err(unknown(text)),
         [one] => Ok(*one),
@@ -254,7 +273,7 @@ fn pick(text: &str, found: &[MemberId]) -> anyhow::Result<MemberId> {
             if several.len() > NAMED_MAX {
                 names.push("...".to_owned());
             }
-            Err(bad_input(format!(
+            Err(ApiError::bad_request(format!(
                 "{text} fits several members, so give the id of one, or enough of its beginning:\n  {}",
                 names.join("\n  ")
             )))
@@ -262,24 +281,26 @@ fn pick(text: &str, found: &[MemberId]) -> anyhow::Result<MemberId> {
     }
 }
 
-fn unknown(text: &str) -> anyhow::Error {
-    bad_input(format!("there is no member {text}: `ifrit members` lists all that this agent knows"))
+fn unknown(text: &str) -> ApiError {
+    ApiError::not_found(format!(
+        "there is no member {text}: `ifrit members` lists all that this agent knows"
+    ))
 }
 
 /// The beginning of a member id, or all of it, without `m-`, in lower case.
 struct Prefix(String);
 
 impl Prefix {
-    fn parse(text: &str) -> anyhow::Result<Self> {
+    fn parse(text: &str) -> Result<Self, ApiError> {
         let lower = text.to_ascii_lowercase();
         let rest = lower.strip_prefix("m-").unwrap_or(&lower);
         if rest.len() < PREFIX_MIN {
-            return Err(bad_input(format!(
+            return Err(ApiError::not_found(format!(
                 "no member is called {text:?}, and it is too short for an id: give at least {PREFIX_MIN} characters"
             )));
         }
         if !rest.bytes().all(|c| c.is_ascii_lowercase() || (b'2'..=b'7').contains(&c)) {
-            return Err(bad_input(format!(
+            return Err(ApiError::not_found(format!(
                 "no member is called {text:?}, and it is not a member id, which has letters and the digits 2 to 7"
             )));
         }
@@ -294,7 +315,6 @@ impl Prefix {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::error::exit_code;
     use ifrit_core::{Mono, records::Mask};
 
     #[test]
@@ -347,13 +367,13 @@ mod tests {
             ("hélloo", "not a"),
         ] {
             let Err(error) = Prefix::parse(text) else { panic!("{text} is accepted") };
-            assert_eq!(exit_code(&error), 2);
+            assert!(error.status.is_client_error());
             assert!(error.to_string().contains(why), "{error}");
         }
         let [a, b] = [MemberId([1; 32]), MemberId([2; 32])];
-        assert_eq!(exit_code(&pick("abcd", &[]).expect_err("none")), 2);
+        assert!(pick("abcd", &[]).expect_err("none").status.is_client_error());
         assert_eq!(pick("abcd", &[a]).expect("one"), a);
         let several = pick("abcd", &[a, b]).expect_err("two");
-        assert!(exit_code(&several) == 2 && several.to_string().contains(&b.to_string()));
+        assert!(several.status.is_client_error() && several.to_string().contains(&b.to_string()));
     }
 }

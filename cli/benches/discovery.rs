@@ -1,0 +1,281 @@
+//! Service discovery beside Consul, for `tests/BENCHMARKS.md`: `cargo bench -p ifrit --bench
+//! discovery`. Requires `consul` on the `PATH`.
+//!
+//! Each system runs five agents with its LAN defaults. One is the reader; for Consul it is the only
+//! server, which spares it an RPC per query and any replication. Both get the same requests.
+#![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
+
+#[path = "../tests/common/mod.rs"]
+mod common;
+
+use common::{Ca, Process, World, dns, free_port, http, ifrit, pause, wait_for};
+use serde_json::json;
+use std::{
+    fs,
+    io::{BufRead, BufReader, Read},
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant},
+};
+
+const BACKENDS: usize = 4;
+const LOOKUP: &str = "/v1/health/service/web?passing=1";
+/// Duration of each load.
+const LOAD: Duration = Duration::from_secs(5);
+/// Concurrent clients of each load.
+const CLIENTS: usize = 4;
+
+/// A running cluster. Index 0 of `agents` is the reader.
+struct Cluster {
+    agents: Vec<Process>,
+    http: u16,
+    dns: (u16, &'static str),
+    /// Reports the health of the instance on an agent.
+    report: Box<dyn Fn(usize, bool)>,
+    /// Returns the process ids of an agent, the one that runs the protocol first.
+    pids: Box<dyn Fn(&Cluster, usize) -> Vec<String>>,
+}
+
+fn start_ifrit(world: &World) -> Cluster {
+    let dir = world.path("ca").to_str().unwrap().to_owned();
+    world.ok(&["ca", "init", "--dir", &dir, "--members", "8"]);
+    let ca = Ca { dir, port: free_port(), process: None }.serve(world);
+    let (http, dns, apis) = (free_port(), free_port(), [(); BACKENDS + 1].map(|()| free_port()));
+    let start = |n: usize| {
+        let (invite, api) = (ca.invite(world, &["--role", "web"]), apis[n].to_string());
+        let mut args =
+            vec!["--join".into(), invite, "--api".into(), api, "--supervisor=true".into()];
+        if n == 0 {
+            args.extend([format!("--consul-api={http}"), format!("--dns={dns}")]);
+        }
+        let args: Vec<_> = args.iter().map(String::as_str).collect();
+        let agent = world.agent_with(ifrit(), &n.to_string(), &args).started();
+        if n > 0 {
+            let registration = json!({ "port": 8000 + n, "check": { "ttl": "1h" } });
+            agent.api("PUT agent/services/web", &registration.to_string()).expect(200);
+        }
+        agent.process
+    };
+    let (agents, root) = ((0..=BACKENDS).map(start).collect(), world.path(""));
+    let read = move |n: usize, file: &str| {
+        fs::read_to_string(root.join(format!("{n}/{file}"))).unwrap().trim().to_owned()
+    };
+    let token = read.clone();
+    Cluster {
+        agents,
+        http,
+        dns: (dns, "web.service.ifrit"),
+        report: Box::new(move |n, is_passing| {
+            let (bearer, body) = (
+                format!("Authorization: Bearer {}", token(n, "write.token")),
+                json!({ "passing": is_passing }),
+            );
+            let path = "/v1/agent/services/web/check";
+            http::request_with_body(apis[n], "PUT", path, &[&bearer], &body.to_string())
+                .unwrap()
+                .expect(204);
+        }),
+        pids: Box::new(move |cluster, n| {
+            vec![read(n, "lock"), cluster.agents[n].child.id().to_string()]
+        }),
+    }
+}
+
+fn start_consul(world: &World) -> Cluster {
+    let (dns, seed, apis) = (free_port(), free_port(), [(); BACKENDS + 1].map(|()| free_port()));
+    let start = |n: usize| {
+        let serf = if n == 0 { seed } else { free_port() };
+        let mut config = json!({
+            "node_name": format!("n{n}"), "data_dir": world.path(&format!("consul{n}")),
+            "bind_addr": "127.0.0.1", "retry_join": [format!("127.0.0.1:{seed}")], "retry_interval": "1s",
+            "disable_update_check": true, "log_level": "warn", "performance": { "raft_multiplier": 1 },
+            "limits": { "http_max_conns_per_client": 2000 },
+            // By default, a UDP response has only three records.
+            "dns_config": { "udp_answer_limit": BACKENDS },
+            "ports": { "http": apis[n], "dns": -1, "serf_lan": serf, "serf_wan": -1, "server": free_port() },
+        });
+        if n == 0 {
+            (config["server"], config["bootstrap"], config["ports"]["dns"]) =
+                (true.into(), true.into(), dns.into());
+        } else {
+            config["service"] =
+                json!({ "name": "web", "port": 8000 + n, "check": { "ttl": "1h" } });
+        }
+        let file = world.path(&format!("consul{n}.json"));
+        fs::write(&file, config.to_string()).unwrap();
+        let mut consul = Command::new("consul");
+        consul.args(["agent", "-config-file"]).arg(file);
+        let process = Process::spawn(world, "consul", consul);
+        wait_for("Consul has a leader", || {
+            http::get(apis[n], LOOKUP).filter(|response| response.status == 200)
+        });
+        process
+    };
+    Cluster {
+        agents: (0..=BACKENDS).map(start).collect(),
+        http: apis[0],
+        dns: (dns, "web.service.consul"),
+        report: Box::new(move |n, is_passing| {
+            let path =
+                format!("/v1/agent/check/{}/service:web", if is_passing { "pass" } else { "fail" });
+            http::request(apis[n], "PUT", &path, &[]).unwrap().expect(200);
+        }),
+        pids: Box::new(|cluster, n| vec![cluster.agents[n].child.id().to_string()]),
+    }
+}
+
+impl Cluster {
+    /// Follows blocking queries until `count` instances are passing.
+    fn wait_for_count(&self, count: usize) {
+        let mut index = "0".to_owned();
+        loop {
+            let response =
+                http::get(self.http, &format!("{LOOKUP}&index={index}&wait=60s")).unwrap();
+            if response.status != 200 {
+                pause(Duration::from_millis(100));
+            } else if response.json().as_array().unwrap().len() == count {
+                return;
+            } else {
+                response.header("x-consul-index").unwrap().clone_into(&mut index);
+            }
+        }
+    }
+
+    /// Returns the milliseconds from `fault` until an open blocking query returns `count` instances.
+    fn time(&self, count: usize, fault: impl FnOnce()) -> f64 {
+        self.wait_for_count(count + 1);
+        let index =
+            http::get(self.http, LOOKUP).unwrap().header("x-consul-index").unwrap().to_owned();
+        let mut blocked = http::connect(self.http).unwrap();
+        http::send(&mut blocked, "GET", &format!("{LOOKUP}&index={index}"), &[], "");
+        pause(Duration::from_millis(300));
+        let started = Instant::now();
+        fault();
+        if http::receive(blocked).unwrap().json().as_array().unwrap().len() != count {
+            self.wait_for_count(count);
+        }
+        started.elapsed().as_secs_f64() * 1e3
+    }
+
+    fn signal(&self, pids: &[String], signal: rustix::process::Signal) {
+        for pid in pids {
+            let pid = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
+            rustix::process::kill_process(pid, signal).unwrap();
+        }
+    }
+
+    /// Returns the resident memory of an agent's processes in MB. Shared pages count in each.
+    fn memory(&self, n: usize) -> f64 {
+        let resident = |pid: &String| {
+            let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+            let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+            line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() * 1024.0 / 1e6
+        };
+        (self.pids)(self, n).iter().map(resident).sum()
+    }
+}
+
+/// Returns the operations per second that `CLIENTS` threads complete.
+fn rate(client: impl Fn(&AtomicBool) -> u64 + Sync) -> f64 {
+    let stop = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let clients = [(); CLIENTS].map(|()| scope.spawn(|| client(&stop)));
+        pause(LOAD);
+        stop.store(true, Ordering::Relaxed);
+        clients.into_iter().map(|client| client.join().unwrap()).sum::<u64>() as f64
+            / LOAD.as_secs_f64()
+    })
+}
+
+/// Repeats the lookup on one connection.
+fn http_load(port: u16, stop: &AtomicBool) -> u64 {
+    let (mut stream, mut count) = (BufReader::new(http::connect(port).unwrap()), 0);
+    let line = |stream: &mut BufReader<_>| {
+        let mut line = String::new();
+        stream.read_line(&mut line).unwrap();
+        line.trim_end().to_lowercase()
+    };
+    let skip = |stream: &mut BufReader<_>, len| {
+        std::io::copy(&mut stream.by_ref().take(len), &mut std::io::sink()).unwrap()
+    };
+    while !stop.load(Ordering::Relaxed) {
+        http::send(stream.get_mut(), "GET", LOOKUP, &["Connection: keep-alive"], "");
+        let head: Vec<_> = std::iter::repeat_with(|| line(&mut stream))
+            .take_while(|line| !line.is_empty())
+            .collect();
+        assert!(head[0].contains(" 200 "), "{head:?}");
+        match head.iter().find_map(|line| line.strip_prefix("content-length: ")) {
+            Some(len) => _ = skip(&mut stream, len.parse().unwrap()),
+            // Chunks, each followed by a line break. The last is empty.
+            None => loop {
+                let len = u64::from_str_radix(&line(&mut stream), 16).unwrap();
+                if skip(&mut stream, len + 2) == 2 {
+                    break;
+                }
+            },
+        }
+        count += 1;
+    }
+    count
+}
+
+fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
+    use rustix::process::Signal;
+    (1..=BACKENDS).for_each(|n| (cluster.report)(n, true));
+    cluster.wait_for_count(BACKENDS);
+    // Let both settle: wills are written, and Consul's anti-entropy runs.
+    pause(Duration::from_secs(15));
+    let mut rows = vec![
+        ("reader's memory, idle (MB)", cluster.memory(0)),
+        ("backend agent's memory (MB)", cluster.memory(1)),
+    ];
+    let fail = |round: usize| {
+        let n = 1 + round % BACKENDS;
+        let ms = cluster.time(BACKENDS - 1, || (cluster.report)(n, false));
+        (cluster.report)(n, true);
+        ms
+    };
+    let mut times: Vec<_> = (0..21).map(fail).collect();
+    times.sort_by(f64::total_cmp);
+    rows.extend([
+        ("failed check, median of 21 (ms)", times[10]),
+        ("failed check, maximum (ms)", times[20]),
+    ]);
+    cluster.wait_for_count(BACKENDS);
+    let (port, (dns_port, name)) = (cluster.http, cluster.dns);
+    rows.push(("HTTP lookups per second", rate(|stop| http_load(port, stop))));
+    rows.push(("DNS SRV lookups per second", rate(|stop| dns::flood(dns_port, name, 4, stop))));
+    rows.push(("reader's memory, after the loads (MB)", cluster.memory(0)));
+    let pids = |n| (cluster.pids)(cluster, n);
+    let [killed, dead] = [pids(1), pids(2)];
+    rows.push((
+        "killed agent (ms)",
+        cluster.time(BACKENDS - 1, || cluster.signal(&killed[..1], Signal::KILL)),
+    ));
+    // Like a dead host, a stopped process sends nothing, not even a reset.
+    rows.push((
+        "dead host (ms)",
+        cluster.time(BACKENDS - 2, || cluster.signal(&dead, Signal::STOP)),
+    ));
+    cluster.signal(&dead, Signal::KILL);
+    rows
+}
+
+fn main() {
+    let version = Command::new("consul").arg("version").output();
+    let version = version
+        .expect("consul must be on the PATH: `micromamba create -c conda-forge consul`")
+        .stdout;
+    let version = String::from_utf8_lossy(&version).lines().next().unwrap().to_owned();
+    let [ours, theirs] = [start_ifrit, start_consul].map(|start| {
+        let world = World::new();
+        eprintln!("measuring, for about a minute");
+        measure(&start(&world))
+    });
+    println!("| | Ifrit | {version} |\n|---|---|---|");
+    for ((name, ours), (_, theirs)) in ours.iter().zip(theirs) {
+        let digits = usize::from(*ours < 100.0 && theirs < 1_000.0);
+        println!("| {name} | {ours:.digits$} | {theirs:.digits$} |");
+    }
+}

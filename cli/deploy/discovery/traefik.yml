@@ -1,0 +1,13 @@
+entryPoints:
+  web:
+    address: ":8000"
+providers:
+  providersThrottleDuration: 10ms # the default delays a failover by up to 2 s
+  consulCatalog:
+    endpoint:
+      address: 127.0.0.1:8500
+    watch: true
+    refreshInterval: 1s # the delay before a retry
+    defaultRule: Host(`{{ .Name }}.localhost`)
+global:
+  checkNewVersion: false

@@ -1,0 +1,143 @@
+//! Posts incoming requests and broadcasts to the application.
+
+use crate::{
+    http::client,
+    settings::values::{HttpUrl, port_of},
+};
+use anyhow::Context as _;
+use axum::http::{
+    HeaderName, Request, StatusCode,
+    header::{CONTENT_TYPE, HOST},
+};
+use http_body_util::Full;
+use ifrit_node::limits::{HANDLER_TIMEOUT, LogThrottle, REQUEST_MAX};
+use ifrit_tokio::{Broadcast, Bytes, Context, Failure, Grant, Handlers, MemberId, WeakClient};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
+
+/// Delay before connecting again to deliver a broadcast.
+const RETRY: Duration = Duration::from_millis(250);
+
+type Headers = Vec<(&'static str, String)>;
+
+/// Returns handlers that forward to the application at `url`.
+pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
+    let app = Arc::new(App { url: url.clone(), log: Mutex::default() });
+    let shared = app.clone();
+    Handlers::new()
+        .on_request(move |context, body| shared.clone().request(context, body))
+        .on_broadcast(move |client, broadcast| app.clone().broadcast(client, broadcast))
+}
+
+struct App {
+    url: HttpUrl,
+    log: Mutex<LogThrottle>,
+}
+
+impl App {
+    async fn request(self: Arc<Self>, context: Context, body: Bytes) -> Result<Bytes, Failure> {
+        let headers = sender("request", context.from, &context.grant);
+        let failure = |error, text| {
+            self.warn("request", &error);
+            // The details describe this host, so they stay in its log.
+            Failure::new(StatusCode::BAD_GATEWAY.as_u16().into(), text)
+        };
+        let stream = self
+            .connect()
+            .await
+            .map_err(|error| failure(error, "the agent cannot connect to its application"))?;
+        match self.post(stream, headers, body).await {
+            Ok((status, body)) if status.is_success() => Ok(body),
+            Ok((status, body)) => {
+                Err(Failure::new(status.as_u16().into(), String::from_utf8_lossy(&body)))
+            }
+            Err(error) => {
+                Err(failure(error, "the agent got no valid response from its application"))
+            }
+        }
+    }
+
+    /// Delivers a broadcast at most once. While the application is not listening, broadcasts queue
+    /// up to the agent's limit, and it is then told how many it has missed.
+    async fn broadcast(self: Arc<Self>, client: WeakClient, broadcast: Broadcast) {
+        let missed =
+            |count: u64| vec![("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
+        let (headers, body) = match broadcast {
+            Broadcast::Message { author, run, sequence, body, .. } => {
+                let Ok(client) = client.upgrade() else { return };
+                let Ok(grant) = client.query(move |node| node.view().grant(&author)).await else {
+                    return;
+                };
+                let position =
+                    [("ifrit-run", run.to_string()), ("ifrit-sequence", sequence.to_string())];
+                ([&sender("broadcast", author, &grant)[..], &position].concat(), body)
+            }
+            Broadcast::Missed { author, from, to, .. } => (
+                [missed(to.saturating_sub(from)), vec![("ifrit-from", author.to_string())]]
+                    .concat(),
+                Bytes::new(),
+            ),
+            Broadcast::Lagged { missed: count } => (missed(count), Bytes::new()),
+            other => return self.warn("broadcast", &anyhow::anyhow!("{other:?}")),
+        };
+        let stream = loop {
+            match self.connect().await {
+                Ok(stream) => break stream,
+                Err(error) => self.warn("broadcast", &error),
+            }
+            sleep(RETRY).await;
+        };
+        match timeout(HANDLER_TIMEOUT, self.post(stream, headers, body)).await {
+            Ok(Ok((status, _))) if status.is_success() => {}
+            Ok(Ok((status, _))) => self.warn("broadcast", &anyhow::anyhow!("{status}")),
+            Ok(Err(error)) => self.warn("broadcast", &error),
+            Err(elapsed) => self.warn("broadcast", &elapsed.into()),
+        }
+    }
+
+    async fn connect(&self) -> anyhow::Result<TcpStream> {
+        let (host, port) = self.url.0.host().zip(port_of(&self.url.0)).context("invalid URL")?;
+        let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+
+    async fn post(
+        &self,
+        stream: TcpStream,
+        headers: Headers,
+        body: Bytes,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
+        let query = self.url.0.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let mut request = Request::post(format!("{}{query}", self.url.0.path()))
+            .header(HOST, self.url.0.authority().context("invalid URL")?.as_str())
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header("content-length", body.len());
+        for (name, value) in headers {
+            request = request.header(HeaderName::from_static(name), value);
+        }
+        let (head, body) = client::send(stream, request.body(Full::new(body))?).await?.into_parts();
+        Ok((head.status, client::read(body, REQUEST_MAX).await?))
+    }
+
+    fn warn(&self, kind: &str, error: &anyhow::Error) {
+        let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(suppressed) = log.check(Instant::now()) {
+            tracing::warn!(suppressed, "failed to deliver a {kind} to {}: {error:#}", self.url);
+        }
+    }
+}
+
+/// Returns the headers that identify a sender. All of them come from its certificate.
+fn sender(kind: &str, id: MemberId, grant: &Grant) -> Headers {
+    let roles = Vec::from_iter(grant.roles.iter().map(String::as_str)).join(",");
+    let headers =
+        [("ifrit-kind", kind.to_owned()), ("ifrit-from", id.to_string()), ("ifrit-roles", roles)];
+    headers.into_iter().chain(grant.name.clone().map(|name| ("ifrit-name", name))).collect()
+}

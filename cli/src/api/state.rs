@@ -1,0 +1,69 @@
+//! The state that request handlers share.
+
+use super::{catalog::Snapshots, event_log::EventLog};
+use crate::{
+    agent::registry::Registry,
+    http::{ApiError, server::Connection},
+    settings::agent::AgentSettings,
+};
+use axum::{extract::FromRequestParts, http::request::Parts};
+use ifrit_tokio::Client;
+use std::{
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
+
+/// The state of all servers. They listen before the member has started.
+#[derive(Clone)]
+pub(crate) struct Shared {
+    pub(crate) catalog: Snapshots,
+    pub(crate) running: Arc<OnceLock<Arc<Running>>>,
+}
+
+/// The parts of an agent whose member has started.
+pub(crate) struct Running {
+    pub(crate) client: Client,
+    /// The name in the member's certificate, or else its id.
+    pub(crate) node_name: String,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) events: EventLog,
+    pub(crate) settings: watch::Receiver<AgentSettings>,
+    pub(crate) leave: mpsc::Sender<LeaveRequest>,
+    /// The URL of the web page, with its token.
+    pub(crate) page: Option<String>,
+    /// Held while an API call scans the view, so that the protocol loop has at most one queued.
+    pub(crate) scan: Mutex<()>,
+}
+
+/// A client asks the agent to leave the network.
+pub(crate) struct LeaveRequest {
+    /// Takes the result.
+    pub(crate) done: oneshot::Sender<Result<(), String>>,
+    /// Closes once the result has been sent.
+    pub(crate) connection: Connection,
+}
+
+/// Extracts the running agent, or responds with 503.
+pub(crate) struct Agent(Arc<Running>);
+
+impl Deref for Agent {
+    type Target = Running;
+
+    fn deref(&self) -> &Running {
+        &self.0
+    }
+}
+
+impl FromRequestParts<Shared> for Agent {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(_: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
+        shared
+            .running
+            .get()
+            .cloned()
+            .map(Self)
+            .ok_or_else(|| ApiError::unavailable("the agent is starting"))
+    }
+}

@@ -1,0 +1,109 @@
+//! The agent itself.
+
+use crate::{
+    api::{
+        metrics::sample,
+        model::{AboutRow, MonitoredRow, PageRow},
+        queries,
+        state::{Agent, LeaveRequest},
+    },
+    http::{
+        ApiError,
+        extract::{NoParams, Payload, Segment},
+        server::Connection,
+    },
+};
+use axum::{
+    Extension, Json,
+    http::{StatusCode, header::CONNECTION},
+    response::IntoResponse,
+};
+use ifrit_node::MetricValue;
+use std::collections::BTreeMap;
+use tokio::sync::oneshot;
+use utoipa::ToSchema;
+
+/// Describe this agent: its id, settings and recent log.
+#[utoipa::path(get, path = "/v1/agent", responses((status = 200, body = AboutRow)))]
+pub(super) async fn about(agent: Agent, _: NoParams) -> Result<Json<AboutRow>, ApiError> {
+    let settings = agent.settings.borrow().clone();
+    queries::about(&agent.client, &settings).await.map(Json)
+}
+
+/// One value of a metric.
+#[derive(ToSchema)]
+#[schema(as = MetricValue)]
+#[expect(dead_code, reason = "describes the JSON of `MetricValue`")]
+struct MetricSchema {
+    name: String,
+    labels: Option<BTreeMap<String, String>>,
+    value: f64,
+}
+
+/// List the current metrics.
+#[utoipa::path(get, path = "/v1/agent/metrics", responses((status = 200, body = Vec<MetricSchema>)))]
+pub(super) async fn metrics(agent: Agent, _: NoParams) -> Result<Json<Vec<MetricValue>>, ApiError> {
+    let _scan = agent.scan.lock().await;
+    Ok(Json(sample(&agent.client).await?.values()))
+}
+
+/// List the round-trip times to the members that this agent monitors.
+#[utoipa::path(get, path = "/v1/agent/round-trips", responses((status = 200, body = Vec<MonitoredRow>)))]
+pub(super) async fn round_trips(
+    agent: Agent,
+    _: NoParams,
+) -> Result<Json<Vec<MonitoredRow>>, ApiError> {
+    let _scan = agent.scan.lock().await;
+    queries::round_trips(&agent.client).await.map(Json)
+}
+
+/// Get the URL of the agent's web page.
+#[utoipa::path(get, path = "/v1/agent/web", responses((status = 200, body = PageRow)))]
+pub(super) async fn page(agent: Agent, _: NoParams) -> Result<Json<PageRow>, ApiError> {
+    let no_page = || ApiError::not_found("this agent has no page: start it with --web 8391");
+    Ok(Json(PageRow { url: agent.page.clone().ok_or_else(no_page)? }))
+}
+
+/// Set a tag to the body, one printable word.
+///
+/// It lasts until the agent restarts, or reloads a changed name or tags from its settings.
+#[utoipa::path(put, path = "/v1/agent/tags/{key}", params(("key" = String, Path)),
+    request_body(content = String, content_type = "text/plain"), responses((status = 204)))]
+pub(super) async fn set_tag(
+    agent: Agent,
+    _: NoParams,
+    Segment(key): Segment,
+    Payload(value): Payload,
+) -> Result<StatusCode, ApiError> {
+    let value =
+        str::from_utf8(&value).map_err(|_| ApiError::bad_request("a tag's value must be UTF-8"))?;
+    agent.client.set_tag(key, value).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Remove a tag, if it is set.
+#[utoipa::path(delete, path = "/v1/agent/tags/{key}", params(("key" = String, Path)), responses((status = 204)))]
+pub(super) async fn remove_tag(
+    agent: Agent,
+    _: NoParams,
+    Segment(key): Segment,
+) -> Result<StatusCode, ApiError> {
+    agent.client.remove_tag(key).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Leave the network and stop the agent. Responds once the member has left.
+#[utoipa::path(post, path = "/v1/agent/leave", responses((status = 204)))]
+pub(super) async fn leave(
+    agent: Agent,
+    _: NoParams,
+    Extension(connection): Extension<Connection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let (done, outcome) = oneshot::channel();
+    let sent = agent.leave.try_send(LeaveRequest { done, connection });
+    sent.map_err(|_| ApiError::unavailable("the agent is already stopping"))?;
+    let outcome =
+        outcome.await.unwrap_or_else(|_| Err("the agent stopped before it had left".into()));
+    outcome.map_err(ApiError::unavailable)?;
+    Ok((StatusCode::NO_CONTENT, [(CONNECTION, "close")]))
+}

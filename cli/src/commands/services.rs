@@ -1,0 +1,118 @@
+//! `ifrit services` and `ifrit maintenance`.
+
+use super::args::RunningAgent;
+use crate::{
+    agent::registry::{Applied, LocalService},
+    api::{
+        client::escape,
+        model::{
+            AboutRow, InstanceRow,
+            text::{node, style_of},
+        },
+    },
+    output::{Out, format_ms, sanitise, table, warn},
+};
+use anstyle::Style;
+use axum::http::Method;
+use clap::{Args, builder::NonEmptyStringValueParser};
+use ifrit_tokio::Health;
+use serde_json::json;
+use std::time::Duration;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ifrit services --dir node1
+  ifrit services --dir node1 web --passing --json | jq -r .addr
+
+Health: `passing`; `critical` (its check fails); `maintenance`; `down` (its member is). Only members whose \
+certificate has a role with the same name as the service are listed. The result of a check is shown only by its own agent.")]
+pub(crate) struct ServicesArgs {
+    #[command(flatten)]
+    pub(crate) agent: RunningAgent,
+    /// Print only this service.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) service: Option<String>,
+    /// Print only the instances that should receive traffic.
+    #[arg(long)]
+    pub(crate) passing: bool,
+}
+
+/// Returns the path that lists the instances of `service`, or of all services.
+pub(super) fn lookup_path(service: Option<&str>, only_passing: bool) -> String {
+    let name = service.map(|name| format!("/{}", escape(name))).unwrap_or_default();
+    format!("/v1/services{name}?all={}", !only_passing)
+}
+
+pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
+    let api = args.agent.api();
+    let mut rows: Vec<InstanceRow> = api.get(&lookup_path(args.service.as_deref(), false))?;
+    let total = rows.len();
+    rows.retain(|row| !args.passing || row.health == Health::Passing);
+    let (about, own): (AboutRow, Vec<LocalService>) =
+        (api.get("/v1/agent")?, api.get("/v1/agent/services")?);
+    if about.open {
+        warn("this is an open network: any member can offer any service");
+    }
+    let line = |row: &InstanceRow| {
+        let local = own.iter().find(|local| row.member == about.id && local.name == row.service);
+        let cells = [
+            row.service.clone(),
+            format!("{}{}", node(&row.node), if local.is_some() { " (this agent)" } else { "" }),
+            row.addr.to_string(),
+            row.health.to_string(),
+            Vec::from_iter(row.tags.iter().map(String::as_str)).join(" "),
+            local.map(|local| sanitise(&local.output)).unwrap_or_default(),
+        ];
+        (
+            cells,
+            if row.health == Health::Passing {
+                Style::new()
+            } else {
+                style_of(row.health.as_str())
+            },
+        )
+    };
+    out.rows(&rows, || {
+        let table =
+            table(["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"], rows.iter().map(line));
+        let passing = rows.iter().filter(|row| row.health == Health::Passing).count();
+        format!("{table}\n\n{passing} of {total} instances passing")
+    })
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ifrit maintenance --dir node1 web on      stop sending traffic to node1's instance of web
+  ifrit maintenance --dir node1 web off
+
+Maintenance mode overrides the health check, and survives restarts.")]
+pub(crate) struct MaintenanceArgs {
+    #[command(flatten)]
+    pub(crate) agent: RunningAgent,
+    /// A service of this agent.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) service: String,
+    /// Whether the service is in maintenance.
+    #[arg(value_parser = ["on", "off"])]
+    pub(crate) mode: String,
+}
+
+pub(crate) fn maintenance(args: &MaintenanceArgs, out: Out) -> anyhow::Result<()> {
+    let (service, is_on) = (&args.service, args.mode == "on");
+    let path = format!("/v1/agent/services/{}/maintenance", escape(service));
+    let body = json!({ "enabled": is_on }).to_string();
+    let applied: Applied =
+        args.agent.api().send(Method::PUT, &path, body, Duration::ZERO)?.json()?;
+    if !applied.persisted {
+        warn("the agent could not save this change, so a restart will undo it: see its log");
+    }
+    if !is_on && applied.delay_ms > 0 {
+        warn(format_args!(
+            "the agent has made many changes, so this one is published in {}",
+            format_ms(applied.delay_ms)
+        ));
+    }
+    out.print(&applied, format!("{service} is {} maintenance", if is_on { "in" } else { "out of" }))
+}

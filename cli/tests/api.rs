@@ -1,0 +1,319 @@
+//! Tests of the HTTP API, with correct and misbehaving clients.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
+
+use crate::common::{
+    Agent, Ca, Process, World, free_port,
+    http::{self, App, request, request_with_body},
+    wait_for,
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::{BufRead, BufReader, Read, Write},
+    os::unix::fs::MetadataExt,
+};
+
+/// Starts a lone agent that may offer any service.
+fn agent(world: &World, args: &[&str]) -> Agent {
+    let (ca, dir) = (Ca::init(world, "ca"), world.path("node"));
+    world.ok(&["ca", "issue", "--dir", &ca.dir, "--out", dir.to_str().unwrap(), "--role", "*"]);
+    let agent = world.agent("node", args).started();
+    agent.wait_for_ports("web", &[]);
+    agent
+}
+
+pub(crate) fn bearer(agent: &Agent, file: &str) -> String {
+    format!("Authorization: Bearer {}", fs::read_to_string(agent.dir.join(file)).unwrap().trim())
+}
+
+#[test]
+fn bad_input_gets_a_json_error_and_changes_nothing() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    let state = || {
+        ["GET agent/services", "GET services?all=true", "GET values"]
+            .map(|call| agent.api(call, "").body)
+    };
+    agent.wait_for_ports("web", &[80]);
+    let (before, large) = (state(), "x".repeat(1024 * 1024 + 1));
+    let web = "PUT agent/services/web";
+    for (call, body, status, part) in [
+        ("GET nothing", "", 404, "openapi.json"),
+        ("DELETE members", "", 405, "DELETE"),
+        ("GET members?stat=live", "", 400, "expected one of `state`"),
+        ("GET members?state=dead", "", 400, "`down`"),
+        ("GET members/%ff", "", 400, "UTF-8"),
+        ("GET members/nobody", "", 404, "there is no member"),
+        ("GET services/Web", "", 400, "invalid service name"),
+        ("GET services?wait=5", "", 400, "wait: expected a duration"),
+        ("GET services?wait=18446744073709551615s1000ms", "", 400, "wait: expected a duration"),
+        ("GET prometheus/targets?service=WEB", "", 400, "invalid service name"),
+        ("POST agent/leave?dry_run=true", "", 400, "no parameters"),
+        (web, r#"{"port":81,"check":["/health"]}"#, 400, "check: "),
+        (web, "", 400, "not JSON"),
+        (web, "[81]", 400, "JSON object"),
+        (web, r#"{"port":70000}"#, 400, "port: "),
+        (web, r#"{"port":0}"#, 400, "invalid port"),
+        (web, r#"{"port":81,"tag":[]}"#, 400, "unknown field `tag`"),
+        (web, r#"{"port":81,"tags":["a=b"]}"#, 403, "--role routes"),
+        (web, r#"{"port":81,"check":{}}"#, 400, "exactly one of"),
+        (web, r#"{"port":81,"check":{"ttl":"0s"}}"#, 400, "between"),
+        (web, r#"{"port":81,"check":{"args":["id"]}}"#, 400, "unknown field"),
+        (web, r#"{"port":81,"check":{"http":"http://169.254.169.254/"}}"#, 400, "loopback"),
+        (web, r#"{"port":81,"check":{"http":"http://example.org/"}}"#, 400, "check.http"),
+        (web, r#"{"port":81,"check":{"tcp":"192.0.2.1:22"}}"#, 400, "loopback"),
+        ("PUT agent/services/web/check", r#"{"passing":false}"#, 409, "no TTL check"),
+        ("PUT agent/services/db/maintenance", r#"{"enabled":true}"#, 404, "no service"),
+        ("DELETE agent/services/db", "", 404, "no service"),
+        ("PUT agent/values/ifrit/service/web", "{}", 400, "reserved"),
+        ("PUT agent/values/a", &large[..20_000], 413, "at most"),
+        ("PUT agent/tags/Bad", "x", 400, "Bad"),
+        ("POST broadcast", &large[..70_000], 413, "exceeds"),
+        ("POST sign", &large, 413, "too long"),
+        ("POST verify?member=x&signature=00", "", 400, "member"),
+    ] {
+        agent.api(call, body).expect_error(status, part);
+    }
+    let mut garbage = agent.connect();
+    garbage.write_all(b"{\"request\":\"members\"}\n").unwrap();
+    http::receive(garbage).unwrap().expect(400);
+    let mut endless = agent.connect();
+    while endless.write_all(&[b'x'; 64 * 1024]).is_ok() {}
+    assert_eq!(state(), before);
+}
+
+#[test]
+fn tcp_requires_a_token_a_known_host_and_the_same_origin() {
+    let (world, port, consul) = (World::new(), free_port(), free_port());
+    let (api, everywhere) = (port.to_string(), format!("0.0.0.0:{consul}"));
+    let agent = agent(
+        &world,
+        &[
+            "--api",
+            &api,
+            "--consul-api",
+            &everywhere,
+            "--allowed-host",
+            "agent.example",
+            "--app",
+            "http://127.0.0.1:1/?key=hunter2",
+        ],
+    );
+    let [read, write] = ["read.token", "write.token"].map(|file| bearer(&agent, file));
+    assert_eq!(fs::metadata(agent.dir.join("write.token")).unwrap().mode() & 0o777, 0o600);
+    let document = agent.api("GET openapi.json", "").json();
+    let paths = document["paths"].as_object().unwrap();
+    assert!(paths.len() > 20);
+    for (path, operations) in paths {
+        for method in operations.as_object().unwrap().keys().map(|method| method.to_uppercase()) {
+            let (url, wrong) = (path.replace(['{', '}'], ""), "Authorization: Bearer ");
+            request(port, &method, &url, &[]).unwrap().expect_error(401, "token");
+            request(port, &method, &url, &[wrong]).unwrap().expect_error(401, "token");
+            if method != "GET" && path != "/v1/verify" {
+                request(port, &method, &url, &[&read]).unwrap().expect_error(403, "read-only");
+            }
+        }
+    }
+    let get = |headers: &[&str]| {
+        request(port, "GET", "/v1/agent", &[&[&*read], headers].concat()).unwrap()
+    };
+    let about = get(&["Host: agent.example:1"]).expect(200).body;
+    assert!(!about.contains(write.rsplit(' ').next().unwrap()) && !about.contains("hunter2"));
+    get(&["Host: evil.example"]).expect_error(421, "allowed_host");
+    get(&["Origin: http://localhost:1"]).expect_error(403, "cross-origin");
+    get(&["Origin: null"]).expect_error(403, "cross-origin");
+    request_with_body(port, "PUT", "/v1/agent/tags/zone", &[&write], "eu").unwrap().expect(204);
+
+    let services =
+        |headers: &[&str]| request(consul, "GET", "/v1/catalog/services", headers).unwrap();
+    services(&[]).expect_error(403, "token");
+    services(&[&read.replace("Authorization: Bearer", "X-Consul-Token:")]).expect(200);
+}
+
+#[test]
+fn control_socket_has_the_configured_group_and_mode() {
+    let world = World::new();
+    // Root may choose any group, and other users only their own.
+    let own = fs::metadata(world.path("")).unwrap();
+    let group = if own.uid() == 0 { 1 } else { own.gid() };
+    let mut agent = agent(&world, &["--control-socket-group", &group.to_string()]);
+    let socket = || fs::metadata(world.path("node/control.sock")).unwrap();
+    assert_eq!((socket().gid(), socket().mode() & 0o777), (group, 0o660));
+    agent.process.kill();
+    let mut agent = world.agent("node", &["--control-socket-mode", "0666"]).started();
+    assert_eq!(socket().mode() & 0o777, 0o666);
+    fs::write(world.path("precious"), "").unwrap();
+    for (path, problem) in [("node/control.sock", "in use"), ("precious", "not a socket")] {
+        let mut other =
+            world.agent("other", &["--control-socket", world.path(path).to_str().unwrap()]);
+        other.process.expect_failure(2, &[problem]);
+    }
+    agent.process.kill();
+    world
+        .agent("node", &["--control-socket-group", "no-such"])
+        .process
+        .expect_failure(2, &["no group"]);
+}
+
+#[test]
+fn idle_connections_are_evicted_and_a_stalled_body_times_out() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    crate::services::raise_file_limit();
+    let mut events = agent.connect();
+    http::send(&mut events, "GET", "/v1/events", &[], "");
+    let mut events = BufReader::new(events).lines().map(Result::unwrap);
+    assert!(events.any(|line| line.contains("watching")));
+    let mut stalled = agent.connect();
+    http::send(&mut stalled, "POST", "/v1/sign", &["Content-Length: 9"], "part");
+    // Once this has a response, the agent has read the request above.
+    agent.api("GET agent", "").expect(200);
+    let idle: Vec<_> = (0..2_100).map(|_| agent.connect()).collect();
+    assert_eq!(agent.query(&world, "members", &[]).len(), 1);
+    idle[0].set_nonblocking(true).unwrap();
+    wait_for("the oldest idle connection is closed", || (&idle[0]).read(&mut [0]).ok());
+    http::receive(stalled).unwrap().expect_error(408, "did not arrive");
+    agent.api("PUT agent/values/a", "").expect(200);
+    assert!(events.any(|line| line.contains("values-changed")), "the stream was evicted");
+}
+
+#[test]
+fn events_can_be_resumed_and_report_gaps() {
+    let world = World::new();
+    let agent = agent(&world, &["--events", "4"]);
+    let subscribe = |last: Option<&str>| {
+        let (mut stream, header) = (agent.connect(), last.map(|id| format!("Last-Event-ID: {id}")));
+        http::send(&mut stream, "GET", "/v1/events", header.as_deref().as_slice(), "");
+        let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+        move || {
+            let mut id = String::new();
+            let data = lines.find_map(|line| {
+                id.extend(line.strip_prefix("id: "));
+                serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok()
+            });
+            (data.unwrap()["event"].as_str().unwrap().to_owned(), id)
+        }
+    };
+    let mut live = subscribe(None);
+    let (kind, start) = live();
+    assert_eq!(kind, "watching");
+    let mut change = |n: u32| {
+        agent.api("PUT agent/values/n", &n.to_string()).expect(200);
+        live()
+    };
+    let first = change(0);
+    assert_eq!(first.0, "values-changed");
+    let mut resumed = subscribe(Some(&start));
+    assert_eq!([resumed(), resumed()], [("watching".into(), start.clone()), first]);
+    let last = (1..8).map(change).last().unwrap();
+    for id in [&*start, "from-another-run"] {
+        let mut late = subscribe(Some(id));
+        let events: Vec<_> = (0..6).map(|_| late()).collect();
+        assert_eq!((&*events[1].0, &events[5]), ("lagged", &last));
+    }
+}
+
+#[test]
+fn tags_values_and_signatures_reach_other_members() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let (a, b) = (ca.admit(&world, "a", &["--role", "db"]), ca.admit(&world, "b", &[]));
+    let eventually = |call: &str, is_expected: &dyn Fn(&Value) -> bool| {
+        wait_for(call, || is_expected(&b.api(call, "").json()).then_some(()));
+    };
+    a.api("PUT agent/tags/zone", "eu").expect(204);
+    a.api("PUT agent/values/job/42?ttl=1h", "running").expect(200);
+    eventually("GET members?tag=zone%3Deu&role=db&state=live", &|rows| {
+        rows[0]["id"] == *a.id && rows[1].is_null()
+    });
+    let row = json!([{ "member": a.id, "key": "job/42", "text": "running" }]);
+    eventually("GET values?prefix=job/", &|rows| *rows == row);
+    a.api("DELETE agent/tags/zone", "").expect(204);
+    a.api("DELETE agent/values/job/42", "").expect(200);
+    for call in ["GET members?tag=zone", "GET values"] {
+        eventually(call, &|rows| *rows == json!([]));
+    }
+    let signature = a.api("POST sign", "contract").json()["signature"].as_str().unwrap().to_owned();
+    let unknown = format!("m-{}", "a".repeat(52));
+    for (signer, body, verdict) in [
+        (&a.id, "contract", "valid"),
+        (&a.id, "other", "invalid"),
+        (&b.id, "contract", "invalid"),
+        (&unknown, "", "unknown"),
+    ] {
+        let call = format!("POST verify?member={signer}&signature={signature}");
+        assert_eq!(b.api(&call, body).json()["verdict"], verdict);
+    }
+}
+
+#[test]
+fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
+    let (world, port) = (World::new(), free_port());
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let grant = ["--name", "a-1", "--role", "db", "--role", "admin"];
+    let a = ca.admit_with(&world, "a", &grant, &["--name", "declared"]);
+    let b =
+        ca.admit_with(&world, "b", &[], &["--app", &format!("http://127.0.0.1:{port}/inbox?k=1")]);
+    a.wait_for_live(&world, 2);
+    b.wait_for_live(&world, 2);
+    let error = b.api("POST members/a-1/request", "hello").expect_error(502, "--app");
+    assert_eq!(error["may_have_run"], false);
+    let to_b = format!("POST members/{}/request", b.id);
+    a.api(&to_b, "hello").expect_error(502, "cannot connect to its application");
+
+    // Broadcasts wait until the application listens.
+    for body in ["one", "two"] {
+        a.api("POST broadcast", body).expect(200);
+    }
+    let app = App::start_at(port);
+    wait_for("both broadcasts arrive", || (app.received().len() == 2).then_some(()));
+    let response = a.api(&to_b, "hello").expect(200);
+    assert_eq!((&*response.body, response.header("ifrit-from")), ("hello", Some(&*b.id)));
+    let expected = [("broadcast", "one"), ("broadcast", "two"), ("request", "hello")];
+    for ((head, body), (kind, expected)) in app.received().iter().zip(expected) {
+        assert!(head.starts_with("post /inbox?k=1 ") && body == expected, "{head}{body}");
+        for header in [
+            format!("kind: {kind}"),
+            format!("from: {}", a.id),
+            "roles: admin,db".into(),
+            "name: a-1".into(),
+        ] {
+            assert!(head.contains(&format!("\nifrit-{header}\n")), "{header} not in {head}");
+        }
+    }
+    app.set_status(403);
+    let error = a.api(&to_b, "denied").expect_error(502, "denied");
+    assert_eq!((&error["code"], &error["may_have_run"]), (&json!(403), &json!(true)));
+}
+
+#[test]
+fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
+    let world = World::new();
+    let mut agent = agent(&world, &[]);
+    let watch = |args: &[&str]| {
+        let args =
+            [&["watch", "--dir", agent.dir()], args, &["--", "sh", "-c", "cat; exit 1"]].concat();
+        Process::start(&world, "watch", &args)
+    };
+    let (services, members) = (watch(&["--service", "web"]), watch(&[]));
+    let debounced = watch(&["--service", "web", "--debounce", "1h"]);
+    let runs = |watch: &Process, count: usize| {
+        wait_for("the command runs", || watch.lines().get(count - 1).cloned())
+    };
+    assert_eq!([runs(&services, 1), runs(&debounced, 1)], [json!([]), json!([])]);
+    assert_eq!(runs(&members, 1)[0]["id"], *agent.id);
+    agent.api("PUT agent/services/other", r#"{"port":79}"#).expect(200);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    assert_eq!(runs(&services, 2)[0]["addr"], "127.0.0.1:80");
+    agent.api("PUT agent/tags/zone", "eu").expect(204);
+    assert_eq!(runs(&members, 2)[0]["tags"]["zone"], "eu");
+    agent.process.kill();
+    let agent = world.agent("node", &[]).started();
+    agent.api("DELETE agent/services/web", "").expect(200);
+    assert_eq!(runs(&services, 3), json!([]));
+    assert_eq!(debounced.lines().len(), 1);
+    assert!(services.output()[1].contains("sh failed"));
+    world.run(&["watch", "--dir", agent.dir(), "--service", "Web", "--", "true"]).expect_code(2);
+    world.run(&["watch", "--dir", agent.dir(), "--", "no-such-program"]).expect_code(2);
+}
