@@ -108,6 +108,14 @@ fn assert_proxy_follows(site: &mut Site, proxy: &Process, port: u16, on_attack: 
     wait_for_routes(proxy, port, "web", &[ports[0], ports[2]]);
     assert_eq!(attacker.backend.received().len(), before, "requests were misrouted");
 
+    // An instance moves, without a change of health.
+    let moved = App::start();
+    for port_now in [moved.port, ports[0]] {
+        let registration = format!(r#"{{"port":{port_now},"tags":["n0"]}}"#);
+        site.backends[0].1.api("PUT agent/services/web", &registration).expect(200);
+        wait_for_routes(proxy, port, "web", &[port_now, ports[2]]);
+    }
+
     // Routes survive an agent that has restarted and cannot rejoin.
     drop(attacker);
     site.ca.stop();
@@ -190,6 +198,7 @@ fn go_programs_exchange_messages() {
     let Some(mut go) = program("go") else { return };
     let world = World::new();
     go.env("CGO_ENABLED", "0")
+        .env("GOCACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/go"))
         .args(["build", "-o"])
         .arg(world.path("example"))
         .arg(shipped("examples/go/main.go"));

@@ -215,7 +215,7 @@ struct Check<'a> {
     check_id: String,
     name: &'static str,
     status: &'static str,
-    output: &'static str,
+    output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: &'a str,
@@ -241,7 +241,8 @@ impl<'a> Entry<'a> {
             check_id: format!("service:{id}"),
             name: "Ifrit health",
             status: if instance.is_passing() { "passing" } else { "critical" },
-            output: instance.health.as_str(),
+            // Traefik reloads only if a check or a list of tags differs, so a new address must show here.
+            output: format!("{} at {}", instance.health, instance.addr()),
             service_id: id.clone(),
             service_name: service,
             service_tags: tags,
