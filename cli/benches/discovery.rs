@@ -1,5 +1,5 @@
-//! Service discovery beside Consul, for `tests/BENCHMARKS.md`: `cargo bench -p ifrit --bench
-//! discovery`. Requires `consul` on the `PATH`.
+//! Service discovery beside Consul, for `tests/BENCHMARKS.md`: `cargo bench -p ifrit --profile
+//! dist --bench discovery`. Requires `consul` on the `PATH`.
 //!
 //! Each system runs five agents with its LAN defaults. One is the reader; for Consul it is the only
 //! server, which spares it an RPC per query and any replication. Both get the same requests.
@@ -165,14 +165,15 @@ impl Cluster {
         }
     }
 
-    /// Returns the resident memory of an agent's processes in MB. Shared pages count in each.
-    fn memory(&self, n: usize) -> f64 {
-        let resident = |pid: &String| {
+    /// Returns an agent's resident memory in MB. For a supervisor, adds the given field of its
+    /// status: `RssAnon` for its own pages, or `VmRSS` to count the shared code a second time.
+    fn memory(&self, n: usize, supervisor_field: &str) -> f64 {
+        let resident = |(pid, field): (&String, &str)| {
             let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-            let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+            let line = status.lines().find(|line| line.starts_with(field)).unwrap();
             line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() * 1024.0 / 1e6
         };
-        (self.pids)(self, n).iter().map(resident).sum()
+        (self.pids)(self, n).iter().zip(["VmRSS", supervisor_field]).map(resident).sum()
     }
 }
 
@@ -227,8 +228,8 @@ fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
     // Let both settle: wills are written, and Consul's anti-entropy runs.
     pause(Duration::from_secs(15));
     let mut rows = vec![
-        ("reader's memory, idle (MB)", cluster.memory(0)),
-        ("backend agent's memory (MB)", cluster.memory(1)),
+        ("reader's memory, idle (MB)", cluster.memory(0, "RssAnon")),
+        ("backend agent's memory (MB)", cluster.memory(1, "RssAnon")),
     ];
     let fail = |round: usize| {
         let n = 1 + round % BACKENDS;
@@ -246,7 +247,8 @@ fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
     let (port, (dns_port, name)) = (cluster.http, cluster.dns);
     rows.push(("HTTP lookups per second", rate(|stop| http_load(port, stop))));
     rows.push(("DNS SRV lookups per second", rate(|stop| dns::flood(dns_port, name, 4, stop))));
-    rows.push(("reader's memory, after the loads (MB)", cluster.memory(0)));
+    rows.push(("reader's memory, after the loads (MB)", cluster.memory(0, "RssAnon")));
+    rows.push(("the same, as the sum of both processes' RSS (MB)", cluster.memory(0, "VmRSS")));
     let pids = |n| (cluster.pids)(cluster, n);
     let [killed, dead] = [pids(1), pids(2)];
     rows.push((
