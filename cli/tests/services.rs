@@ -416,8 +416,13 @@ fn cut_off_agent_serves_only_what_it_can_see() {
 
 #[test]
 fn failure_is_published_while_other_changes_wait_for_the_budget() {
-    let site = Site::new(2);
-    let (app, agent) = &site.backends[0];
+    let site = Site::new(0);
+    let agent = site.ca.admit(&site.world, "node", &["--role", "*"]);
+    // While `db` is passing, a large change waits for the whole budget: 16 s.
+    agent.api("PUT agent/services/db", r#"{"port":81}"#).expect(200);
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1h"}}"#).expect(200);
+    agent.api("PUT agent/services/web/check", r#"{"passing":true}"#).expect(204);
+    site.front.wait_for_ports("web", &[80]);
     let set =
         |byte: &str| agent.api("PUT agent/values/large", &byte.repeat(16_000)).expect(200).json();
     set("a");
@@ -425,8 +430,8 @@ fn failure_is_published_while_other_changes_wait_for_the_budget() {
         site.front.api("GET values", "").body.contains("aaaaaaaaaa").then_some(())
     });
     assert!(set("b")["delay_ms"].as_u64().unwrap() > 0);
-    app.set_status(500);
-    site.front.wait_for_ports("web", &site.ports()[1..]);
+    agent.api("PUT agent/services/web/check", r#"{"passing":false}"#).expect(204);
+    site.front.wait_for_ports("web", &[]);
     assert!(!site.front.api("GET values", "").body.contains("bbbbbbbbbb"), "the failure waited");
 }
 
