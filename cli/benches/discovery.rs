@@ -26,15 +26,15 @@ const LOAD: Duration = Duration::from_secs(5);
 /// Concurrent clients of each load.
 const CLIENTS: usize = 4;
 
-/// A running cluster. Index 0 of `agents` is the reader.
+/// A running cluster. Agent 0 is the reader.
 struct Cluster {
-    agents: Vec<Process>,
+    _agents: Vec<Process>,
     http: u16,
     dns: (u16, &'static str),
     /// Reports the health of the instance on an agent.
     report: Box<dyn Fn(usize, bool)>,
-    /// Returns the process ids of an agent, the one that runs the protocol first.
-    pids: Box<dyn Fn(&Cluster, usize) -> Vec<String>>,
+    /// The process ids of each agent: the one that runs the protocol, then any supervisor.
+    pids: Vec<Vec<String>>,
 }
 
 fn start_ifrit(world: &World) -> Cluster {
@@ -57,27 +57,28 @@ fn start_ifrit(world: &World) -> Cluster {
         }
         agent.process
     };
-    let (agents, root) = ((0..=BACKENDS).map(start).collect(), world.path(""));
+    let (agents, root): (Vec<Process>, _) = ((0..=BACKENDS).map(start).collect(), world.path(""));
     let read = move |n: usize, file: &str| {
         fs::read_to_string(root.join(format!("{n}/{file}"))).unwrap().trim().to_owned()
     };
-    let token = read.clone();
+    let pids = agents
+        .iter()
+        .enumerate()
+        .map(|(n, agent)| vec![read(n, "lock"), agent.child.id().to_string()]);
     Cluster {
-        agents,
+        pids: pids.collect(),
+        _agents: agents,
         http,
         dns: (dns, "web.service.ifrit"),
         report: Box::new(move |n, is_passing| {
             let (bearer, body) = (
-                format!("Authorization: Bearer {}", token(n, "write.token")),
+                format!("Authorization: Bearer {}", read(n, "write.token")),
                 json!({ "passing": is_passing }),
             );
             let path = "/v1/agent/services/web/check";
             http::request_with_body(apis[n], "PUT", path, &[&bearer], &body.to_string())
                 .unwrap()
                 .expect(204);
-        }),
-        pids: Box::new(move |cluster, n| {
-            vec![read(n, "lock"), cluster.agents[n].child.id().to_string()]
         }),
     }
 }
@@ -112,8 +113,10 @@ fn start_consul(world: &World) -> Cluster {
         });
         process
     };
+    let agents: Vec<Process> = (0..=BACKENDS).map(start).collect();
     Cluster {
-        agents: (0..=BACKENDS).map(start).collect(),
+        pids: agents.iter().map(|agent| vec![agent.child.id().to_string()]).collect(),
+        _agents: agents,
         http: apis[0],
         dns: (dns, "web.service.consul"),
         report: Box::new(move |n, is_passing| {
@@ -121,7 +124,6 @@ fn start_consul(world: &World) -> Cluster {
                 format!("/v1/agent/check/{}/service:web", if is_passing { "pass" } else { "fail" });
             http::request(apis[n], "PUT", &path, &[]).unwrap().expect(200);
         }),
-        pids: Box::new(|cluster, n| vec![cluster.agents[n].child.id().to_string()]),
     }
 }
 
@@ -173,7 +175,7 @@ impl Cluster {
             let line = status.lines().find(|line| line.starts_with(field)).unwrap();
             line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() * 1024.0 / 1e6
         };
-        (self.pids)(self, n).iter().zip(["VmRSS", supervisor_field]).map(resident).sum()
+        self.pids[n].iter().zip(["VmRSS", supervisor_field]).map(resident).sum()
     }
 }
 
@@ -249,8 +251,7 @@ fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
     rows.push(("DNS SRV lookups per second", rate(|stop| dns::flood(dns_port, name, 4, stop))));
     rows.push(("reader's memory, after the loads (MB)", cluster.memory(0, "RssAnon")));
     rows.push(("the same, as the sum of both processes' RSS (MB)", cluster.memory(0, "VmRSS")));
-    let pids = |n| (cluster.pids)(cluster, n);
-    let [killed, dead] = [pids(1), pids(2)];
+    let [killed, dead] = [&cluster.pids[1], &cluster.pids[2]];
     rows.push((
         "killed agent (ms)",
         cluster.time(BACKENDS - 1, || cluster.signal(&killed[..1], Signal::KILL)),
@@ -258,9 +259,9 @@ fn measure(cluster: &Cluster) -> Vec<(&'static str, f64)> {
     // Like a dead host, a stopped process sends nothing, not even a reset.
     rows.push((
         "dead host (ms)",
-        cluster.time(BACKENDS - 2, || cluster.signal(&dead, Signal::STOP)),
+        cluster.time(BACKENDS - 2, || cluster.signal(dead, Signal::STOP)),
     ));
-    cluster.signal(&dead, Signal::KILL);
+    cluster.signal(dead, Signal::KILL);
     rows
 }
 

@@ -261,7 +261,7 @@ impl Registry {
         self.record(&name, entry, Outcome { is_passing, output }).await
     }
 
-    /// Rejects a check of another host. A saved check is not rejected, but fails while it is one.
+    /// Rejects a check that targets another host. A restored check is kept regardless, and fails.
     async fn check_target(&self, registration: &Registration) -> Result<(), ApiError> {
         if let Ok(Some(Plan::Probe(probe))) = registration.plan() {
             check::target(&probe, &self.client).await.map_err(ApiError::bad_request)?;
