@@ -95,6 +95,19 @@ fn agent_exports_exactly_the_documented_metrics() {
 fn metrics_reflect_crash_and_traffic() {
     let world = World::new();
     let mut agents = network(&world, 3);
+    // Before the crash, because data that is queued for a dead peer never becomes UDP bytes.
+    for (_, port) in &agents {
+        let has_overhead = || {
+            let f = scrape(*port);
+            let purposes = f.iter().filter(|(name, _)| name.starts_with("ifrit_sent_bytes"));
+            let queued: f64 = purposes.map(|(_, bytes)| bytes).sum();
+            (queued > 0.0 && value_of(&f, "ifrit_udp_bytes_total{direction=\"sent\"}") > queued)
+                .then_some(())
+        };
+        wait_with_context("UDP bytes include QUIC overhead", has_overhead, || {
+            format!("{:#?}", scrape(*port))
+        });
+    }
     let (crashed, _) = agents.pop().unwrap();
     let id = crashed.id.clone();
     drop(crashed);
@@ -144,15 +157,6 @@ fn metrics_reflect_crash_and_traffic() {
     }
     let all: Vec<_> = agents.iter().map(|(_, port)| scrape(*port)).collect();
     for f in &all {
-        let purposes: f64 = f
-            .iter()
-            .filter(|(name, _)| name.starts_with("ifrit_sent_bytes"))
-            .map(|(_, bytes)| bytes)
-            .sum();
-        assert!(
-            value_of(f, "ifrit_udp_bytes_total{direction=\"sent\"}") > purposes,
-            "UDP bytes should include QUIC overhead: {f:#?}"
-        );
         let last = value_of(f, "ifrit_round_trip_seconds_bucket{le=\"+Inf\"}");
         assert_eq!(last, value_of(f, "ifrit_round_trip_seconds_count"));
         assert!(
