@@ -312,9 +312,9 @@ impl Values {
     /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later
     /// comparison then finds the newest version.
     ///
-    /// R22: a correct member rarely uses more than half of its limit. Higher usage suggests that a peer is
-    /// replaying old sets one by one, so another neighbour, which probably has the newest set, is
-    /// picked at random and queried first.
+    /// R22: a correct member rarely uses more than half of its limit. Higher usage suggests that a
+    /// peer is replaying old sets one by one, so another neighbour, which probably has the newest
+    /// set, is picked at random and queried first.
     fn add_request(
         &mut self,
         id: MemberId,
