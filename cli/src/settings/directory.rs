@@ -118,8 +118,12 @@ pub(crate) fn bind_socket(
     let temporary = private.path().join("s");
     let listener = with_short_path(&temporary, |path| UnixListener::bind(path))
         .with_context(|| format!("failed to create a control socket in {}", dir.display()))?;
-    std::os::unix::fs::chown(&temporary, None, access.group)
-        .context("failed to set the socket's group: the agent's user must belong to it")?;
+    // Sandboxes such as the shipped systemd units forbid the call even if it changes nothing.
+    if access.group.is_some() {
+        std::os::unix::fs::chown(&temporary, None, access.group).context(
+            "failed to set the socket's group: the agent's user must belong to it, and be allowed to call chown",
+        )?;
+    }
     std::fs::set_permissions(&temporary, Permissions::from_mode(access.mode))?;
     let inode = std::fs::metadata(&temporary)?.ino();
     std::fs::rename(&temporary, &path)
