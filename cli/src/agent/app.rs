@@ -84,7 +84,13 @@ impl App {
                 Bytes::new(),
             ),
             Broadcast::Lagged { missed: count } => (missed(count), Bytes::new()),
-            other => return self.warn("broadcast", &anyhow::anyhow!("{other:?}")),
+            // The signed messages are large and chosen by the peer, so they stay out of the log.
+            Broadcast::Equivocation { author, .. } => {
+                let error =
+                    anyhow::anyhow!("{author} signed two messages with one sequence number");
+                return self.warn("broadcast", &error);
+            }
+            _ => return self.warn("broadcast", &anyhow::anyhow!("unsupported notification")),
         };
         let stream = loop {
             match self.connect().await {
