@@ -388,12 +388,12 @@ fn cut_off_agent_fails_lookups_until_its_peers_return() {
 
 #[test]
 fn cut_off_agent_serves_only_what_it_can_see() {
-    let (site, dns) = (Site::new(2), free_port());
+    let (site, dns, consul) = (Site::new(2), free_port(), free_port());
     let agent = site.ca.admit_with(
         &site.world,
         "own",
         &["--role", "web"],
-        &["--dns", &format!("0.0.0.0:{dns}")],
+        &["--dns", &format!("0.0.0.0:{dns}"), "--consul-api", &consul.to_string()],
     );
     agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
     agent.wait_for_ports("web", &[&site.ports()[..], &[80]].concat());
@@ -405,6 +405,9 @@ fn cut_off_agent_serves_only_what_it_can_see() {
     for path in ["services", "services/web?tag=n0", "services/db", "prometheus/targets?service=db"]
     {
         agent.api(&format!("GET {path}"), "").expect_error(503, "cut off");
+    }
+    for path in ["/v1/health/state/passing", "/v1/health/service/web?tag=n0"] {
+        get(consul, path).unwrap().expect_error(503, "cut off");
     }
     // The response must come from the address that was queried.
     let (socket, mut response) = (UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), [0; 512]);

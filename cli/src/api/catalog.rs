@@ -50,7 +50,8 @@ impl Snapshots {
     }
 
     /// Returns the catalog for a lookup of `service`, or of all services, and the index of the
-    /// result. `filter` is the caller's selection of instances. While that index equals `known`, waits for up to `wait`.
+    /// result. While that index equals `known`, waits for up to `wait`. `filter` is the caller's
+    /// selection of instances.
     pub(crate) async fn lookup(
         &self,
         service: Option<&str>,

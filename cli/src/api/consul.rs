@@ -21,7 +21,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_tokio::{Catalog, Instance};
+use ifrit_tokio::{Catalog, Completeness, Instance};
 use serde::Serialize;
 use serde_json::json;
 use std::{
@@ -241,7 +241,8 @@ impl<'a> Entry<'a> {
             check_id: format!("service:{id}"),
             name: "Ifrit health",
             status: if instance.is_passing() { "passing" } else { "critical" },
-            // Traefik reloads only if a check or a list of tags differs, so a new address must show here.
+            // Traefik reloads only if a check or a list of tags differs, so a new address must
+            // show here.
             output: format!("{} at {}", instance.health, instance.addr()),
             service_id: id.clone(),
             service_name: service,
@@ -320,6 +321,9 @@ async fn health_state(Segment(state): Segment, lookup: Lookup) -> Result<Respons
         return Err(ApiError::bad_request("invalid state: use any, passing, warning or critical"));
     }
     let body = |catalog: &Catalog| {
+        if state == "passing" && catalog.completeness() == Completeness::CutOff {
+            return ApiError::unavailable(Completeness::CutOff).into_response();
+        }
         let checks = catalog.all().flat_map(|instance| Entry::new(instance).checks);
         list(checks.filter(|check| state == "any" || state == check.status))
     };

@@ -64,7 +64,7 @@ pub(crate) fn run(args: &WatchArgs) -> anyhow::Result<()> {
     let api = args.agent.api();
     let lookup = (args.services || args.service.is_some())
         .then(|| lookup_path(args.service.as_deref(), true));
-    // Report a wrong directory or name now. Anything else may clear by itself.
+    // Report a wrong directory now. Anything else may clear by itself.
     api.get::<Value>("/v1/agent")?;
     let path = lookup.as_deref().unwrap_or("/v1/members");
     let changes = subscribe(args, lookup.clone());

@@ -45,7 +45,7 @@ const HEAD_MAX: usize = 16 * 1024;
 /// The limits of a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
-    /// Maximum number of connections, about 30 kB each. At the limit, an idle one is evicted.
+    /// Maximum number of connections. At the limit, an idle one is evicted.
     connections: usize,
     /// Time for which a client may neither complete a request's headers nor read its response.
     idle_timeout: Duration,
