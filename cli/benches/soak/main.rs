@@ -7,12 +7,12 @@
 //! until all agents saw all members live again, the number of completed requests and broadcasts,
 //! and the median [`STATS`] across agents.
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../../tests/common/mod.rs"]
 mod common;
-#[path = "../tests/namespaces/hosts.rs"]
+#[path = "../../tests/namespaces/hosts.rs"]
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
-#[path = "../tests/namespaces/site.rs"]
+#[path = "../../tests/namespaces/site.rs"]
 #[expect(
     dead_code,
     clippy::unwrap_used,
