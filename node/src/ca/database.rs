@@ -46,6 +46,9 @@ const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
 /// Maximum number of audit log entries. The oldest entries are deleted first.
 pub const AUDIT_MAX: u64 = 100_000;
 
+/// Database format. Incremented when older versions could no longer use the database safely.
+const FORMAT: u8 = 1;
+
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
 
@@ -103,6 +106,7 @@ impl Ca {
         let write = begin(&db)?;
         {
             let mut meta = write.open_table(META)?;
+            meta.insert("format", &[FORMAT][..])?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("root", authority.root().der())?;
             meta.insert("file", file_identity(dir).as_bytes())?;
@@ -122,7 +126,7 @@ impl Ca {
     /// Opens the CA in `dir`.
     ///
     /// # Errors
-    /// Returns [`CaError::Missing`], [`CaError::Busy`] or a database error.
+    /// Returns [`CaError::Missing`], [`CaError::Busy`], [`CaError::Newer`] or a database error.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         if !dir.join(DATABASE_FILE).exists() {
             return Err(CaError::Missing(dir.into()));
@@ -135,6 +139,11 @@ impl Ca {
     }
 
     fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
+        if let Some(&[format]) = read_meta(&db, "format")?.as_deref()
+            && format > FORMAT
+        {
+            return Err(CaError::Newer { dir: dir.into(), format });
+        }
         let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
         let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
         let key =

@@ -25,6 +25,14 @@ pub enum CaError {
     /// The CA is in use by another process.
     #[error("the CA in {} is in use by another process", .0.display())]
     Busy(PathBuf),
+    /// The database was written by a newer version of Ifrit, in an unsupported format.
+    #[error("the CA in {} was written by a newer version of Ifrit (format {format}): run the newer version", dir.display())]
+    Newer {
+        /// The CA's directory.
+        dir: PathBuf,
+        /// The database's format.
+        format: u8,
+    },
     /// The directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     Io {

@@ -193,6 +193,7 @@ fn is_bad_input(error: &CaError) -> bool {
         error,
         CaError::Missing(_)
             | CaError::Exists(_)
+            | CaError::Newer { .. }
             | CaError::Authority(_)
             | CaError::NoInvite(_)
             | CaError::NoMember(_)

@@ -101,6 +101,18 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     assert!(!other.path().join(DATABASE_FILE).exists());
 }
 
+#[test]
+fn database_of_newer_version_is_refused() {
+    let (dir, ca) = temp_ca();
+    let write = ca.begin().expect("transaction begins");
+    let mut meta = write.open_table(META).expect("table exists");
+    meta.insert("format", &[FORMAT + 1][..]).expect("table is writable");
+    drop(meta);
+    write.commit().expect("transaction commits");
+    drop(ca);
+    assert!(matches!(Ca::open(dir.path()), Err(CaError::Newer { format: 2, .. })));
+}
+
 #[cfg(unix)]
 #[test]
 fn database_is_accessible_only_to_owner() {
