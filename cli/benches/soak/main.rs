@@ -1,12 +1,16 @@
-//! A soak test with real agents on separate hosts, one fault per minute, and continuous requests
-//! and broadcasts. Run as root: `cargo bench -p ifrit --bench soak -- --agents 30 --for 3d --seed
-//! 1`
+//! A soak test with real agents on separate hosts, one fault per minute, and continuous pings,
+//! requests, broadcasts and service lookups. Run as root: `cargo bench -p ifrit --bench soak --
+//! --agents 30 --for 3d --seed 1`
+//!
+//! Each agent has a CPU limit, offers a service with an HTTP check, and renews its certificate every
+//! 20 minutes. Every ten minutes, each [`Fault`] occurs once.
 //!
 //! Failures are printed as they occur and again at the end. A broadcast that any agent misses
 //! counts as a failure. One status line per minute shows the fault and the affected agent, the time
-//! until all agents saw all members live again, the number of completed requests and broadcasts,
-//! and the median [`STATS`] across agents.
+//! until all agents saw all members live again, the number of completed rounds of load, and the
+//! median [`STATS`] across agents.
 
+mod cgroup;
 #[path = "../../tests/common/mod.rs"]
 mod common;
 #[path = "../../tests/namespaces/hosts.rs"]
@@ -20,14 +24,16 @@ mod hosts;
 )]
 mod site;
 
+use cgroup::Cgroup;
 use clap::Parser;
-use common::{Agent, Process, pause, wait_with_context};
+use common::{Agent, Process, ifrit, pause, wait_with_context};
 use hosts::{Faults, addr};
 use ifrit_core::{Rng, RngSeed};
 use ifrit_tokio::{Context, builder};
 use serde_json::Value;
 use site::Site;
 use std::{
+    collections::BTreeSet,
     fs,
     process::{Command, ExitCode},
     time::{Duration, Instant},
@@ -39,6 +45,13 @@ const RECOVERY: Duration = Duration::from_secs(60);
 const QUIET: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
+
+/// Every agent's CPU limit, in thousandths of a core.
+const CPU_LIMIT: u32 = 100;
+/// The limit during [`Fault::Throttle`], which is what the Kubernetes manifest requests.
+const CPU_THROTTLED: u32 = 20;
+/// Every agent offers its own metrics listener as a service.
+const FLAGS: [&str; 4] = ["--metrics", "0.0.0.0:8390", "--service", "web:8390/healthz"];
 
 /// Stats that must not grow in a steady state, with the slack allowed for each. Final values may
 /// exceed initial values by 50 % plus the slack.
@@ -78,10 +91,45 @@ enum Fault {
     Pause,
     CutLink,
     CutOff,
+    /// The agent keeps serving its share of the load with a fifth of its CPU limit.
+    Throttle,
+    /// The member leaves, and a new one enrols on its host.
+    Replace,
+    /// The CA revokes the member, and a new one enrols on its host.
+    Revoke,
+    /// The CA is killed, and later restarted.
+    RestartCa,
+}
+
+impl Fault {
+    const ALL: [Self; 10] = [
+        Self::Restart,
+        Self::Kill,
+        Self::PauseOneSecond,
+        Self::Pause,
+        Self::CutLink,
+        Self::CutOff,
+        Self::Throttle,
+        Self::Replace,
+        Self::Revoke,
+        Self::RestartCa,
+    ];
+
+    /// Returns `true` if all other agents must report the affected agent down.
+    fn is_reported(self) -> bool {
+        matches!(self, Self::Kill | Self::Pause | Self::CutOff)
+    }
+
+    /// Returns `true` if the affected agent is a new process afterwards.
+    fn ends_process(self) -> bool {
+        matches!(self, Self::Restart | Self::Kill | Self::Replace | Self::Revoke)
+    }
 }
 
 struct Soak {
     site: Site,
+    /// One per agent. Dropped after the agents, because only an empty cgroup can be removed.
+    cgroups: Vec<Cgroup>,
     /// Id and process of the broadcasting member.
     broadcaster: (String, Process),
     rng: Rng,
@@ -91,7 +139,7 @@ struct Soak {
     read: Vec<usize>,
     /// New log lines that report a member down or degraded, each with the reporting agent.
     reports: Vec<(usize, String)>,
-    /// Number of requests sent in this minute, which equals the number of broadcasts.
+    /// Rounds of load in this minute, each with one broadcast.
     sent: u64,
     minutes: Vec<Stats>,
     failures: Vec<String>,
@@ -105,9 +153,8 @@ fn main() -> ExitCode {
     let Some(mut soak) = Soak::begin(&args) else { return ExitCode::SUCCESS };
     let (began, mut faults) = (Instant::now(), Vec::new());
     while began.elapsed() < args.span {
-        use Fault::{CutLink, CutOff, Kill, Pause, PauseOneSecond, Restart};
         if faults.is_empty() {
-            faults = vec![Restart, Kill, PauseOneSecond, Pause, CutLink, CutOff];
+            faults = Fault::ALL.to_vec();
         }
         let fault = faults.swap_remove(soak.below(faults.len()));
         soak.minute(fault);
@@ -156,12 +203,36 @@ fn stats(agent: &Agent) -> Stats {
     [(stat[13] + stat[14]) * 10.0, stat[23] * 4.0, files as f64, disk as f64 / 1024.0, log as f64]
 }
 
+/// Starts the agent of `host`, with an invite if it has no directory yet.
+fn launch(site: &Site, cgroup: &Cgroup, host: usize) -> Agent {
+    let name = format!("agent{host}");
+    let is_new = !site.world.path(&name).exists();
+    let invite = is_new.then(|| site.ca.invite(&site.world, &["--role", "web"]));
+    let join = invite.iter().flat_map(|invite| ["--join", invite]);
+    let args: Vec<_> = FLAGS.into_iter().chain(join).collect();
+    site.launch(cgroup.wrap(&site.lab.on(host, &ifrit())), &name, &args).started()
+}
+
+/// Returns the members whose instances of the service `agent` lists as passing, or its error.
+fn lookup(agent: &Agent) -> Result<BTreeSet<String>, String> {
+    let response = agent.api("GET services/web", "");
+    if response.status != 200 {
+        return Err(response.body);
+    }
+    let rows = response.json();
+    let member = |row: &Value| row["member"].as_str().expect("instance has a member").to_owned();
+    Ok(rows.as_array().expect("response is a list").iter().map(member).collect())
+}
+
 impl Soak {
     fn begin(args: &Args) -> Option<Self> {
         let (agents, members) = (usize::from(args.agents), (args.agents + 1).to_string());
-        let mut site = Site::with_params(agents + 1, &["--members", &members])?;
-        for host in 0..agents {
-            site.join(host, &[]);
+        let mut site =
+            Site::with_params(agents + 1, &["--members", &members, "--cert-lifetime", "40m"])?;
+        let cgroups: Vec<_> = (0..agents).map(|agent| Cgroup::new(agent, CPU_LIMIT)).collect();
+        for (host, cgroup) in cgroups.iter().enumerate() {
+            let agent = launch(&site, cgroup, host);
+            site.agents.push(agent);
         }
         let plan = site.world.ok(&["plan", "--json", "--members", &members]);
         let plan: Value = serde_json::from_str(&plan).expect("plan is valid JSON");
@@ -177,6 +248,7 @@ impl Soak {
                 broadcaster,
             ),
             site,
+            cgroups,
             rng: RngSeed([0; 32]).child(&args.seed.to_string()).rng(),
             detection: Duration::from_millis(
                 plan["detection_bound_ms"].as_u64().expect("detection bound is a number"),
@@ -211,9 +283,7 @@ impl Soak {
         let received = self.received();
         self.inject(fault, one, other);
         let recovery = self.recover().as_secs_f32();
-        self.check_reports(
-            matches!(fault, Fault::Kill | Fault::Pause | Fault::CutOff).then_some(one),
-        );
+        self.check_reports(fault.is_reported().then_some(one));
 
         let (quiet, before) =
             (Instant::now(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
@@ -222,7 +292,7 @@ impl Soak {
             (quiet.elapsed(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
         self.check_reports(None);
         for (agent, (now, then)) in self.received().into_iter().zip(received).enumerate() {
-            let is_new = agent == one && matches!(fault, Fault::Restart | Fault::Kill);
+            let is_new = agent == one && fault.ends_process();
             if !is_new && now != then + self.sent {
                 self.report_failure(&format!(
                     "agent {agent} received {} of {} broadcasts",
@@ -246,7 +316,7 @@ impl Soak {
         let (number, failures, sent) = (self.minutes.len(), self.failures.len(), self.sent);
         let summary: String = summary.collect();
         println!(
-            "{number}: {fault:?} {one}, all live after {recovery:.1} s, {failures} failures so far, {sent} requests and broadcasts{summary}"
+            "{number}: {fault:?} {one}, all live after {recovery:.1} s, {failures} failures so far, {sent} rounds{summary}"
         );
     }
 
@@ -256,19 +326,43 @@ impl Soak {
                 if fault == Fault::Kill {
                     self.site.agents[one].process.kill();
                     self.generate_load(self.detection, &[one]);
+                    self.check_withdrawn(one);
                 } else {
                     self.site.stop(one);
                 }
-                self.read_logs();
-                self.site.start(one, one, &[]);
-                self.read[one] = 0;
+                self.restart(one);
+            }
+            Fault::Replace | Fault::Revoke => {
+                let Site { agents, ca, world, .. } = &mut self.site;
+                let (id, dir) = (agents[one].id.clone(), agents[one].dir.clone());
+                let (command, code) = match fault {
+                    Fault::Revoke => (vec!["ca", "revoke", "--dir", &ca.dir, &id], 2),
+                    _ => (vec!["leave", "--dir", agents[one].dir()], 0),
+                };
+                world.ok(&command);
+                assert_eq!(agents[one].process.wait(), Some(code));
+                self.generate_load(self.detection, &[one]);
+                self.check_withdrawn(one);
+                fs::remove_dir_all(dir).expect("failed to remove the agent's directory");
+                self.restart(one);
+            }
+            Fault::RestartCa => {
+                self.site.ca.stop();
+                self.generate_load(self.detection, &[]);
+                self.site.serve();
+            }
+            Fault::Throttle => {
+                self.cgroups[one].limit(CPU_THROTTLED);
+                self.generate_load(self.detection, &[]);
+                self.cgroups[one].limit(CPU_LIMIT);
             }
             Fault::PauseOneSecond | Fault::Pause => {
                 self.site.agents[one].process.signal("-STOP");
                 if fault == Fault::Pause {
-                    self.generate_load(self.detection, &[one])
+                    self.generate_load(self.detection, &[one]);
+                    self.check_withdrawn(one);
                 } else {
-                    pause(SECOND)
+                    pause(SECOND);
                 }
                 self.site.agents[one].process.signal("-CONT");
             }
@@ -283,6 +377,9 @@ impl Soak {
                     self.site.lab.set(*host, &dropping_from(vec![one]));
                 }
                 self.generate_load(self.detection, &[one, other]);
+                if fault == Fault::CutOff {
+                    self.check_withdrawn(one);
+                }
                 for host in far.iter().chain([&one]) {
                     self.site.lab.set(*host, &Faults::default());
                 }
@@ -290,12 +387,36 @@ impl Soak {
         }
     }
 
-    /// Once per second, sends a request from a random agent to another agent and to the
-    /// broadcaster. Agents in `out` are skipped.
+    fn restart(&mut self, agent: usize) {
+        self.read_logs();
+        self.site.agents[agent] = launch(&self.site, &self.cgroups[agent], agent);
+        self.read[agent] = 0;
+    }
+
+    /// Returns the ids of all agents except those in `out`.
+    fn ids(&self, out: &[usize]) -> BTreeSet<String> {
+        let agents = self.site.agents.iter().enumerate();
+        agents.filter(|(at, _)| !out.contains(at)).map(|(_, agent)| agent.id.clone()).collect()
+    }
+
+    /// Checks that all other agents list every instance except that of `out`.
+    fn check_withdrawn(&mut self, out: usize) {
+        let expected = self.ids(&[out]);
+        for agent in (0..self.read.len()).filter(|agent| *agent != out) {
+            let listed = lookup(&self.site.agents[agent]);
+            if listed.as_ref() != Ok(&expected) {
+                self.report_failure(&format!("without agent {out}, {agent} lists {listed:?}"));
+            }
+        }
+    }
+
+    /// Once per second, a random agent pings another agent, sends a request to the broadcaster and
+    /// looks up the service. Agents in `out` are skipped, and their instances may be missing.
     fn generate_load(&mut self, time: Duration, out: &[usize]) {
         let began = Instant::now();
         let agents: Vec<_> =
             (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
+        let (required, allowed) = (self.ids(out), self.ids(&[]));
         while began.elapsed() < time {
             let from = self.below(agents.len());
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
@@ -311,6 +432,14 @@ impl Soak {
             ];
             let request = ["request", "--dir", from.dir(), &self.broadcaster.0, "hello"];
             let done = [self.site.world.run(&ping), self.site.world.run(&request)];
+            match lookup(from) {
+                Ok(listed) if required.is_subset(&listed) && listed.is_subset(&allowed) => {}
+                Ok(listed) => {
+                    let wrong: Vec<_> = listed.symmetric_difference(&required).collect();
+                    self.report_failure(&format!("{} is wrong about {wrong:?}", from.id));
+                }
+                Err(error) => self.report_failure(&format!("lookup failed: {error}")),
+            }
             for failed in done.iter().filter(|done| done.code != Some(0)) {
                 self.report_failure(&format!("no reply: {failed:?}"));
             }
@@ -319,17 +448,20 @@ impl Soak {
         }
     }
 
-    /// Waits until all agents see all members live.
+    /// Waits until all agents see all members live and all instances passing.
     fn recover(&mut self) -> Duration {
         let (began, all) = (Instant::now(), self.site.agents.len() + 1);
         for agent in 0..all - 1 {
             let members = || self.site.agents[agent].query(&self.site.world, "members", &[]);
+            let is_listed = || lookup(&self.site.agents[agent]) == Ok(self.ids(&[]));
             // After a partition, some members are briefly accused again, so seeing them live once
             // is enough.
-            while members().iter().filter(|member| member["state"] == "live").count() != all {
+            while members().iter().filter(|member| member["state"] == "live").count() != all
+                || !is_listed()
+            {
                 if began.elapsed() > RECOVERY {
                     self.report_failure(&format!(
-                        "agent {agent} does not see all {all} members live after {RECOVERY:?}"
+                        "agent {agent} does not see all members and instances after {RECOVERY:?}"
                     ));
                     break;
                 }

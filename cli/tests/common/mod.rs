@@ -191,9 +191,11 @@ impl CommandOutput {
     }
 }
 
-/// Returns a command that runs the `ifrit` binary under test.
+/// Returns a command that runs the `ifrit` binary under test. Set `BINARY_UNDER_TEST` to an
+/// absolute path to test or measure a packaged binary.
 pub(crate) fn ifrit() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_ifrit"))
+    let binary = std::env::var_os("BINARY_UNDER_TEST");
+    Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_ifrit").into()))
 }
 
 /// A child process whose output is redirected to files. Killed on drop.
