@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-const CONTENDERS: [&str; 4] = ["ifrit", "foca", "chitchat", "serf"];
+const CONTENDERS: [&str; 5] = ["ifrit", "foca", "chitchat", "serf", serf::ENCRYPTED];
 /// Delay between network starts. Starts are staggered because they are CPU-intensive.
 const STAGGER: Duration = Duration::from_secs(15);
 /// Command prefix that gives a program a private loopback interface, so that unrelated traffic is
@@ -57,8 +57,8 @@ fn compare(count: &str) -> Result<()> {
     }
     let mut networks = Vec::new();
     for kind in CONTENDERS {
-        if kind == "serf" && !succeeds(&["serf", "version"]) {
-            eprintln!("skipping serf: install Debian's `serf` package");
+        if kind.starts_with("serf") && !succeeds(&["serf", "version"]) {
+            eprintln!("skipping {kind}: install Debian's `serf` package");
             continue;
         }
         let mut network = command(if side_by_side { &OWN_LOOPBACK } else { &["env"] });

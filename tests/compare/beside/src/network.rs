@@ -114,8 +114,8 @@ impl Network {
     }
 
     fn spawn(&mut self, me: usize) -> Result<()> {
-        let mut command = if self.kind == "serf" {
-            serf::agent(me)
+        let mut command = if self.kind.starts_with("serf") {
+            serf::agent(&self.kind, me)
         } else {
             let mut command = Command::new(env::current_exe()?);
             command
@@ -306,8 +306,8 @@ impl Network {
         let (attacker, others, before, mut views) =
             (*attacker, others.to_vec(), self.usage()?, Vec::new());
         for round in 1..=LIES {
-            if self.kind == "serf" {
-                serf::lie(attacker, &others, round * 1000)?;
+            if self.kind.starts_with("serf") {
+                serf::lie(&self.kind, attacker, &others, round * 1000)?;
             } else {
                 self.send_line(attacker, "lie")?;
             }
