@@ -2,6 +2,7 @@
 //! run in parallel.
 
 mod api;
+mod backup_and_recovery;
 mod bad_input;
 mod ca;
 mod ca_crash;
@@ -19,7 +20,6 @@ mod open;
 mod operating;
 mod programs;
 mod record;
-mod recovery;
 mod revoke;
 mod rotate;
 mod services;

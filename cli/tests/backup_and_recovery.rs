@@ -1,4 +1,5 @@
-//! Runs each recovery procedure of the operator's guide, as written there.
+//! Runs each recovery procedure of the operator's guide, as written there. Some wait for
+//! half a minute, so this module's name sorts early: tests start in alphabetical order.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, Process, World, free_port, json_lines, wait_for};
@@ -17,7 +18,7 @@ fn procedures() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[test]
 fn every_procedure_is_tested() {
     for (title, _) in procedures() {
-        assert!(include_str!("recovery.rs").contains(&format!("{title:?}")), "{title}");
+        assert!(include_str!("backup_and_recovery.rs").contains(&format!("{title:?}")), "{title}");
     }
 }
 
