@@ -29,23 +29,22 @@ mod start;
 mod streams;
 mod values;
 
-/// Generates one `#[test]` per scenario, driver and threading mode.
+/// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,
+/// so that the variants of a scenario that waits for a timer wait at the same time.
 macro_rules! on_both_drivers {
-    ($($module:ident :: $scenario:ident),* $(,)?) => {
-        on_both_drivers!(@mode tokio_driver, OnTokio<false>, $($module::$scenario),*);
-        on_both_drivers!(@mode smol_driver, OnSmol<false>, $($module::$scenario),*);
-        on_both_drivers!(@mode tokio_single_runtime, OnTokio<true>, $($module::$scenario),*);
-        on_both_drivers!(@mode smol_single_runtime, OnSmol<true>, $($module::$scenario),*);
-    };
-    (@mode $mode:ident, $driver:ty, $($module:ident :: $scenario:ident),*) => {
-        mod $mode {
+    ($($module:ident :: $scenario:ident),* $(,)?) => {$(
+        mod $scenario {
             use crate::driver::*;
-            $(
-                #[test]
-                fn $scenario() {
-                    <$driver>::run(crate::$module::$scenario::<$driver>());
-                }
-            )*
+            on_both_drivers!(@test tokio_driver, OnTokio<false>, $module::$scenario);
+            on_both_drivers!(@test smol_driver, OnSmol<false>, $module::$scenario);
+            on_both_drivers!(@test tokio_single_runtime, OnTokio<true>, $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol<true>, $module::$scenario);
+        }
+    )*};
+    (@test $mode:ident, $driver:ty, $module:ident :: $scenario:ident) => {
+        #[test]
+        fn $mode() {
+            <$driver>::run(crate::$module::$scenario::<$driver>());
         }
     };
 }
