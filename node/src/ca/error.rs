@@ -60,7 +60,7 @@ pub enum CaError {
     TooManyInvites,
     /// The CA has never issued a certificate to this member.
     #[error(
-        "no certificate found for member {0}: the CA identifies members by ID, not by name; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`"
+        "no certificate found for member {0}: the CA knows only IDs and attested names, not names set with `agent --name`; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`"
     )]
     NoMember(String),
     /// The ID prefix matches more than one member.

@@ -23,6 +23,7 @@ pub(super) enum Kind {
     Contacts = 3,
     Ca = 4,
     Delivered = 5,
+    #[cfg(feature = "client")]
     Port = 6,
 }
 
@@ -34,6 +35,7 @@ impl Kind {
             Self::Contacts => "contacts",
             Self::Ca => "ca",
             Self::Delivered => "delivered",
+            #[cfg(feature = "client")]
             Self::Port => "port",
         }
     }

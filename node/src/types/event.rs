@@ -160,7 +160,8 @@ pub enum Event {
         /// ahead.
         behind_ms: i64,
     },
-    /// A round-trip time was too high for this network's parameters.
+    /// The round-trip time is too high for this network's parameters. It is a moving average, so it
+    /// stays high for about a minute after the member was paused.
     Slow {
         /// The remote member.
         member: Member,
@@ -459,11 +460,11 @@ impl fmt::Display for Event {
             Self::Slow { member, rtt_ms } => {
                 write!(
                     f,
-                    "a round trip to {} took {rtt_ms} ms, too long for this network's parameters: ",
+                    "the estimated round-trip time to {} is {rtt_ms} ms, too long for this network's parameters: ",
                     name(member)
                 )?;
                 f.write_str(
-                    "if neither machine is overloaded, create the network with `--preset wan`, or increase its patience",
+                    "if neither machine is overloaded or was recently paused, create the network with `--preset wan`, or increase its patience",
                 )
             }
             Self::NoteFlood { member, accusers: None } => write!(

@@ -12,7 +12,7 @@ pub(crate) struct GrantArgs {
     #[arg(long)]
     name: Option<String>,
     /// Issue short-lived certificates, for members that never restart. They leave on SIGTERM, and
-    /// are forgotten within an hour of their end.
+    /// are forgotten within an hour of stopping.
     #[arg(long)]
     ephemeral: bool,
 }

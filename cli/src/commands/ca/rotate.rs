@@ -40,7 +40,7 @@ pub(crate) struct RotateArgs {
     /// only the timing changes]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
-    /// Deployment environment. Brings its own default patience. [default: unchanged]
+    /// Deployment environment. Also resets the patience to the preset's default. [default: unchanged]
     #[arg(long, value_enum)]
     pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
