@@ -59,7 +59,7 @@ fn stray_signals_are_ignored_by_agent_and_supervisor() {
     let child = fs::read_to_string(agent.dir.join("lock")).unwrap();
     for signal in ["-USR1", "-USR2", "-ALRM", "-VTALRM", "-PROF", "-IO", "-XFSZ"] {
         agent.process.signal(signal);
-        assert!(Command::new("kill").args([signal, child.trim()]).status().unwrap().success());
+        crate::common::kill(&[signal, child.trim()]);
         agent.wait_for_live(&world, 2);
     }
     agent.process.signal("-TERM");

@@ -4,7 +4,7 @@
 
 use crate::common::{Agent, Ca, World, free_port, wait_for, wait_with_context};
 use serde_json::Value;
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 /// Returns the PID of the agent itself rather than of its supervisor.
 fn agent_pid(agent: &Agent) -> String {
@@ -70,9 +70,7 @@ fn r25_supervisor_reports_cause_and_forwards_exit_code() {
     {
         let mut agent = victim.start(&world);
         a.wait_for_state(&world, &agent.id, "live");
-        assert!(
-            Command::new("kill").args([signal, &agent_pid(&agent)]).status().unwrap().success()
-        );
+        crate::common::kill(&[signal, &agent_pid(&agent)]);
         assert_eq!(agent.process.wait(), Some(code));
         for other in [&a, &b] {
             assert_down_with_cause(&world, other, &agent.id, cause);
@@ -102,7 +100,7 @@ fn signal_to_agent_and_supervisor_is_handled_once() {
     ca.issue(&world, "a");
     let mut agent = world.agent("a", &["--supervisor", "--leave-on-stop"]).started();
     let both = [agent_pid(&agent), agent.process.child.id().to_string()];
-    assert!(Command::new("kill").arg("-TERM").args(both).status().unwrap().success());
+    crate::common::kill(&["-TERM", &both[0], &both[1]]);
     assert_eq!(agent.process.wait(), Some(0));
     assert_eq!(agent.process.lines().last().unwrap()["agent"], "left");
 }

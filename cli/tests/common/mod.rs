@@ -198,6 +198,12 @@ pub(crate) fn ifrit() -> Command {
     Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_ifrit").into()))
 }
 
+/// Runs the shell's `kill`, because a minimal system has no such program.
+pub(crate) fn kill(args: &[&str]) {
+    let status = Command::new("sh").args(["-c", r#"kill "$@""#, "sh"]).args(args).status();
+    assert!(status.unwrap().success(), "kill {args:?}");
+}
+
 /// A child process whose output is redirected to files. Killed on drop.
 pub(crate) struct Process {
     pub(crate) child: Child,
@@ -240,7 +246,7 @@ impl Process {
     /// Waits until the CA prints that it is listening. The port opens earlier, but until then
     /// invites may not contain the CA's address.
     pub(crate) fn serving(self) -> Self {
-        let is_listening = || self.output()[0].contains("answers on").then_some(());
+        let is_listening = || self.output()[0].contains("is listening on").then_some(());
         wait_with_context("the CA is listening", is_listening, || self.output().concat());
         self
     }
@@ -258,8 +264,7 @@ impl Process {
     }
 
     pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        kill(&[signal, &self.child.id().to_string()]);
     }
 
     pub(crate) fn wait(&mut self) -> Option<i32> {

@@ -96,7 +96,7 @@ fn remove_leftovers() {
             .is_some_and(|pid| pid.parse::<u32>().is_ok() && !Path::new("/proc").join(pid).exists())
         {
             for pid in run("ip", &["netns", "pids", name]).unwrap_or_default().lines() {
-                let _ = run("kill", &["-9", pid]);
+                let _ = run("sh", &["-c", &format!("kill -9 {pid}")]);
             }
             remove(name);
         }

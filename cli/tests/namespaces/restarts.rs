@@ -108,7 +108,7 @@ fn agent_waiting_for_ca_handles_sigterm() {
     let parent = newcomer.process.child.id();
     let children =
         std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap();
-    assert!(Command::new("kill").args(["-TERM", children.trim()]).status().unwrap().success());
+    crate::common::kill(&["-TERM", children.trim()]);
     newcomer.process.wait();
 
     let newcomer = first(&site);

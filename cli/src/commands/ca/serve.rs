@@ -71,7 +71,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         out.print(
             &json!({ "serving": server.local_addr(), "address": server.address(), "network": network }),
             format!(
-                "The CA of network {} answers on {}. Invites point to {}.\n{}",
+                "The CA of network {} is listening on {}. Invites point to {}.\n{}",
                 paint(BOLD, &network),
                 paint(BOLD, server.local_addr()),
                 server.address(),
