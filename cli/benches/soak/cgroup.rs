@@ -1,5 +1,6 @@
 //! CPU limits, enforced by the kernel as in a container.
 
+use crate::common::wait_for;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -12,7 +13,7 @@ const V2: &str = "/sys/fs/cgroup";
 /// The scheduling period that Docker and Kubernetes use.
 const PERIOD_US: u32 = 100_000;
 
-/// A cgroup with a CPU limit. Removed on drop, if it is empty.
+/// A cgroup with a CPU limit. Removed on drop.
 pub(crate) struct Cgroup {
     dir: PathBuf,
 }
@@ -34,6 +35,13 @@ impl Cgroup {
             .unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
 
+    /// Returns the number of periods in which the limit was reached.
+    pub(crate) fn throttled(&self) -> u64 {
+        let stat = fs::read_to_string(self.dir.join("cpu.stat")).expect("failed to read cpu.stat");
+        let count = stat.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse().ok());
+        count.expect("cpu.stat has nr_throttled")
+    }
+
     /// Wraps `command` to run in this cgroup from its start.
     pub(crate) fn wrap(&self, command: &Command) -> Command {
         let mut shell = Command::new("sh");
@@ -45,8 +53,7 @@ impl Cgroup {
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir(&self.dir) {
-            eprintln!("failed to remove {}: {error}", self.dir.display());
-        }
+        // An agent exits shortly after its supervisor.
+        wait_for("the cgroup is removed", || fs::remove_dir(&self.dir).ok());
     }
 }

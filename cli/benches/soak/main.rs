@@ -2,13 +2,13 @@
 //! requests, broadcasts and service lookups. Run as root: `cargo bench -p ifrit --bench soak --
 //! --agents 30 --for 3d --seed 1`
 //!
-//! Each agent has a CPU limit, offers a service with an HTTP check, and renews its certificate every
-//! 20 minutes. Every ten minutes, each [`Fault`] occurs once.
+//! Each agent has a supervisor and a CPU limit, offers a service with an HTTP check, and renews its certificate every
+//! 20 minutes. Each round of faults has every [`Fault`] once, in random order.
 //!
-//! Failures are printed as they occur and again at the end. A broadcast that any agent misses
+//! Failures are printed as they occur and again at the end. A broadcast that a running agent misses
 //! counts as a failure. One status line per minute shows the fault and the affected agent, the time
 //! until all agents saw all members live again, the number of completed rounds of load, and the
-//! median [`STATS`] across agents.
+//! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
 
 mod cgroup;
 #[path = "../../tests/common/mod.rs"]
@@ -26,15 +26,18 @@ mod site;
 
 use cgroup::Cgroup;
 use clap::Parser;
-use common::{Agent, Process, ifrit, pause, wait_with_context};
+use common::{Agent, Process, ifrit, kill, pause, wait_with_context};
 use hosts::{Faults, addr};
 use ifrit_core::{Rng, RngSeed};
 use ifrit_tokio::{Context, builder};
 use serde_json::Value;
 use site::Site;
 use std::{
+    array::from_fn,
     collections::BTreeSet,
+    fmt::Display,
     fs,
+    path::Path,
     process::{Command, ExitCode},
     time::{Duration, Instant},
 };
@@ -48,20 +51,22 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Every agent's CPU limit, in thousandths of a core.
 const CPU_LIMIT: u32 = 100;
-/// The limit during [`Fault::Throttle`], which is what the Kubernetes manifest requests.
-const CPU_THROTTLED: u32 = 20;
+/// The limit during [`Fault::Throttle`]: the lowest that the kernel allows.
+const CPU_THROTTLED: u32 = 10;
 /// Every agent offers its own metrics listener as a service.
-const FLAGS: [&str; 4] = ["--metrics", "0.0.0.0:8390", "--service", "web:8390/healthz"];
+const FLAGS: [&str; 5] =
+    ["--supervisor", "--metrics", "0.0.0.0:8390", "--service", "web:8390/healthz"];
 
-/// Stats that must not grow in a steady state, with the slack allowed for each. Final values may
-/// exceed initial values by 50 % plus the slack.
-const STATS: [(&str, f64); 5] = [
-    ("ms CPU per minute", 100.0),
-    ("kB memory", 2048.0),
-    ("open files", 8.0),
-    ("kB on disk", 512.0),
-    ("bytes logged without a fault", 1024.0),
+/// Stats that must not grow in a steady state. A final value may be at most the initial value times
+/// the first number, plus the second.
+const STATS: [(&str, f64, f64); 5] = [
+    ("ms CPU per minute", 1.5, 100.0),
+    ("kB memory", 1.0, 2048.0),
+    ("open files", 1.0, 8.0),
+    ("kB on disk", 1.0, 512.0),
+    ("bytes logged without a fault", 1.5, 1024.0),
 ];
+const SUBJECTS: [&str; 4] = ["median agent", "largest agent", "CA", "embedded member"];
 type Stats = [f64; STATS.len()];
 
 #[derive(Parser)]
@@ -86,12 +91,15 @@ struct Args {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Restart,
+    /// The agent is killed, and its supervisor reports that.
     Kill,
+    /// The supervisor is killed as well.
+    Crash,
     PauseOneSecond,
     Pause,
     CutLink,
     CutOff,
-    /// The agent keeps serving its share of the load with a fifth of its CPU limit.
+    /// The agent keeps serving its share of the load with a tenth of its CPU limit.
     Throttle,
     /// The member leaves, and a new one enrols on its host.
     Replace,
@@ -102,9 +110,10 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Restart,
         Self::Kill,
+        Self::Crash,
         Self::PauseOneSecond,
         Self::Pause,
         Self::CutLink,
@@ -117,12 +126,12 @@ impl Fault {
 
     /// Returns `true` if all other agents must report the affected agent down.
     fn is_reported(self) -> bool {
-        matches!(self, Self::Kill | Self::Pause | Self::CutOff)
+        matches!(self, Self::Kill | Self::Crash | Self::Pause | Self::CutOff)
     }
 
     /// Returns `true` if the affected agent is a new process afterwards.
     fn ends_process(self) -> bool {
-        matches!(self, Self::Restart | Self::Kill | Self::Replace | Self::Revoke)
+        matches!(self, Self::Restart | Self::Kill | Self::Crash | Self::Replace | Self::Revoke)
     }
 }
 
@@ -141,7 +150,7 @@ struct Soak {
     reports: Vec<(usize, String)>,
     /// Rounds of load in this minute, each with one broadcast.
     sent: u64,
-    minutes: Vec<Stats>,
+    minutes: Vec<[Stats; SUBJECTS.len()]>,
     failures: Vec<String>,
 }
 
@@ -150,7 +159,7 @@ fn main() -> ExitCode {
     if let [dir, addr, invite] = &args.speaker[..] {
         return broadcaster(dir, addr, invite);
     }
-    let Some(mut soak) = Soak::begin(&args) else { return ExitCode::SUCCESS };
+    let Some(mut soak) = Soak::begin(&args) else { return ExitCode::FAILURE };
     let (began, mut faults) = (Instant::now(), Vec::new());
     while began.elapsed() < args.span {
         if faults.is_empty() {
@@ -187,19 +196,23 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// Returns an agent's [`STATS`]. CPU time and log size are cumulative since it started.
-fn stats(agent: &Agent) -> Stats {
-    let proc = format!("/proc/{}", agent.process.child.id());
+/// Returns the process id of the agent itself, as opposed to its supervisor.
+fn pid(agent: &Agent) -> String {
+    let lock = fs::read_to_string(agent.dir.join("lock"));
+    lock.expect("failed to read the agent's lock file").trim().to_owned()
+}
+
+/// Returns a process's [`STATS`]. CPU time and log size are cumulative since it started.
+fn stats(pid: impl Display, dir: &Path, process: &Process) -> Stats {
+    let proc = format!("/proc/{pid}");
     // proc(5): user and system time in ticks of 10 ms, memory in pages of 4 kB.
-    let stat =
-        fs::read_to_string(format!("{proc}/stat")).expect("failed to read the agent's stat file");
+    let stat = fs::read_to_string(format!("{proc}/stat")).expect("failed to read the stat file");
     let stat: Vec<f64> = stat.split(' ').map(|field| field.parse().unwrap_or_default()).collect();
-    let files = fs::read_dir(format!("{proc}/fd"))
-        .expect("failed to list the agent's file descriptors")
-        .count();
-    let disk = fs::read_dir(&agent.dir).expect("failed to list the agent's directory").flatten();
+    let files =
+        fs::read_dir(format!("{proc}/fd")).expect("failed to list the file descriptors").count();
+    let disk = fs::read_dir(dir).expect("failed to list the directory").flatten();
     let disk: u64 = disk.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
-    let log = agent.process.output()[1].len();
+    let log = process.output()[1].len();
     [(stat[13] + stat[14]) * 10.0, stat[23] * 4.0, files as f64, disk as f64 / 1024.0, log as f64]
 }
 
@@ -260,7 +273,7 @@ impl Soak {
             failures: Vec::new(),
         };
         soak.recover();
-        soak.check_reports(None);
+        soak.check_reports(None, false);
         Some(soak)
     }
 
@@ -283,14 +296,12 @@ impl Soak {
         let received = self.received();
         self.inject(fault, one, other);
         let recovery = self.recover().as_secs_f32();
-        self.check_reports(fault.is_reported().then_some(one));
+        self.check_reports(fault.is_reported().then_some(one), fault == Fault::CutOff);
 
-        let (quiet, before) =
-            (Instant::now(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
+        let (quiet, before) = (Instant::now(), self.stats());
         self.generate_load(QUIET.max(MINUTE.saturating_sub(began.elapsed())), &[]);
-        let (quiet, after) =
-            (quiet.elapsed(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
-        self.check_reports(None);
+        let (quiet, after) = (quiet.elapsed(), self.stats());
+        self.check_reports(None, false);
         for (agent, (now, then)) in self.received().into_iter().zip(received).enumerate() {
             let is_new = agent == one && fault.ends_process();
             if !is_new && now != then + self.sent {
@@ -301,18 +312,21 @@ impl Soak {
                 ));
             }
         }
-        let minute = std::array::from_fn(|at| {
-            let grown =
-                median(before.iter().zip(&after).map(|(before, after)| after[at] - before[at]));
-            match at {
-                0 => grown * MINUTE.as_secs_f64() / quiet.as_secs_f64(),
-                4 => grown,
-                _ => median(after.iter().map(|stats| stats[at])),
-            }
-        });
+        let of = |process: usize, at: usize| match at {
+            0 => (after[process][0] - before[process][0]) * MINUTE.div_duration_f64(quiet),
+            4 => after[process][4] - before[process][4],
+            _ => after[process][at],
+        };
+        let of_agents = |at| (0..agents).map(move |agent| of(agent, at));
+        let minute = [
+            from_fn(|at| median(of_agents(at))),
+            from_fn(|at| of_agents(at).fold(0.0, f64::max)),
+            from_fn(|at| of(agents, at)),
+            from_fn(|at| of(agents + 1, at)),
+        ];
         self.minutes.push(minute);
         let summary =
-            STATS.iter().zip(minute).map(|((name, _), value)| format!(", {value:.0} {name}"));
+            STATS.iter().zip(minute[0]).map(|((name, ..), value)| format!(", {value:.0} {name}"));
         let (number, failures, sent) = (self.minutes.len(), self.failures.len(), self.sent);
         let summary: String = summary.collect();
         println!(
@@ -320,16 +334,34 @@ impl Soak {
         );
     }
 
+    /// Returns the stats of each agent, then of the CA, then of the broadcaster.
+    fn stats(&self) -> Vec<Stats> {
+        let Site { agents, ca, world, .. } = &self.site;
+        let agents = agents.iter().map(|agent| stats(pid(agent), &agent.dir, &agent.process));
+        let others = [
+            (ca.process.as_ref().expect("CA is running"), world.path("ca")),
+            (&self.broadcaster.1, world.path("speaker")),
+        ];
+        agents
+            .chain(others.map(|(process, dir)| stats(process.child.id(), &dir, process)))
+            .collect()
+    }
+
     fn inject(&mut self, fault: Fault, one: usize, other: usize) {
         match fault {
-            Fault::Restart | Fault::Kill => {
-                if fault == Fault::Kill {
-                    self.site.agents[one].process.kill();
-                    self.generate_load(self.detection, &[one]);
-                    self.check_withdrawn(one);
-                } else {
-                    self.site.stop(one);
+            Fault::Restart => {
+                self.site.stop(one);
+                self.restart(one);
+            }
+            Fault::Kill | Fault::Crash => {
+                let agent = &mut self.site.agents[one];
+                if fault == Fault::Crash {
+                    agent.process.signal("-STOP");
                 }
+                kill(&["-KILL", &pid(agent)]);
+                self.generate_load(self.detection, &[one]);
+                self.check_withdrawn(one);
+                self.site.agents[one].process.kill();
                 self.restart(one);
             }
             Fault::Replace | Fault::Revoke => {
@@ -352,19 +384,23 @@ impl Soak {
                 self.site.serve();
             }
             Fault::Throttle => {
+                let before = self.cgroups[one].throttled();
                 self.cgroups[one].limit(CPU_THROTTLED);
                 self.generate_load(self.detection, &[]);
+                if self.cgroups[one].throttled() == before {
+                    self.report_failure("the CPU limit had no effect");
+                }
                 self.cgroups[one].limit(CPU_LIMIT);
             }
             Fault::PauseOneSecond | Fault::Pause => {
-                self.site.agents[one].process.signal("-STOP");
+                kill(&["-STOP", &pid(&self.site.agents[one])]);
                 if fault == Fault::Pause {
                     self.generate_load(self.detection, &[one]);
                     self.check_withdrawn(one);
                 } else {
                     pause(SECOND);
                 }
-                self.site.agents[one].process.signal("-CONT");
+                kill(&["-CONT", &pid(&self.site.agents[one])]);
             }
             Fault::CutLink | Fault::CutOff => {
                 let all = 0..=self.site.agents.len();
@@ -484,8 +520,8 @@ impl Soak {
     }
 
     /// Checks that all other agents reported agent `out` as down or degraded. Any other report
-    /// counts as false, unless `out` itself made it.
-    fn check_reports(&mut self, out: Option<usize>) {
+    /// counts as false, unless `out` made it while it was cut off.
+    fn check_reports(&mut self, out: Option<usize>, was_cut_off: bool) {
         self.read_logs();
         let reports = std::mem::take(&mut self.reports);
         let id = out.map(|out| self.site.agents[out].id[..10].to_owned());
@@ -501,7 +537,9 @@ impl Soak {
                 self.report_failure(&format!("agent {agent} did not report agent {out:?} down"));
             }
         }
-        for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_expected(line))
+        for (by, line) in reports
+            .iter()
+            .filter(|(by, line)| !(was_cut_off && Some(*by) == out || is_expected(line)))
         {
             self.report_failure(&format!("false report by agent {by}: {line}"));
         }
@@ -522,11 +560,15 @@ impl Soak {
     fn check_growth(&mut self) {
         let minutes: Vec<_> = self.minutes.iter().skip(self.minutes.len() / 5).copied().collect();
         let third = minutes.len().div_ceil(3);
-        for (at, (name, slack)) in STATS.iter().enumerate() {
-            let of = |part: &[Stats]| median(part.iter().map(|minute| minute[at]));
-            let (first, last) = (of(&minutes[..third]), of(&minutes[minutes.len() - third..]));
-            if last > first * 1.5 + slack {
-                self.report_failure(&format!("{name} grew from {first:.0} to {last:.0}"));
+        for (subject, who) in SUBJECTS.iter().enumerate() {
+            for (at, (name, factor, slack)) in STATS.iter().enumerate() {
+                let [first, last] = [&minutes[..third], &minutes[minutes.len() - third..]]
+                    .map(|part| median(part.iter().map(|minute| minute[subject][at])));
+                let change = format!("{who}: from {first:.0} to {last:.0} {name}");
+                println!("{change}");
+                if last > first * factor + slack {
+                    self.report_failure(&change);
+                }
             }
         }
     }
