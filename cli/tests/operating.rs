@@ -194,12 +194,12 @@ fn systemd_units_are_valid() {
         let text = fs::read_to_string(crate_dir().join("deploy/systemd").join(unit)).unwrap();
         // systemd-analyze checks that the program exists.
         let text = text.replace(
-            "ExecStart=/usr/local/bin/ifrit",
+            "ExecStart=ifrit",
             concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")),
         );
         fs::write(world.path(unit), text).unwrap();
         let output =
-            Command::new("systemd-analyze").arg("verify").arg(world.path(unit)).output().unwrap();
+            Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(world.path(unit)).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && !stderr.contains(unit), "{stderr}");
     }

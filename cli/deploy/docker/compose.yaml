@@ -1,16 +1,17 @@
-# A CA and five agents on one machine. Run from the repository root, with
-# F=cli/deploy/docker/compose.yaml:
+# A CA and five agents on one machine. Build the image (see Dockerfile), then run in this directory:
 #
-#   docker compose -f $F build docker compose -f $F run --rm ca ca init --dir /var/lib/ifrit
-#   --members 50 docker compose -f $F up -d ca export IFRIT_JOIN=$(docker compose -f $F exec -T ca
-#   ifrit ca invite --dir /var/lib/ifrit --uses 5) docker compose -f $F up -d
-#   docker compose -f $F exec node1 ifrit members --dir /var/lib/ifrit      # a moment later: 5 members, 5 live
+#   docker compose run --rm -T ca ca init --members 50
+#   docker compose up --detach --wait ca
+#   IFRIT_JOIN=$(docker compose exec -T ca ifrit ca invite --uses 5) docker compose up --detach --wait
+#   docker compose exec -T node1 ifrit members
 #
-# Afterwards, `docker compose -f $F up -d` restarts the same members without an invite.
+# Afterwards, the members restart without an invite. Their identities are in the volumes, which
+# `docker compose down` keeps unless you add `--volumes`.
 name: ifrit
 
 x-any: &any
-  image: ifrit
+  image: ifrit:0.1.0
+  pull_policy: never
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -27,16 +28,13 @@ x-agent: &agent
 services:
   ca:
     <<: *any
-    build:
-      context: ../../..
-      dockerfile: cli/deploy/docker/Dockerfile
     command: [ca, serve]
     environment:
       IFRIT_CA_LISTEN: 0.0.0.0:8300
       IFRIT_CA_ADVERTISE: ca:8300
     volumes: ["ca:/var/lib/ifrit"]
     healthcheck:
-      test: [CMD, /usr/local/bin/ifrit, ca, list, --dir, /var/lib/ifrit]
+      test: [CMD, ifrit, ca, list]
       interval: 10s
       timeout: 5s
       start_period: 10s

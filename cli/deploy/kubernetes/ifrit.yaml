@@ -5,9 +5,10 @@
 #   ifrit ca invite --dir ca --uses 5 |
 #       kubectl create secret generic ifrit-invite --from-file=invite=/dev/stdin
 #   kubectl apply -f ifrit.yaml
-#   kubectl exec ifrit-0 -- ifrit members --dir /var/lib/ifrit/member
+#   kubectl exec ifrit-0 -- ifrit members
 #
-# Build the image with ../docker/Dockerfile and push it to your registry.
+# Build the image with ../docker/Dockerfile, push it to your registry, and set `image` below. This
+# file is validated against the Kubernetes schemas, but has never run on a cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -79,6 +80,9 @@ spec:
             - { name: IFRIT_DIR, value: /var/lib/ifrit/member }
             - { name: IFRIT_SEED_ADDR, value: "ifrit-0.ifrit:8301,ifrit-1.ifrit:8301,ifrit-2.ifrit:8301" }
             - { name: IFRIT_METRICS, value: "0.0.0.0:8390" }
+            # To offer a service from another container of this pod, create the invite with
+            # `--role web` and add: { name: IFRIT_SERVICE, value: "web:8080/health" }
+            # To serve lookups to those containers, add: { name: IFRIT_DNS, value: "8600" }
             - name: IFRIT_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
@@ -103,6 +107,7 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
             timeoutSeconds: 5
+          # Under a CPU limit that is too low, peers report the agent down.
           resources:
             requests: { cpu: 20m, memory: 32Mi }
             limits: { memory: 256Mi }
