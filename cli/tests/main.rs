@@ -7,6 +7,7 @@ mod bad_input;
 mod ca;
 mod ca_crash;
 mod common;
+mod compatibility;
 mod config;
 mod demo;
 mod disk;

@@ -14,8 +14,9 @@ const LINES_MAX: usize = 850;
 
 /// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools
 /// expect there. Dotfiles are always allowed.
-const TOP_LEVEL: [&str; 17] = [
+const TOP_LEVEL: [&str; 18] = [
     "CHANGELOG.md",
+    "COMPATIBILITY.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",

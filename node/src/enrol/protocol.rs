@@ -133,3 +133,52 @@ impl<'de> Deserialize<'de> for Bytes {
         BASE64.decode(text.as_bytes()).map(Self).map_err(|_| D::Error::custom("invalid base64"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::de::DeserializeOwned;
+    use serde_json::{Value, json};
+
+    /// Asserts that `message` is accepted, and that all of its fields are still sent.
+    fn assert_compatible<T: Serialize + DeserializeOwned>(message: &Value) {
+        let parsed = T::deserialize(message).expect("message is accepted");
+        let sent = serde_json::to_value(parsed).expect("message is encodable");
+        for (key, value) in message.as_object().expect("message is an object") {
+            assert_eq!(sent[key], *value, "{key}");
+        }
+    }
+
+    /// Never edit these messages: see COMPATIBILITY.md.
+    #[test]
+    fn messages_of_version_0_1_0_are_understood() {
+        assert_eq!(
+            [ENROL_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH],
+            ["/v1/enrol", "/v1/renew", "/v1/call", "/v1/revocations"]
+        );
+        let (bytes, addr) = ("+/8=", "192.0.2.1:8301");
+        assert_compatible::<EnrolRequest>(&json!({
+            "secret": "aa", "csr": bytes, "addr": addr, "previous": bytes,
+        }));
+        assert_compatible::<RenewRequest>(&json!({"certificate": bytes, "csr": bytes}));
+        assert_compatible::<CertificateResponse>(&json!({
+            "certificate": bytes, "root": bytes, "contacts": [addr], "others": 1, "now_ms": 2,
+        }));
+        assert_compatible::<CheckInRequest>(&json!({
+            "certificate": bytes, "csr": bytes, "addr": addr, "again_s": 1, "held": ["00"],
+            "root": bytes,
+        }));
+        assert_compatible::<CheckInResponse>(&json!({
+            "lists": [bytes], "held": ["00"], "roots": [bytes], "source": "192.0.2.1",
+            "contacts": {"contacts": [addr], "others": 1}, "is_reached": true,
+        }));
+        assert_compatible::<ReturnRequest>(&json!({
+            "certificate": bytes, "csr": bytes, "list": bytes,
+        }));
+        let codes = "unknown-invite expired-invite used-up-invite withdrawn-invite bad-csr \
+                     not-renewable revoked malformed too-large too-many not-found unavailable";
+        for code in codes.split(' ') {
+            assert_compatible::<ErrorResponse>(&json!({"error": code, "message": ""}));
+        }
+    }
+}
