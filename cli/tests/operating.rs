@@ -24,16 +24,15 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
-/// Returns the name and contents of the guide and of each file in `deploy/`.
+/// Returns the name and contents of the guides and of each file in `deploy/`.
 fn pages() -> Vec<(String, String)> {
     let files = files_below(&crate_dir().join("deploy"));
     assert!(files.len() >= 6, "{files:?}");
     let named =
         files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
-    let services = fs::read_to_string(crate_dir().join("SERVICES.md")).unwrap();
-    named
-        .chain([("OPERATING.md".to_owned(), guide()), ("SERVICES.md".to_owned(), services)])
-        .collect()
+    let guides = ["OPERATING.md", "SERVICES.md", "MIGRATING.md"]
+        .map(|name| (name.to_owned(), fs::read_to_string(crate_dir().join(name)).unwrap()));
+    named.chain(guides).collect()
 }
 
 /// Returns every word in `text` that starts with `prefix`.
@@ -193,13 +192,14 @@ fn systemd_units_are_valid() {
     for unit in ["ifrit-agent.service", "ifrit-ca.service"] {
         let text = fs::read_to_string(crate_dir().join("deploy/systemd").join(unit)).unwrap();
         // systemd-analyze checks that the program exists.
-        let text = text.replace(
-            "ExecStart=ifrit",
-            concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")),
-        );
+        let text =
+            text.replace("ExecStart=ifrit", concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")));
         fs::write(world.path(unit), text).unwrap();
-        let output =
-            Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(world.path(unit)).output().unwrap();
+        let output = Command::new("systemd-analyze")
+            .args(["verify", "--man=no"])
+            .arg(world.path(unit))
+            .output()
+            .unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && !stderr.contains(unit), "{stderr}");
     }

@@ -60,30 +60,28 @@ fn documentation_links_resolve() {
     for page in [
         "README.md",
         "CHANGELOG.md",
+        "COMPATIBILITY.md",
         "CONTRIBUTING.md",
         "SECURITY.md",
+        "cli/MIGRATING.md",
         "cli/OPERATING.md",
         "cli/README.md",
+        "cli/SERVICES.md",
         "core/PROTOCOL.md",
         "core/README.md",
         "core/WIRE.md",
         "driver-smol/README.md",
         "driver-tokio/README.md",
+        "node/README.md",
         "sim/README.md",
         "tests/BENCHMARKS.md",
     ] {
         let text = read(page);
         let dir = Path::new(page).parent().expect("file has a parent directory");
         for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            // READMEs published on crates.io link to repository files by URL.
-            let (dir, target) = match target
-                .split_once("/ifrit-rs/ifrit/")
-                .and_then(|(_, at)| at.split_once("/main/"))
-            {
-                Some((_, file)) => (Path::new(""), file),
-                None if target.contains("://") => continue,
-                None => (dir, target),
-            };
+            if target.contains("://") {
+                continue;
+            }
             seen += 1;
             let (file, anchor) =
                 target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
