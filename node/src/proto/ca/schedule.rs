@@ -7,10 +7,15 @@
 //! transition period.
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
-//! response contains the revocation list and the addresses of other members. Revocations spread by
-//! gossip, so one check-in per [`NETWORK_INTERVAL`] across all members is enough. A member that has
-//! not joined, or is unconfirmed, checks in more often, because it needs more contacts. A member
-//! that leaves notifies the CA.
+//! response contains the revocation list and the addresses of other members. Each member announces
+//! the deadline for its next check-in, which grows with the cluster so that the CA's load does not.
+//! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
+//! contacts. A member that leaves notifies the CA.
+//!
+//! **Random draws.** Revocations and roots spread by gossip, so they only need *some* member to
+//! check in. Deadlines cannot ensure that: after a mass start or a mass crash, all of them may be
+//! half an hour away. Every [`NETWORK_INTERVAL`], each member therefore checks in with a
+//! probability of [`DRAWN`] divided by the current number of live members.
 //!
 //! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
 //! that a restored CA lacks are returned to it after a check-in.
@@ -29,8 +34,11 @@ use ifrit_core::{
 };
 use std::{net::SocketAddr, time::Duration};
 
-/// Average interval between check-ins across all members.
+/// Interval between a member's draws, and average interval between deadlines across all members.
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
+/// Expected number of members per draw. If all members can reach the CA, a minute passes without a
+/// check-in with a probability of at most e⁻¹².
+const DRAWN: u64 = 2;
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
@@ -82,6 +90,7 @@ pub(crate) struct CaSchedule {
     retry: Option<(Mono, Duration)>,
     renewal_check_at: Mono,
     check_in_at: Mono,
+    draw_at: Mono,
     is_first_check_in: bool,
     joining_interval: Duration,
     in_flight: Option<CaRequestKind>,
@@ -100,6 +109,7 @@ impl CaSchedule {
         let jitter = rng.below(1000);
         let check_in_at =
             if ca.is_some() { now + jittered(FIRST_DELAY_MIN * 2, &mut rng) } else { Mono::NEVER };
+        let draw_at = if ca.is_some() { check_in_at + NETWORK_INTERVAL } else { Mono::NEVER };
         Self {
             ca,
             identity,
@@ -110,6 +120,7 @@ impl CaSchedule {
             retry: None,
             renewal_check_at: now,
             check_in_at,
+            draw_at,
             is_first_check_in: true,
             joining_interval: JOINING_INTERVAL_MIN / 2,
             in_flight: None,
@@ -176,7 +187,7 @@ impl CaSchedule {
 
     /// Returns the time at which to call [`CaSchedule::poll`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let at = self.renewal_check_at.min(self.check_in_at);
+        let at = self.renewal_check_at.min(self.check_in_at).min(self.draw_at);
         (self.in_flight.is_none() && at != Mono::NEVER).then_some(at)
     }
 
@@ -207,6 +218,7 @@ impl CaSchedule {
         if self.is_leaving {
             self.check_in_at = Mono::NEVER;
             self.renewal_check_at = Mono::NEVER;
+            self.draw_at = Mono::NEVER;
             return Some(CaRequestKind::Leave);
         }
         self.plan_rotation(now.wall);
@@ -228,13 +240,23 @@ impl CaSchedule {
                 self.check_in_at = now.mono + delay;
             }
         }
-        if self.check_in_at > now.mono {
+        if !self.is_drawn(now.mono, status) && self.check_in_at > now.mono {
             return None;
         }
         let interval = self.next_interval(status, now.wall);
         self.check_in_at = now.mono + interval;
         self.addr = status.addr;
         Some(CaRequestKind::CheckIn { addr: status.addr, interval, held: Vec::new() })
+    }
+
+    /// Makes the draw that is due, if any. An unsettled member does not know the cluster's size,
+    /// and checks in often anyway.
+    fn is_drawn(&mut self, now: Mono, status: MemberStatus) -> bool {
+        if self.draw_at > now {
+            return false;
+        }
+        self.draw_at = now + NETWORK_INTERVAL;
+        status.is_settled && self.rng.below(status.live.max(1) as u64) < DRAWN
     }
 
     /// Completes the request in flight, and returns its kind.
@@ -374,8 +396,8 @@ impl CaSchedule {
             .clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
     }
 
-    /// Returns the time until the next check-in. It is announced to the CA, so it also applies
-    /// while the CA is down.
+    /// Returns the maximum time until the next check-in. It is announced to the CA, so it also
+    /// applies while the CA is down.
     fn next_interval(&mut self, status: MemberStatus, now: Wall) -> Duration {
         if self.has_expired(now) {
             return jittered(EXPIRED_INTERVAL, &mut self.rng);
@@ -388,7 +410,7 @@ impl CaSchedule {
     }
 }
 
-/// Returns the average check-in interval of one member among `live` members.
+/// Returns the average time until the deadline of one member among `live` members.
 fn settled_interval(live: usize) -> Duration {
     let members = u32::try_from(live.max(1)).unwrap_or(u32::MAX);
     NETWORK_INTERVAL.saturating_mul(members).min(INTERVAL_MAX)

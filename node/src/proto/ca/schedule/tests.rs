@@ -67,7 +67,7 @@ fn next_request(
 
 /// Fails every renewal between `from` and `until`, and returns the times of the attempts.
 fn failed_renewals(mut schedule: CaSchedule, from: Duration, until: Duration) -> Vec<Duration> {
-    schedule.check_in_at = Mono::NEVER;
+    (schedule.check_in_at, schedule.draw_at) = (Mono::NEVER, Mono::NEVER);
     let mut attempts = Vec::new();
     while attempts.last().is_none_or(|last| *last < until) {
         let (now, kind) =
@@ -147,8 +147,35 @@ fn check_in_rate_is_independent_of_the_cluster_size() {
         let times = check_ins(settled(members), 40);
         assert!(times[0] <= FIRST_CHECK_IN_DELAY_MAX);
         let each = times[39] / 40 / members as u32;
-        assert!((NETWORK_INTERVAL / 2..NETWORK_INTERVAL * 2).contains(&each), "{each:?}");
+        let expected = NETWORK_INTERVAL / (DRAWN as u32 + 1)..NETWORK_INTERVAL;
+        assert!(expected.contains(&each), "{each:?}");
     }
+}
+
+/// Returns the longest time without a check-in during the first hour of `members` members that
+/// start together. All but `survivors` of them crash after five minutes.
+fn longest_gap(members: u8, survivors: u8) -> Duration {
+    let (identity, crash) = (identity(&authority(), DAY * 90), Duration::from_secs(300));
+    let mut times = vec![Duration::ZERO, HOUR];
+    for member in 0..members {
+        let (mut schedule, mut now) = (schedule_for(identity.clone(), member), Duration::ZERO);
+        while now < if member < survivors { HOUR } else { crash } {
+            let live = if now < crash { members } else { survivors };
+            if schedule.poll(at(now), settled(live.into())).is_some() {
+                schedule.on_response();
+                times.push(now);
+            }
+            now = schedule.deadline().unwrap().since(Mono(0));
+        }
+    }
+    times.sort();
+    times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap()
+}
+
+#[test]
+fn some_member_checks_in_every_minute_after_a_mass_start_or_crash() {
+    let gaps = [(1, 1), (30, 30), (250, 250), (250, 3)].map(|(all, left)| longest_gap(all, left));
+    assert!(gaps.iter().all(|gap| *gap <= Duration::from_secs(60)), "{gaps:?}");
 }
 
 #[test]
