@@ -249,6 +249,17 @@ fn agent_retries_unreachable_seeds() {
 }
 
 #[test]
+fn agent_that_is_its_own_seed_does_not_warn_about_its_certificate() {
+    let world = World::new();
+    Ca::init(&world, "ca").issue(&world, "node");
+    let addr = format!("127.0.0.1:{}", common::free_port());
+    let agent = world.agent("node", &["--listen", &addr, "--seed-addr", &addr]).started();
+    agent.wait_for_log("incoming handshake failed");
+    let [_, log] = agent.process.output();
+    assert!(!log.contains("rejected this member's certificate"), "{log}");
+}
+
+#[test]
 fn directory_from_newer_version_is_not_modified() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");

@@ -3,6 +3,7 @@
 use super::{
     event::{CloseReason, describe_close},
     link::{Link, Stage},
+    tls::OWN_CERTIFICATE,
 };
 use crate::limits::LogThrottle;
 use ifrit_core::MemberId;
@@ -30,6 +31,7 @@ impl LinkLog {
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error)
             && !reason.contains("another network")
+            && !reason.contains(OWN_CERTIFICATE)
             && let Some(suppressed) = self.rejected.check(at)
         {
             tracing::warn!(

@@ -40,6 +40,8 @@ const ALPN: &[u8] = b"ifrit/1";
 /// Server name used when any member is acceptable. Member ids are longer, so they cannot collide
 /// with it.
 pub(super) const ANY_MEMBER: &str = "seed";
+/// The reason for refusing a handshake with oneself, as happens if all members share a seed list.
+pub(super) const OWN_CERTIFICATE: &str = "peer presented this member's own certificate";
 
 /// The most recent wall-clock time. TLS must use this instead of reading the system clock.
 #[derive(Debug, Default)]
@@ -251,7 +253,7 @@ impl CertificateChecker {
         usage: KeyUsage,
     ) -> Result<MemberId, Error> {
         if certificate.id == self.me {
-            return Err(invalid_certificate("peer presented this member's own certificate"));
+            return Err(invalid_certificate(OWN_CERTIFICATE));
         }
         let time = self.verification_time(certificate)?;
         let leaf = EndEntityCert::try_from(leaf)
