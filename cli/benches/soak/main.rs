@@ -136,11 +136,11 @@ impl Fault {
 }
 
 struct Soak {
+    /// Id and process of the broadcasting member. Dropped before the directory with its log.
+    broadcaster: (String, Process),
     site: Site,
     /// One per agent. Dropped after the agents, because only an empty cgroup can be removed.
     cgroups: Vec<Cgroup>,
-    /// Id and process of the broadcasting member.
-    broadcaster: (String, Process),
     rng: Rng,
     /// Maximum time until an unresponsive member is reported down.
     detection: Duration,
@@ -372,7 +372,11 @@ impl Soak {
                     _ => (vec!["leave", "--dir", agents[one].dir()], 0),
                 };
                 world.ok(&command);
+                let began = Instant::now();
                 assert_eq!(agents[one].process.wait(), Some(code));
+                if began.elapsed() > MINUTE {
+                    self.report_failure(&format!("agent {one} ran for over a minute afterwards"));
+                }
                 self.generate_load(self.detection, &[one]);
                 self.check_withdrawn(one);
                 fs::remove_dir_all(dir).expect("failed to remove the agent's directory");
