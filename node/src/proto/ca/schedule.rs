@@ -8,7 +8,7 @@
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces
-//! the deadline for its next check-in, which grows with the cluster so that the CA's load does not.
+//! the deadline for its next check-in, which grows with the cluster to limit the CA's load.
 //! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
 //! contacts. A member that leaves notifies the CA.
 //!
@@ -36,15 +36,16 @@ use std::{net::SocketAddr, time::Duration};
 
 /// Interval between a member's draws, and average interval between deadlines across all members.
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
-/// Expected number of members per draw. If all members can reach the CA, a minute passes without a
-/// check-in with a probability of at most e⁻¹².
+/// Expected number of members per draw. If all members that count as live can reach the CA, a
+/// minute passes without a check-in with a probability of at most e⁻¹².
 const DRAWN: u64 = 2;
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
 /// [`JOINING_INTERVAL_MAX`].
 const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// With jitter, this is at most a minute, the time within which members must fetch a revocation.
+const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
 /// Check-in interval of an expired member, which is out of service until the CA responds.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -245,6 +246,8 @@ impl CaSchedule {
         }
         let interval = self.next_interval(status, now.wall);
         self.check_in_at = now.mono + interval;
+        // The CA would not record a check-in that directly follows this one, nor its deadline.
+        self.draw_at = now.mono + NETWORK_INTERVAL;
         self.addr = status.addr;
         Some(CaRequestKind::CheckIn { addr: status.addr, interval, held: Vec::new() })
     }

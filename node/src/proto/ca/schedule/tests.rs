@@ -153,7 +153,7 @@ fn check_in_rate_is_independent_of_the_cluster_size() {
 }
 
 /// Returns the longest time without a check-in during the first hour of `members` members that
-/// start together. All but `survivors` of them crash after five minutes.
+/// start together. All but `survivors` of them are reported down after five minutes.
 fn longest_gap(members: u8, survivors: u8) -> Duration {
     let (identity, crash) = (identity(&authority(), DAY * 90), Duration::from_secs(300));
     let mut times = vec![Duration::ZERO, HOUR];
@@ -176,6 +176,21 @@ fn longest_gap(members: u8, survivors: u8) -> Duration {
 fn some_member_checks_in_every_minute_after_a_mass_start_or_crash() {
     let gaps = [(1, 1), (30, 30), (250, 250), (250, 3)].map(|(all, left)| longest_gap(all, left));
     assert!(gaps.iter().all(|gap| *gap <= Duration::from_secs(60)), "{gaps:?}");
+}
+
+/// The CA does not record a check-in within 4 s of the last one, and would keep the old deadline.
+#[test]
+fn draw_never_directly_follows_a_check_in() {
+    let times = check_ins(settled(3), 200);
+    let shortest = times.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap();
+    assert!(shortest >= Duration::from_secs(5), "{shortest:?}");
+}
+
+#[test]
+fn unconfirmed_member_checks_in_every_minute() {
+    let times = check_ins(MemberStatus { is_settled: false, ..settled(3) }, 200);
+    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    assert!(longest <= Duration::from_secs(60), "{longest:?}");
 }
 
 #[test]
