@@ -228,6 +228,12 @@ pub const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// (R16), so dead seeds must not hold up the queue. If handshakes take longer than this, more than
 /// [`DIALS_MAX`] seeds are dialled concurrently.
 pub const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
+/// Delay before each attempt to move a link from a seed address to the peer's advertised address.
+/// It avoids the requests that both members tend to send as soon as they see each other.
+pub const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which such a link is moved even if that interrupts application traffic, because a
+/// relay could keep it busy by delaying responses.
+pub const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
 pub const DIALS_PENDING_MAX: usize = 64;
 /// Number of probes sent when dialling an address whose last dial failed. At 10 % packet loss, one

@@ -11,6 +11,7 @@ mod config;
 mod history;
 mod offenders;
 mod renewal;
+mod seed_links;
 mod seeds;
 mod stats;
 #[cfg(test)]
@@ -49,6 +50,7 @@ use self::{
     app::{App, Session},
     awaited::Awaited,
     ca::CaSchedule,
+    seed_links::SeedLink,
     seeds::Seeds,
     transport::Packet,
 };
@@ -123,9 +125,9 @@ pub struct Node {
     /// Members that the core has disconnected from, but whose link is kept open for pending
     /// requests.
     lingering: BTreeSet<MemberId>,
-    /// Members reached through a seed address whose link has not been checked against their
-    /// advertised addresses yet.
-    seed_links: BTreeSet<MemberId>,
+    /// Members reached through a seed address whose link may still have to move to an advertised
+    /// address.
+    seed_links: BTreeMap<MemberId, SeedLink>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
     is_draining: bool,
@@ -249,7 +251,7 @@ impl Node {
             retry_at: Mono(0),
             budget: TURN_WORK,
             lingering: BTreeSet::new(),
-            seed_links: BTreeSet::new(),
+            seed_links: BTreeMap::new(),
             has_new_seeds: false,
             is_draining: false,
             stopped: false,

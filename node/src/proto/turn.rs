@@ -55,7 +55,6 @@ impl Node {
         self.transport.wake(now);
         self.session(now).wake();
         self.close_lingering(now);
-        self.migrate_seed_links(now);
         self.update_seeds(now);
         if !self.stopped && self.core_deadline.take_if(|until| *until <= now.mono).is_some() {
             // `Wake` is never rejected. A single wake-up covers all expired timers, and the core
@@ -121,6 +120,7 @@ impl Node {
 
     /// Performs one unit of work. Returns `false` if no work remains in this turn.
     pub(super) fn step(&mut self, now: Now) -> bool {
+        self.migrate_seed_links(now);
         if self.transport.work(now) {
             return true;
         }
@@ -249,28 +249,8 @@ impl Node {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, Event::SeedUp { seed, member })?;
         self.seeds.finish(seed);
-        self.seed_links.insert(member);
+        self.add_seed_link(now, member);
         Ok(())
-    }
-
-    /// Once this member has joined, moves each link opened through a seed to an address that the
-    /// peer advertises, unless it already uses one. A seed address may belong to an attacker that
-    /// relays to the real member and selectively drops traffic.
-    fn migrate_seed_links(&mut self, now: Now) {
-        if self.seed_links.is_empty() || !self.protocol.view().joined() {
-            return;
-        }
-        for member in std::mem::take(&mut self.seed_links) {
-            let known = self.protocol.view().member(&member);
-            let (Some(current_addr), Some(known)) = (self.transport.addr_of(&member), known) else {
-                continue;
-            };
-            if let Some(advertised) = known.addrs.first()
-                && !known.addrs.contains(&current_addr)
-            {
-                self.transport.move_link(now, member, *advertised);
-            }
-        }
     }
 
     /// Handles a failed dial to a seed by trying its next address, or giving up if none is left.
@@ -551,7 +531,7 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    fn is_used_by_app(&self, member: &MemberId) -> bool {
+    pub(super) fn is_used_by_app(&self, member: &MemberId) -> bool {
         self.transport.link_to(member).is_some_and(|link| self.app.uses(member, link))
     }
 

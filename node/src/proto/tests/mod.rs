@@ -1,6 +1,7 @@
 //! Tests of full nodes with the real core and real TLS, on a simulated network in virtual time.
 
 pub(crate) mod network;
+mod seed_links;
 mod succession;
 
 use self::network::*;
@@ -365,23 +366,6 @@ fn stopped_node_cancels_requests_and_goes_idle() {
     assert_eq!(world.ends[&1].deadline, None);
     let late = world.send_request(1, 2, b"?");
     assert_eq!(world.reply(1, late).map(|end| end.is_err()), Some(true));
-}
-
-#[test]
-fn relayed_seed_link_moves_to_advertised_address() {
-    let mut world = World::new();
-    world.relayed_pair = Some([1, 2]);
-    world.start(1, &[]);
-    world.start(2, &[9]);
-    world.until(|world| world.all_live(2));
-    world.until(|world| world.ends[&2].node.transport.member_at(addr(1)) == Some(id(1)));
-    world.relayed_pair = None;
-    let request = world.send_request(2, 1, b"?");
-    world.until(|world| world.first_request(1).is_some());
-    let (token, ..) = world.first_request(1).expect("request has arrived");
-    world.respond(1, token, Ok(b"!".to_vec()));
-    world.until(|world| world.reply(2, request).is_some());
-    assert_eq!(world.reply(2, request), Some(Ok(b"!".to_vec())));
 }
 
 #[test]

@@ -42,7 +42,15 @@ impl Transport {
             && !self.is_dialing(&member)
             && let Some(link) = self.connect(at, Some(member), addr)
         {
-            link.mark_replacement();
+            link.set_replacement(true);
+        }
+    }
+
+    /// Cancels [`Transport::move_link`]: the new link is closed once its handshake completes.
+    pub(crate) fn cancel_move(&mut self, member: &MemberId) {
+        if let Some(link) = self.peers.dial(member).and_then(|slot| self.connections.get_mut(slot))
+        {
+            link.set_replacement(false);
         }
     }
 

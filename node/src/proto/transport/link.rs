@@ -175,8 +175,8 @@ impl Link {
         self.is_replacement
     }
 
-    pub(super) fn mark_replacement(&mut self) {
-        self.is_replacement = true;
+    pub(super) fn set_replacement(&mut self, is_replacement: bool) {
+        self.is_replacement = is_replacement;
     }
 
     pub(super) fn add_tokens(&mut self, tokens: impl IntoIterator<Item = DialToken>) {
