@@ -11,7 +11,7 @@ mod known;
 
 use clock::cpu;
 use ifrit_core::{
-    Event, Lane, Protocol,
+    Event, Lane, Now, Protocol,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Verifier},
     params::NetworkSpec,
@@ -31,6 +31,8 @@ const BYTES_BUDGET: usize = 1_200;
 const JOIN_BUDGET: f64 = 1.5;
 /// Number of members per page of records.
 const PAGE: usize = 25;
+/// Virtual time between pages, in which the contact's work budget (R11) recovers.
+const PAGE_INTERVAL_MS: u64 = 25;
 /// Number of pages between clock readings. Interleaving the two measurements spreads background
 /// load evenly across them.
 const PAGES: usize = 20;
@@ -58,16 +60,19 @@ fn join(count: usize) {
     joiner.handle(now(1), up).expect("link is accepted");
     let before = joiner.counters().verified;
     let (mut total, mut checks_only) = (Duration::ZERO, Duration::ZERO);
+    let mut ms = 1;
     for batch in members.chunks(PAGE * PAGES) {
         let frames: Vec<Vec<u8>> = batch.chunks(PAGE).map(frame).collect();
         total += timed(|| {
             for frame in &frames {
-                deliver(&mut joiner, contact, frame);
+                ms += PAGE_INTERVAL_MS;
+                deliver(&mut joiner, now(ms), contact, frame);
             }
         });
         let checks: Vec<Check> = batch.iter().flat_map(|known| known.checks(&pki)).collect();
         checks_only += timed(|| assert!(checks.iter().all(Check::verify)));
     }
+    assert_eq!(joiner.view().known(), count + 1, "the joiner has accepted every record");
     let ratio = total.as_secs_f64() / checks_only.as_secs_f64();
     println!(
         "join: {} known, {} signature checks, CPU {total:.2?}, checks alone {checks_only:.2?}: {ratio:.2} times; budget \
@@ -77,10 +82,10 @@ fn join(count: usize) {
     );
 }
 
-fn deliver(joiner: &mut Protocol, contact: &Credentials, frame: &[u8]) {
+fn deliver(joiner: &mut Protocol, now: Now, contact: &Credentials, frame: &[u8]) {
     let event = Event::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
-    joiner.handle(now(1), event).expect("frame fits in the inbox");
-    drain(joiner);
+    joiner.handle(now, event).expect("frame fits in the inbox");
+    drain(joiner, now);
 }
 
 fn timed(work: impl FnOnce()) -> Duration {

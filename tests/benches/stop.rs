@@ -1,7 +1,8 @@
 //! Measures how long a busy member takes to stop.
 //!
 //! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and
-//! requests, half of which never get a response. One member is then stopped. Runs on both drivers.
+//! requests, half of which never get a response. One member is then stopped without draining. Runs on
+//! both drivers.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
@@ -10,7 +11,7 @@ use ifrit_core::{
     params::{NetworkSpec, Preset},
 };
 use ifrit_node::{
-    client::{Builder, Client, MessageStream},
+    client::{Builder, Client, MessageStream, ShutdownError},
     driver::Runtime,
     pki::{Authority, Identity, generate_key},
 };
@@ -80,6 +81,12 @@ fn load<R: Runtime>(runtime: &R, from: &Client, to: MemberId) {
     }
 }
 
+/// The load never ends, so draining would only measure its time limit.
+async fn stop_immediately(member: &Client) {
+    let result = member.stop_with(Duration::ZERO).await;
+    assert!(matches!(result, Ok(()) | Err(ShutdownError::Unfinished(_))), "{result:?}");
+}
+
 async fn run_cycle<R: Runtime>(runtime: &R) -> Duration {
     let [first, second] = identities();
     let peer = start(runtime, first, None).await;
@@ -91,9 +98,9 @@ async fn run_cycle<R: Runtime>(runtime: &R) -> Duration {
     load(runtime, &target, peer.id());
     while target.query(|node| node.counters().app.stream_bytes_in).await.unwrap() < WARM_UP_BYTES {}
     let began = Instant::now();
-    target.stop().await.unwrap();
+    stop_immediately(&target).await;
     let elapsed = began.elapsed();
-    peer.stop().await.unwrap();
+    stop_immediately(&peer).await;
     elapsed
 }
 

@@ -59,11 +59,11 @@ pub(crate) fn member(
 }
 
 /// Drains all actions, waking the member whenever a timer is due.
-pub(crate) fn drain(member: &mut Protocol) {
+pub(crate) fn drain(member: &mut Protocol, now: Now) {
     loop {
         match member.poll_action() {
-            Action::Wait { until: Some(at), .. } if at <= now(1).mono => {
-                member.handle(now(1), Event::Wake).expect("wake events are always accepted");
+            Action::Wait { until: Some(at), .. } if at <= now.mono => {
+                member.handle(now, Event::Wake).expect("wake events are always accepted");
             }
             Action::Wait { .. } => break,
             _ => {}
@@ -87,7 +87,7 @@ pub(crate) fn footprint(pki: &Pki, count: usize) -> Footprint {
     let (saved, certificate, note) = saved(pki, count);
     let before = counting::live();
     let mut member = member(pki, pki.verifier(), saved.clone(), 0);
-    drain(&mut member);
+    drain(&mut member, now(1));
     Footprint { known: member.view().known(), bytes: counting::live() - before, certificate, note }
 }
 
