@@ -54,9 +54,9 @@ const PING_BYTES: f64 = 150.0;
 const MEMBER_BYTES: f64 = 990.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 8.4;
-/// Baseline memory of an agent without peers. Measured with `cargo bench -p ifrit-tests --bench
-/// restarts` (9.5 MB on tokio).
-const PROCESS_BYTES: u64 = 10_000_000;
+/// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench -p ifrit
+/// --profile dist --bench discovery`.
+const PROCESS_BYTES: u64 = 16_000_000;
 /// Memory per link, as assumed by [`LINKS_MAX`](ifrit_node::limits::LINKS_MAX).
 const LINK_BYTES: u64 = 20_000;
 
