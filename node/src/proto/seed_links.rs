@@ -26,8 +26,8 @@ impl SeedLink {
 }
 
 impl Node {
-    /// Schedules the move of a link that was opened through a seed. Reconnecting does not extend
-    /// the deadline.
+    /// Schedules the move of a link that was opened through a seed. A move that is already
+    /// scheduled keeps its deadline.
     pub(super) fn add_seed_link(&mut self, now: Now, member: MemberId) {
         let link = self.seed_links.entry(member).or_insert_with(|| SeedLink::new(now.mono));
         link.next_attempt.get_or_insert(now.mono);

@@ -148,9 +148,9 @@ impl<R: Runtime> Builder<R> {
     /// attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition
     /// to those supplied by the CA.
     ///
-    /// If the seed advertises a different address, the link moves there when it is idle, and at the
-    /// latest a minute after joining. Requests, messages and streams that are in progress at that
-    /// moment fail with `Lost`. Use the advertised address to avoid this.
+    /// If the seed advertises a different address and is reachable there, the link moves when it is
+    /// idle, or after a minute regardless. Requests, messages and streams that are in progress at
+    /// that moment fail with `Lost`. Use the advertised address to avoid this.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its network.
