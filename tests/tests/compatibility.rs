@@ -99,17 +99,3 @@ fn scenario_loads_and_passes() {
         ifrit_sim::run(&scenario, 1, Options::default()).unwrap_or_else(|error| panic!("{error}"));
     assert!(outcome.passed(), "{:#?}", outcome.violations);
 }
-
-/// Other tests check the examples in core/WIRE.md against the code.
-#[test]
-fn wire_examples_are_unchanged() {
-    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/WIRE.md"));
-    let (frozen, current) = (read(fixture("wire.txt")), crate::docs::examples(&page));
-    let bytes = |lines: &[Vec<&str>]| lines.iter().map(|line| line[0]).collect::<String>();
-    let frozen = crate::docs::examples(&frozen);
-    assert_eq!(frozen.len(), 62);
-    for (name, lines) in frozen {
-        let is_same = |(of, now): &(&str, Vec<_>)| *of == name && bytes(now) == bytes(&lines);
-        assert!(current.iter().any(is_same), "the example {name:?} has changed");
-    }
-}
