@@ -44,9 +44,7 @@ fn members_command_lists_and_filters_members() {
     };
     assert_eq!(names(&["--tag", "role=web"]), ["node1", "node2"]);
     assert_eq!(names(&["--tag", "zone", "--tag", "role=db"]), ["node0"]);
-    assert!(
-        names(&["--tag", "rack"]).is_empty() && names(&["--state", "down,degraded"]).is_empty()
-    );
+    assert!(names(&["--tag", "rack"]).is_empty() && names(&["--state", "down,left"]).is_empty());
     assert_eq!(names(&["--state", "live,accused"]).len(), 3);
     // The agent monitors at least one of its two peers.
     wait_for("a round trip has been measured", || {

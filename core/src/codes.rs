@@ -18,6 +18,10 @@ pub const BODY_APPLICATION: u8 = 5;
 
 /// Domain of [a member's values](crate::Command::SetValues).
 pub const BODY_VALUES: u8 = 6;
+/// Domain of a probe, which is not signed (R27).
+pub const BODY_PROBE: u8 = 7;
+/// Domain of the answer to a probe.
+pub const BODY_ANSWER: u8 = 8;
 
 /// Frame tag (the first byte) of the hello, which is the first frame on a link.
 pub const FRAME_HELLO: u8 = 1;
@@ -61,10 +65,6 @@ pub const FRAME_VALUES_ASK: u8 = 17;
 /// Returns the requested nodes of the values trie.
 pub const FRAME_VALUES_TELL: u8 = 18;
 
-/// Requests the members that are down in the receiver's view.
-pub const FRAME_DOWN_ASK: u8 = 19;
-/// Lists the members that are down in the sender's view.
-pub const FRAME_DOWN: u8 = 20;
 /// Carries an application message, or its last part.
 pub const FRAME_MESSAGE: u8 = 21;
 /// Carries a part of an application message that continues in the next frame.
@@ -91,6 +91,8 @@ pub const DATAGRAM_PONG: u8 = 2;
 /// A ping that the transport acknowledges. It requires a pong only if the pong would carry new
 /// information.
 pub const DATAGRAM_QUIET_PING: u8 = 3;
+/// Carries a probe or an answer over a link.
+pub const DATAGRAM_PACKET: u8 = 4;
 
 /// Hash domain for ring positions. Each use of the hash function has its own domain.
 pub const HASH_RING: &[u8] = b"ifrit ring 1";
@@ -110,6 +112,10 @@ pub const HASH_CHARGES: &[u8] = b"ifrit charges 1";
 pub const HASH_VALUES: &[u8] = b"ifrit values 1";
 /// Hash domain for the digest of all value sets in a pong.
 pub const HASH_VALUES_DIGEST: &[u8] = b"ifrit shown 1";
+/// Hash domain for the nonces in a batch of answers.
+pub const HASH_ANSWER_LEAF: &[u8] = b"ifrit answer leaf 1";
+/// Hash domain for the inner nodes of the tree over a batch of answers.
+pub const HASH_ANSWER_NODE: &[u8] = b"ifrit answer node 1";
 /// Hash domain for records with an invalid signature.
 pub const HASH_FAILED: &[u8] = b"ifrit failed 1";
 /// Hash domain for the root key of an [open network](crate::certificate::open_signer).

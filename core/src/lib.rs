@@ -41,11 +41,13 @@
 //! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
 //!   [`FRAME_MAX`](limits::FRAME_MAX) bytes. Earlier lanes should not wait for later ones.
 //!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued.
+//! * **Send [`Action::Packet`] over UDP**, and pass in what arrives as [`Event::Packet`]. A transport with
+//!   only streams clears [`Config::has_packets`] instead.
 //! * **Report the outcome of each action**, as in the table below. The core warns with
 //!   [`Notification::Unreported`] if a kind of outcome never arrives.
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
 //!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
-//! * **Never block for long.** A loop that stalls for the network's patience (2 s) is reported
+//! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported
 //!   down.
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's revocation
 //!   lists with [`Command::SetRevocations`]. The core does not contact the CA.
@@ -59,39 +61,15 @@
 //! | [`Action::Persist`] | [`Event::Persisted`], once the data is durable |
 //!
 //! # Guarantees
-//! **No correct member is down in the view of another correct member, and a crashed member is down
-//! in all such views within [`Params::detection`](params::Params::detection)**, under the following
-//! assumptions:
-//! * **Rings**: every member has a correct predecessor on at least one of its enabled rings. Only
-//!   crash detection depends on this. The CA generates ids at random, so members cannot choose
-//!   their ring positions. [`rings_for`](params::rings_for) computes the number of rings needed for
-//!   a Byzantine fraction p. Small clusters [disable fewer
-//!   rings](params::Params::disabled_rings_max) instead. A residual risk ε remains for the whole
-//!   network at any given time, and every replaced member adds to it: see
-//!   [`risk`](params::NetworkParams::risk).
-//! * **Δ**: a message from a correct member reaches all other correct members within Δ.
-//! * **Clocks**: the clocks of correct members differ by at most
-//!   [`Params::max_clock_skew`](params::Params::max_clock_skew), which is 10 minutes, or less with
-//!   short leases.
-//! * **Contacts**: at least one of the [`Params::contacts`](params::Params::contacts) through which
-//!   a newcomer joins is correct.
-//! * **CPU**: every correct member has enough CPU time to respond to pings and accusations within
-//!   Δ.
+//! **A correct member is not reported down, whatever the number of attackers**, if the observer can
+//! reach it within the preset's [round trip](params::Params::ping_timeout) and with at most 20 % loss,
+//! and it pauses for at most the patience.
 //!
-//! For 1000 members with the LAN preset: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause
-//! for 2 s. A crash is typically detected in 2.6 s, and in 17.6 s in the worst case.
+//! **A crashed member is down in every correct view within
+//! [`Params::detection`](params::Params::detection)**, if it has a correct monitor on one of its enabled
+//! rings. [`rings_for`](params::rings_for) computes the number of rings that makes this likely.
 //!
-//! Limitations:
-//! * Byzantine members that directly precede a member on more than t rings cannot remove it (see
-//!   the proof in [`membership`], module `verdict`). They can, however, force it to rebut
-//!   accusations repeatedly, and delay the detection of its crash. If attackers could choose their
-//!   ids, t + 1 of them would suffice for this.
-//! * A member with poor connectivity declares itself *degraded* and is not live until its links
-//!   recover.
-//! * A crashed member stays live for as long as an attacker who holds its key responds on its
-//!   behalf.
-//! * The CA is trusted. In a network without a CA ("open"), anyone can create any number of
-//!   members, and no guarantees apply.
+//! `PROTOCOL.md` has the exact conditions, the proofs and the limitations.
 //!
 //! # Components
 //! ```text
@@ -100,8 +78,8 @@
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
 //! │ protocol       handle(now, event)                              poll_action()    │  connects the components
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
-//! │ membership     stored records, member states    │ detector      ping scheduling │
-//! │ rebuttal       local note and rebuttals         │ health        flap damping    │
+//! │ membership     stored records, whom to suspect  │ detector      ping scheduling │
+//! │ rebuttal       local note and rebuttals         │ liveness      probes, verdicts│
 //! │ intake, trust  validation of received records   │ dissemination gossip and sync │
 //! │ bootstrap      joining and healing              │ links         queues, quotas  │
 //! │ values         published key-value pairs        │ messages      app messages    │
@@ -121,9 +99,8 @@
 //!
 //! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and
 //! verifies its signature last. In [`membership`], `verdict` decides whether the accusation is
-//! valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all
-//! queued records about the accused are processed first. Then **`Membership::on_timeout` marks the
-//! member down** and emits [`Notification::Down`] with the evidence.
+//! valid. If so, [`liveness`] probes the accused. If no answer arrives, **`Subject::on_failed` reports
+//! the member down** with [`Notification::Down`].
 //!
 //! # Walkthrough: a rebuttal
 //! [`intake`] passes an accusation against the local member to [`rebuttal`], where
@@ -134,9 +111,8 @@
 //! # Walkthrough: a join
 //! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole
 //! view with each such contact (`dissemination::sync`) and requests the missing records.
-//! **`Bootstrap::poll_join` decides when the member has joined**, which emits
-//! [`Notification::Joined`]. Other members consider a newcomer live as soon as they accept its
-//! first note in `Membership::apply_note`, which emits [`Notification::Up`].
+//! It then probes every member, and emits [`Notification::Joined`], followed by [`Notification::Up`]
+//! for those that answered. `bootstrap::Phase` lists the steps.
 //!
 //! # Walkthrough: a value update
 //! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and pushes
@@ -185,12 +161,12 @@ mod codes;
 mod detector;
 mod dissemination;
 mod handshake;
-mod health;
 mod id;
 mod id_map;
 mod intake;
 mod join_burst;
 mod links;
+mod liveness;
 mod membership;
 mod merkle;
 mod messages;

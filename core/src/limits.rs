@@ -68,12 +68,6 @@ pub const FLOOD_NOTE_EVERY: Duration = Duration::from_secs(10);
 pub const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
 /// Maximum number of accusers listed in a flood report, chosen to fit on one log line.
 pub const FLOOD_ACCUSERS_MAX: usize = 8;
-/// Maximum number of members in a `Down` frame, which is about one page.
-pub const DOWN_PAGE_MAX: usize = 1024;
-/// Maximum number of members that one contact may report as down (R16), which takes about 1 MB of
-/// memory while joining. Additional members are marked down through their accusations alone, which
-/// takes longer.
-pub const DOWN_REPORT_MAX: usize = 32 * 1024;
 /// Maximum number of trie nodes in a sync request or response.
 pub const WALK_MAX: usize = 32;
 /// Maximum number of bytes queued per peer and lane. Above this limit, pushes to the peer stop and
@@ -140,24 +134,35 @@ pub const SUSPECTS_SHARE: usize = 32;
 pub const DISTANT_SAMPLES: u64 = 3;
 /// Minimum number of other monitored members needed to use the median of their loss rates (R5).
 pub const MEDIAN_OTHERS_MIN: usize = 3;
-/// Number of consecutive pongs required after a miss for a member to count as reachable again (R8).
-/// At 80 % packet loss, this happens once in 400,000 pings.
-pub const REACHED_ANSWERS: u8 = 4;
-/// Isolation threshold (R8): a member is isolated if it reaches fewer than one in this many of the
-/// members it monitors. With up to ten monitored members, that means none. In a larger cluster, a
-/// few members behind the same broken uplink may still reach each other.
-pub const ISOLATED_SHARE: u32 = 10;
-/// Threshold for reporting poor connectivity to peers (R8): fewer than one in this many monitored
-/// members is reachable, which starts at about 20 % packet loss.
-pub const STRUGGLING_SHARE: u32 = 4;
-/// Window in which two strikes degrade a member (R8). A strike is an accusation during or
-/// immediately after a long isolation.
+/// Number of rounds of probes in each of a test's two volleys (R28). At 20 % packet loss in each
+/// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
+/// peer can lower it.
+pub const VOLLEY: usize = 14;
+
+/// Maximum number of tests started per second (R28). Their answers take about 40 % of a core to
+/// verify.
+pub const TESTS_PER_SECOND: u64 = 5_000;
+
+/// Maximum number of probes answered with one signature (R27). A signature then adds about as much
+/// to each answer as the system call that sends it.
+pub const ANSWER_BATCH_MAX: usize = 64;
+
+/// Minimum interval between signatures for batches that are not full (R27): 4 % of a core.
+pub const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
+
+/// Age up to which a run that began after the observer's is listed without a test (R30).
+pub const YOUNG_RUN: Duration = Duration::from_secs(60);
+
+/// Number of consecutive answers that a member needs in order to return in the same run (R31). At
+/// 80 % packet loss, this happens in one test in 15,000.
+pub const RETURN_ANSWERS: u8 = 4;
+
+/// Time after a member's return during which going down again counts as flapping (R31).
 pub const FLAP_MEMORY: Duration = Duration::from_secs(600);
-/// Time after an isolation, in multiples of Δ, during which accusations are attributed to it (R8).
-/// Links need a few round trips to recover.
-pub const ISOLATION_DELTAS: u32 = 8;
-/// Percentage of late responses at which a peer is considered to have poor connectivity too (R8).
-pub const SHARED_LATE_PERCENT_MIN: u8 = 40;
+
+/// Members that go down together are not damped if they are more than one in this many (R31),
+/// because the network or the observer is the likely cause.
+pub const OUTAGE_DOWN_SHARE: usize = 10;
 /// Initial backoff between dials to a member (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum backoff between dials to a member (R12).
@@ -311,25 +316,18 @@ pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
 /// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R22). It then
 /// fits in one packet, and costs less than the announcements and the request that it replaces.
 pub const VALUES_PUSH_MAX: usize = 768;
-/// Maximum number of value sets requested but not yet processed (R22), which is at most 272 KiB.
+/// Maximum number of value sets in one announcement or request (R22).
 pub const VALUES_ASKED_MAX: usize = 16;
-/// Maximum number of sets requested from one peer at a time (R22). This is half of the total, so an
-/// unresponsive peer cannot block requests to other peers. A new member fetches 1000 sets from one
-/// peer in 125 round trips.
+/// Maximum number of sets requested from one peer at a time (R33). A new member fetches 1000 sets
+/// from one peer in 125 round trips.
 pub const VALUES_ASKED_PER_PEER: usize = 8;
-/// Maximum number of peers tracked as sources of each announced set (R22). If none of them sends
-/// the set, the next sync finds it.
-pub const VALUES_SOURCES_MAX: usize = 4;
-/// Time for which no values are requested from a peer that failed to send a set it announced (R22).
-pub const VALUES_MUTE: Duration = Duration::from_secs(10);
 /// Maximum number of bytes queued for a peer on the last lane when a value set is added (R22),
 /// which bounds the delay for records on that lane. Large enough for all the sets that a peer
 /// requests at a time, whatever their size.
 pub const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
-/// Budget in bytes per second for syncing values with peers (R22): about one sync every 10 s.
+/// Budget in bytes per second for syncing values with each peer (R33): about one sync every 10 s.
 pub const VALUES_WALK_RATE: u64 = 300;
-/// Burst size of the value sync budget in bytes per known member (R22). A newcomer syncs with
-/// several peers.
+/// Burst size of the value sync budget in bytes per known member (R33), which covers a newcomer.
 pub const VALUES_WALK_BURST: u64 = 128;
 
 /// Maximum size of an application message in bytes (R26). A larger message would delay all others

@@ -1,6 +1,11 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
 
-use crate::{id::NetworkId, limits::NOTE_BUCKET, rate_limit::RateLimit};
+use crate::{
+    codes::BODY_VERSION,
+    id::NetworkId,
+    limits::{NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
+    rate_limit::RateLimit,
+};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -203,6 +208,12 @@ impl NetworkParams {
         Duration::from_millis(self.patience_ms.into())
     }
 
+    /// Returns `true` if `bytes` start like an [`Event::Packet`](crate::Event::Packet) of this
+    /// network. A QUIC packet matches with probability at most 2⁻⁷².
+    pub fn is_packet(&self, bytes: &[u8]) -> bool {
+        matches!(bytes, [BODY_VERSION, _, rest @ ..] if rest.starts_with(&self.id.prefix()))
+    }
+
     /// Returns the maximum difference between the clocks of correct members (R9).
     pub fn max_clock_skew(&self) -> Duration {
         Duration::from_secs(self.max_clock_skew_s.into())
@@ -301,7 +312,7 @@ impl RingPolicy {
         let tolerance = self.rings / 2;
         planted!(SmallClusterDisables => return tolerance);
         let Some(epsilon_ppm) = self.epsilon_ppm else { return tolerance };
-        // Attackers that declare themselves degraded are not counted in `live`, which errs on the
+        // Attackers that pretend to have left are not counted in `live`, which errs on the
         // safe side.
         let is_affordable = |disabled: &u8| {
             live > 2 * SMALL_CLUSTER_BYZANTINE + 1
@@ -497,6 +508,10 @@ pub struct Params {
     pub patience: Duration,
     /// Time that an accused member has to rebut (R4). At least 2Δ.
     pub rebuttal_timeout: Duration,
+    /// Time for a pushed record to reach all members, after which an accused member is tested (R29).
+    pub push_time: Duration,
+    /// Interval between the rounds of probes in a volley (R28).
+    pub probe_spacing: Duration,
     /// Time allowed for a message to reach all correct members (Δ).
     pub delta: Duration,
     /// Time for a note accepted by one correct member to reach all correct members, even if its
@@ -546,9 +561,13 @@ impl Params {
         // the first ping.
         let ping_period = (patience * 2 / 5).clamp(times.ping_period / 2, times.ping_period);
         let probes = times.ping_timeout * (crate::limits::MISSES_MAX + 1);
-        Self {
+        let params = Self {
             patience,
             rebuttal_timeout,
+            push_time: push_time(network.members, network.preset),
+            // A volley is long enough for one member to answer all others, at 25,000 per second.
+            probe_spacing: (times.ping_timeout / 15)
+                .max(Duration::from_micros(3) * network.members),
             delta,
             note_spread: delta / 2 * hops(network.members).max(2),
             rings: network.rings,
@@ -564,16 +583,26 @@ impl Params {
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
             // Worst case: the only remaining monitor pings once every k periods, followed by the
-            // fast pings, the maximum backoff, the push and the rebuttal timeout.
-            detection: ping_period * u32::from(network.rings)
-                + probes
-                + patience
-                + delta
-                + rebuttal_timeout,
+            // fast pings, the maximum backoff and the push.
+            detection: ping_period * u32::from(network.rings) + probes + patience + delta,
             heal_period: delta * 2,
             seed_backoff: delta.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
-        }
+        };
+        // Each observer then waits for a rebuttal and for its other tests, and tests the member.
+        let queue = Duration::from_secs(network.members.into()) / TESTS_PER_SECOND as u32;
+        let detection = params.detection + params.push_time + queue + params.test_duration();
+        Self { detection, ..params }
+    }
+
+    /// Returns the longest time from the first probe of a volley until its last answer (R28).
+    pub fn volley_duration(&self) -> Duration {
+        self.probe_spacing * VOLLEY as u32 + self.ping_timeout
+    }
+
+    /// Returns the longest duration of a test at an observer that is not stalled (R28).
+    pub fn test_duration(&self) -> Duration {
+        self.patience.max(self.probe_spacing * VOLLEY as u32) + self.volley_duration()
     }
 
     /// Returns how many rings a member may disable with `live` live members (R3): t in a large
@@ -605,11 +634,11 @@ impl Params {
     }
 
     /// Estimates the time from a crash until all members have detected it: half a ping period, the
-    /// missed pings, the rebuttal timeout and one push. `loss_ppm` is the loss rate measured by the
+    /// missed pings, one push and one test. `loss_ppm` is the loss rate measured by the
     /// monitors. For display only; the bound is [`Params::detection`].
     pub fn expected_detection(&self, loss_ppm: u32) -> Duration {
         let probes = self.ping_timeout_min * self.misses(loss_ppm);
-        self.ping_period / 2 + probes + self.batch_window + self.rebuttal_timeout
+        self.ping_period / 2 + probes + self.batch_window + self.push_time + self.test_duration()
     }
 
     /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m
@@ -642,196 +671,4 @@ fn contacts(network: &NetworkParams) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the default spec with ε = 10⁻³, for which the expected values below were derived.
-    fn spec_with_23_rings() -> NetworkSpec {
-        NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
-    }
-
-    #[test]
-    fn r17_default_risk_stays_low_over_ten_turnovers() {
-        for members in [10, 100, 1_000] {
-            let spec = NetworkSpec { members, ..NetworkSpec::default() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
-            assert!(network.risk(0) <= 1e-6 && network.risk(10 * members) <= 1e-3, "{members}");
-        }
-    }
-
-    #[test]
-    fn ring_counts_match_design_examples() {
-        for (members, byzantine_ppm, rings) in [
-            (1_000, 50_000, 13),
-            (1_000, 100_000, 23),
-            (1_000, 200_000, 51),
-            (10_000, 100_000, 27),
-            (100_000, 100_000, 31),
-        ] {
-            assert_eq!(
-                rings_for(members, byzantine_ppm, 1_000),
-                Ok(rings),
-                "N={members} p={byzantine_ppm}"
-            );
-        }
-    }
-
-    #[test]
-    fn r16_epsilon_bounds_risk_across_all_joins() {
-        for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
-            let spec = NetworkSpec { members, rings: Some(7), ..spec_with_23_rings() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &spec);
-            assert_eq!(
-                Params::derive(&network.expect("valid spec")).contacts,
-                contacts,
-                "{members} members"
-            );
-        }
-    }
-
-    #[test]
-    fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
-        for byzantine_ppm in [50_000, 100_000, 200_000] {
-            for members in (4..=60).chain([100, 333, 1_000, 100_000]) {
-                let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
-                let spec = NetworkSpec { members, byzantine_ppm, ..spec_with_23_rings() };
-                let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
-                assert_eq!(
-                    u64::from(network.byzantine_max()),
-                    byzantine.max(if members < 5 { 1 } else { 2 }),
-                    "{members} {byzantine_ppm}"
-                );
-                assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
-            }
-        }
-        for (members, rings) in
-            [(1, 23), (3, 23), (6, 23), (7, 23), (8, 19), (10, 15), (20, 15), (50, 17), (100, 19)]
-        {
-            assert_eq!(rings_for(members, 100_000, 1_000), Ok(rings), "{members}");
-        }
-    }
-
-    #[test]
-    fn r17_infeasible_byzantine_fraction_reports_maximum() {
-        for (members, byzantine_ppm, max) in [(7, 450_000, 2), (1_000, 499_000, 356)] {
-            let expected_error = Err(ParamsError::TooManyByzantine { members, max });
-            assert_eq!(rings_for(members, byzantine_ppm, 1_000), expected_error, "{members}");
-        }
-        assert_eq!(rings_for(0, 100_000, 1_000), Err(ParamsError::Zero));
-    }
-
-    #[test]
-    fn r17_smaller_clusters_tolerate_fewer_attackers() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-        for (members, byzantine) in [
-            (0, 0),
-            (1, 0),
-            (2, 0),
-            (3, 1),
-            (4, 1),
-            (5, 2),
-            (6, 2),
-            (10, 2),
-            (50, 7),
-            (100, 13),
-            (1_000, 108),
-        ] {
-            assert_eq!(network.tolerated_byzantine(members), byzantine, "{members} members");
-        }
-    }
-
-    #[test]
-    fn r17_small_clusters_tolerate_one_or_two_attackers() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-        let params = Params::derive(&network);
-        for members in 3..=1_000 {
-            let byzantine = if members < 5 { 1 } else { 2 };
-            let max = if members <= 5 { 4e-7 } else { 1e-3 };
-            assert!(network.risk_with(members, byzantine) <= max, "{members}");
-            // Degraded attackers lower the live count, which must never raise the limit.
-            assert!(
-                params.disabled_rings_max(members as usize - 1)
-                    <= params.disabled_rings_max(members as usize)
-            );
-        }
-        assert_eq!([5, 6, 10, 14].map(|live| params.disabled_rings_max(live)), [0, 5, 9, 11]);
-    }
-
-    /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
-    #[test]
-    fn r17_risk_grows_with_churn() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-        let (now, replaced) = (network.risk(0), network.risk(1_000));
-        assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
-        assert_eq!(network.risk(u32::MAX), 1.0);
-    }
-
-    #[test]
-    fn expected_detection_time_is_below_bound() {
-        for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
-            for members in [4, 100, 1_000, 100_000] {
-                let spec = NetworkSpec { members, preset, ..spec_with_23_rings() };
-                let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
-                let params = Params::derive(&network);
-                for loss_ppm in [0, params.loss_ppm, 999_999] {
-                    let expected = params.expected_detection(loss_ppm);
-                    assert!(expected < params.detection, "{preset:?} {members} {loss_ppm}");
-                }
-            }
-        }
-    }
-
-    fn with_patience(
-        members: u32,
-        preset: Preset,
-        patience: Option<Duration>,
-    ) -> Result<NetworkParams, ParamsError> {
-        let spec =
-            NetworkSpec { members, preset, patience, rings: Some(23), ..spec_with_23_rings() };
-        NetworkParams::new(NetworkId([0; 32]), &spec)
-    }
-
-    #[test]
-    fn r4_rebuttal_timeout_is_patience_plus_push_time() {
-        for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
-            for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
-                let (push, min) = (push_time(members, preset), min_patience(members, preset));
-                for patience in [None, Some(min), Some(PATIENCE_MAX)] {
-                    let params = Params::derive(
-                        &with_patience(members, preset, patience).expect("valid spec"),
-                    );
-                    assert_eq!(params.rebuttal_timeout, params.patience + push);
-                    assert!(
-                        params.rebuttal_timeout >= params.delta * 2 && params.delta >= push * 2,
-                        "{params:?}"
-                    );
-                }
-                for patience in [min - Duration::from_millis(1), PATIENCE_MAX * 2] {
-                    let expected_error = Err(ParamsError::Patience { min, members });
-                    assert_eq!(with_patience(members, preset, Some(patience)), expected_error);
-                }
-            }
-        }
-    }
-
-    /// Targets for a LAN with 1000 members: all members detect a crash within the patience plus 0.9
-    /// s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
-    #[test]
-    fn r4_crash_is_detected_shortly_after_patience() {
-        for (patience, later, pings) in
-            [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)]
-        {
-            let ms = Duration::from_millis;
-            let params = Params::derive(
-                &with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"),
-            );
-            let probes = params.ping_timeout_min * params.misses(params.loss_ppm);
-            let known = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
-            assert!(known <= ms(patience + later), "{known:?} with {patience} ms");
-            assert!(params.ping_period * pings >= ms(434), "{patience}");
-        }
-    }
-}
+mod tests;

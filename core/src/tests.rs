@@ -2,9 +2,10 @@
 //! breaks compatibility with deployed members.
 
 use crate::{
-    codes::{HASH_BUCKET, HASH_LEAF, HASH_RING},
+    codes::{DATAGRAM_PACKET, HASH_BUCKET, HASH_LEAF, HASH_RING},
     crypto::{P256Signer, ShortHash, Signature, Signed, Signer, hash},
     id::{MemberId, NetworkId},
+    liveness::packet,
     membership::fixture,
     merkle::{
         Prefix, Trie,
@@ -80,7 +81,6 @@ impl Records {
             id: ME,
             epoch: EPOCH,
             leaving: false,
-            degraded: false,
             rebuttal: true,
             mask,
             addrs: addrs.into(),
@@ -175,15 +175,6 @@ impl Records {
             ("frame clock-ask", Frame::ClockAsk),
             ("frame holds", Frame::Holds(vec![self.list.version()])),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
-            ("frame down-ask", Frame::DownAsk),
-            (
-                "frame down",
-                Frame::Down(vec![crate::wire::DownEntry {
-                    id,
-                    epoch: 1_767_225_600_001,
-                    is_down: true,
-                }]),
-            ),
             ("frame no-news", Frame::NoNews(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
@@ -212,15 +203,14 @@ impl Records {
 }
 
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
-    let datagram = |kind, values| Datagram {
-        kind,
-        token: 7,
-        digest: ShortHash([9; 16]),
-        late_percentage: 20,
-        values,
-        lacks_values: kind == Kind::Pong,
-    };
+    let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), values };
+    let probe = packet::probe(&ME, &[5; 16], &network());
+    let statement = packet::Statement { run: EPOCH - 15, values: EPOCH + 1 };
+    let mut answers = statement.answer(&ME, &[[4; 16], [5; 16]], &network(), &mut signer());
     vec![
+        ("record probe", probe),
+        ("datagram packet", [&[DATAGRAM_PACKET], &answers[1][..]].concat()),
+        ("record answer", answers.remove(1)),
         ("datagram ping", datagram(Kind::Ping, ValuesDigest::default()).encode()),
         ("datagram quiet-ping", datagram(Kind::QuietPing, ValuesDigest::default()).encode()),
         ("datagram pong", datagram(Kind::Pong, ValuesDigest([8; 4])).encode()),

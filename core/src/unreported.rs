@@ -36,6 +36,7 @@ impl Outcomes {
             Event::SeedUp { .. } | Event::SeedDown { .. } => Unreported::DialSeed,
             Event::Written { .. } => Unreported::Frame,
             Event::Persisted { .. } => Unreported::Persist,
+            Event::Packet { .. } => Unreported::Packet,
             Event::Datagram { .. }
             | Event::Frame { .. }
             | Event::LinkUp { .. }
@@ -44,7 +45,6 @@ impl Outcomes {
             | Event::PeerAlive { .. }
             | Event::Wake
             | Event::Command(_)
-            | Event::Will { .. }
             | Event::Send { .. }
             | Event::SetInbox(_) => return,
         };

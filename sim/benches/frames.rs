@@ -15,8 +15,6 @@
 //! | no-updates response for 256 | 2055 | 5 | 2 | 0.002 |
 //! | walk request, 16 nodes | 258 | 24 | 64 | 0.095 |
 //! | walk request, 32 nodes | 492 | 10 | 16 | 0.020 |
-//! | down report request | 5 | 18 | 16 | 3.7 |
-//! | down report of 256 | 3847 | 14 | 3 | 0.004 |
 
 mod clock;
 #[path = "../../tests/tests/attacks/frames.rs"]

@@ -133,10 +133,8 @@ fn step() -> impl Strategy<Value = (Step, usize, u64)> {
     (prop::sample::select(steps), 0..MEMBERS, prop_oneof![0..300u64, 300..6000u64])
 }
 
-/// Checks every follower after each step. Returns `true` if a watch showed its own member as
-/// degraded.
-fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) -> bool {
-    let mut was_degraded = false;
+/// Checks every follower after each step.
+fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) {
     let mut net = Network::new(seed);
     let clients = net.start(MEMBERS, move |builder| {
         let mut limits = Limits::default();
@@ -187,16 +185,8 @@ fn follow_through(seed: u64, steps: &[(Step, usize, u64)], event_buffer: usize) 
         net.run_for(Duration::from_millis(wait_ms));
         for follower in followers.iter_mut().flatten() {
             net.run(follower.check());
-            was_degraded |= follower.live.me.state == State::Degraded;
         }
     }
-    was_degraded
-}
-
-#[test]
-fn degraded_member_learns_that_it_owns_no_keys() {
-    let steps = [(Step::SetValue, 0, 2000), (Step::Flap, 0, 0), (Step::SetTag, 0, 35_000)];
-    assert!(follow_through(1, &steps, 1024));
 }
 
 /// Returns the configuration of a property test that always runs the same cases. Set

@@ -173,7 +173,7 @@ fn modified_event_produces_readable_diff() {
         assert_eq!(difference.events, events as u64, "all earlier events should match");
         for expected in [
             format!("at record {number}"),
-            "a ping (26 bytes".to_owned(),
+            "a ping (25 bytes".to_owned(),
             "send a pong (".to_owned(),
         ] {
             assert!(error.to_string().contains(&expected), "{expected} is missing: {error}");
@@ -187,10 +187,10 @@ fn modified_event_produces_readable_diff() {
 fn ping(trace: &[u8], all: &[(usize, u8)], number: usize) -> Option<usize> {
     let ((start, kind), (end, _)) = (all[number], *all.get(number + 1)?);
     // The datagram is preceded by two time varints, the event kind, the sender and the length.
-    let begin = end.checked_sub(26).filter(|begin| *begin > start + PREFIX + 34)?;
+    let begin = end.checked_sub(25).filter(|begin| *begin > start + PREFIX + 34)?;
     (kind == EVENT
         && trace[begin - 34] == 0
-        && trace[begin - 1] == 26
+        && trace[begin - 1] == 25
         && matches!(trace[begin], 1 | 3))
     .then_some(begin)
 }
@@ -252,6 +252,7 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
     let world = World::new(Setup::new(1, 1));
     let root = world.pki().root().clone();
     let config = Config {
+        has_packets: true,
         root,
         addrs: vec![],
         tags: vec![],

@@ -502,25 +502,23 @@ fn r12_equivocation() {
 }
 
 #[test]
-fn r8_degraded() {
-    let mut world = World::converged(Setup::new(7, 14).rings(5));
+fn r31_flapping() {
+    let mut world = World::converged(Setup::new(4, 14).rings(3));
     world.run_for(s(5));
     let mut transcript = Transcript::new(
         &world,
-        "R8: a degraded member",
-        "C's links lose 80 % of packets in both directions: it cannot reach its peers, is accused, and rebuts. When this happens a
-         second time while its neighbours report healthy links, it declares itself degraded: it is no longer live and no longer
-         accused. It recovers once its pings have succeeded for 30 s.",
+        "R31: a flapping member",
+        "C pauses twice for longer than the patience. The first time, it is listed again as soon as it answers. The second
+         time, each observer waits for 30 s.",
     );
-    transcript.annotate(&world, "C's links become lossy");
-    world.net.conditions.member_loss_ppm[2] = 800_000;
-    assert!(world.run_until_condition(s(120), |world| world.all_see(2, State::Degraded)).is_some());
-    world.run_for(s(20));
-    transcript.annotate(&world, "C's links recover");
-    world.net.conditions.member_loss_ppm[2] = 0;
-    assert!(world.run_until_condition(s(60), |world| world.all_see(2, State::Live)).is_some());
-    world.run_for(s(5));
-    golden("r8-degraded", &transcript.finish(&world));
+    for _ in 0..2 {
+        transcript.annotate(&world, "C pauses for 6 s");
+        world.pause(2, s(6));
+        world.run_for(s(6));
+        assert!(world.run_until_condition(s(40), |world| world.all_see(2, State::Live)).is_some());
+        world.run_for(s(5));
+    }
+    golden("r31-flapping", &transcript.finish(&world));
 }
 
 #[test]

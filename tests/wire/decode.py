@@ -13,16 +13,16 @@ from ipaddress import ip_address
 NETWORK = bytes([3] * 32)
 RINGS = 23
 
-DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "application", 6: "values"}
-FLAGS = {1: "leaving", 2: "degraded", 4: "answers", 8: "will"}
+DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "application", 6: "values", 7: "probe", 8: "answer"}
+FLAGS = {1: "leaving", 4: "answers", 8: "will"}
 CAUSES = {0: "other", 1: "signal", 2: "exit", 3: "out-of-memory"}
 FRAMES = {
     1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-ask", 6: "walk-tell", 7: "redirect", 8: "clock",
     9: "clock-ask", 10: "packed", 11: "holds", 12: "revocations", 13: "no-news", 14: "values-announce",
-    15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell", 19: "down-ask", 20: "down",
+    15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell",
     21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
 }
-DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping"}
+DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
 STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
 STREAMS |= {128 + number: f"named-{STREAMS[number]}" for number in (1, 2)}
@@ -89,6 +89,8 @@ def record(r, key):
     version = r.number(1, "version")
     domain = DOMAINS[r.number(1, "domain", DOMAINS)]
     r.take(8, "network")
+    if domain in ("probe", "answer"):
+        return probe(r, domain, key)
     end = len(r.data) - 64
     if domain == "note":
         note(r, end)
@@ -121,6 +123,23 @@ def record(r, key):
     body, signature = r.data[: r.at], r.take(64, "signature")
     r.computed("hash", sha256(b"ifrit record 1" + body).hexdigest())
     r.computed("signature", "good" if is_signed(body, signature, key) else "bad")
+
+
+def probe(r, domain, key):
+    member, nonce = r.take(8, "member"), r.take(16, "nonce")
+    if domain == "probe":
+        return r.take(r.left(), "padding")
+    statement = r.data[r.at : r.at + 16]
+    r.number(8, "run")
+    r.number(8, "values")
+    index, signature = r.number(1, "index"), r.take(64, "signature")
+    root = sha256(b"ifrit answer leaf 1" + nonce).digest()[:16]
+    while r.left():
+        sibling = r.take(16, "sibling")
+        root = sha256(b"ifrit answer node 1" + (sibling + root if index & 1 else root + sibling)).digest()[:16]
+        index >>= 1
+    # Each id in the examples repeats one byte.
+    r.computed("signature", "good" if is_signed(r.data[:10] + member * 4 + statement + root, signature, key) else "bad")
 
 
 def note(r, end):
@@ -224,11 +243,6 @@ def frame(r):
             r.take(8, "hash")
     elif kind == "revocations":
         r.bytes("list")
-    elif kind == "down":
-        for _ in r.items():
-            r.take(8, "member")
-            r.varint("epoch")
-            r.bool("down")
     elif kind == "no-news":
         for _ in r.items():
             r.take(8, "member")
@@ -280,14 +294,12 @@ def unpack(block):
 
 
 def datagram(r):
-    r.number(1, "datagram", DATAGRAMS)
+    if DATAGRAMS[r.number(1, "datagram", DATAGRAMS)] == "packet":
+        return r.take(r.left(), "packet")
     r.number(8, "token")
     r.take(16, "view")
-    r.number(1, "late")
     if r.left():
         r.take(4, "values")
-    if r.left():
-        r.number(1, "flags", {0: "none", 1: "lacks-values"})
 
 
 # ---- links and streams ------------------------------------------------------------------------------------------------

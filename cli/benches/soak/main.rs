@@ -146,7 +146,7 @@ struct Soak {
     detection: Duration,
     /// Number of bytes read so far from each agent's log.
     read: Vec<usize>,
-    /// New log lines that report a member down or degraded, each with the reporting agent.
+    /// New log lines that report a member down, each with the reporting agent.
     reports: Vec<(usize, String)>,
     /// Rounds of load in this minute, each with one broadcast.
     sent: u64,
@@ -515,15 +515,14 @@ impl Soak {
     fn read_logs(&mut self) {
         for (number, agent) in self.site.agents.iter().enumerate() {
             let [_, log] = agent.process.output();
-            let is_report =
-                |line: &&str| line.contains("event=down") || line.contains("event=degraded");
+            let is_report = |line: &&str| line.contains("event=down");
             let reports = log[self.read[number]..].lines().filter(is_report);
             self.reports.extend(reports.map(|line| (number, line.to_owned())));
             self.read[number] = log.len();
         }
     }
 
-    /// Checks that all other agents reported agent `out` as down or degraded. Any other report
+    /// Checks that all other agents reported agent `out` as down. Any other report
     /// counts as false, unless `out` made it while it was cut off.
     fn check_reports(&mut self, out: Option<usize>, was_cut_off: bool) {
         self.read_logs();

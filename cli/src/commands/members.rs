@@ -20,13 +20,12 @@ use std::{collections::BTreeMap, net::SocketAddr};
 #[command(after_help = "\
 Examples:
   ifrit members --dir node1
-  ifrit members --dir node1 --state down,degraded
+  ifrit members --dir node1 --state accused,down
   ifrit members --dir node1 --role db --tag zone=eu
   ifrit members --dir node1 --json | jq -r 'select(.state == \"down\").id'
 
-States: `live`; `accused` (still live, but must rebut an accusation); `down`; `degraded` (reports poor \
-connectivity of its own); `left`; `expired`; `revoked`; `remembered` (known only from this agent's saved \
-state).
+States: `live`; `accused` (still live, but must rebut an accusation); `down`; `left`; `expired`; \
+`revoked`; `remembered` (known, but has not answered this agent yet).
 
 The CA attests the roles, and the names marked `(attested)`. Any member can declare any other name or \
 tag.

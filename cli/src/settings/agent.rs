@@ -176,14 +176,13 @@ pub(crate) struct AgentSettings {
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
     pub(crate) supervisor: bool,
-    /// Time for which an agent stays degraded after its connectivity has recovered
+    /// Time for which a member that keeps going down must stay healthy before it is listed again
     ///
     /// Doubles with each recurrence, up to --degraded-max.
     #[arg(long, value_name = "TIME", help_heading = "Behaviour",
         default_value_t = Span(RecoveryPolicy::default().first))]
     pub(crate) degraded_min: Span,
-    /// Maximum time to stay degraded; the backoff resets to --degraded-min after this long without
-    /// a recurrence
+    /// Maximum time for which a member that keeps going down must stay healthy
     #[arg(long, value_name = "TIME", help_heading = "Behaviour",
         default_value_t = Span(RecoveryPolicy::default().longest))]
     pub(crate) degraded_max: Span,

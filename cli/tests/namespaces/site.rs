@@ -137,12 +137,10 @@ impl Site {
         );
     }
 
-    /// Returns all recorded events that report a member as down or degraded.
+    /// Returns all recorded events that report a member as down.
     pub(crate) fn failure_events(&self) -> Vec<(usize, Value)> {
         let events = self.events().into_iter();
-        events
-            .filter(|(_, event)| event["event"] == "down" || event["event"] == "degraded")
-            .collect()
+        events.filter(|(_, event)| event["event"] == "down").collect()
     }
 }
 

@@ -76,12 +76,12 @@ impl Story {
         self.site.launch(self.site.lab.on(host, &command), &format!("host{host}"), &all).started()
     }
 
-    /// Runs a phase and asserts that no member is reported down or degraded during it.
+    /// Runs a phase and asserts that no member is reported down during it.
     fn assert_no_failures(&mut self, phase: impl FnOnce(&mut Self)) {
         let before = self.site.failure_events().len();
         phase(self);
         let out = self.site.failure_events();
-        assert_eq!(out.len(), before, "reported down or degraded: {:#?}", out.last());
+        assert_eq!(out.len(), before, "reported down: {:#?}", out.last());
     }
 
     /// Partitions the network. Each side reports the other down, and the sides merge automatically
@@ -150,7 +150,7 @@ impl Story {
 
     /// Returns two hosts such that the first monitors the second. Picks the pair that monitor each
     /// other on the fewest rings, because a host that loses contact with all monitored members
-    /// would correctly report itself degraded.
+    /// would correctly be reported down.
     fn pair(&self) -> (usize, usize) {
         let watched = |by: usize, of: usize| {
             let why = &self.site.agents[by].query(

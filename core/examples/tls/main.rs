@@ -64,8 +64,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let (tls, root, identity) = tls::load(&dir)?;
     let addrs = vec![listener.local_addr()?];
-    let config =
-        Config { addrs, seeds: Seeds::named(seeds.len().try_into()?), ..Config::new(root) };
+    let config = Config {
+        addrs,
+        has_packets: false,
+        seeds: Seeds::named(seeds.len().try_into()?),
+        ..Config::new(root)
+    };
     let ceiling = fs::read(dir.join("core-epoch")).ok().and_then(|bytes| bytes.try_into().ok());
     let stored = PersistedState {
         epoch_ceiling: ceiling.map_or(0, u64::from_be_bytes),
@@ -116,6 +120,7 @@ impl Member {
                         self.handle(Event::SendFailed { token })?;
                     }
                 }
+                Action::Packet { .. } => unreachable!("`has_packets` is not set"),
                 Action::Frame { to, lane, bytes } => {
                     if let Some(link) = self.links.get_mut(&to) {
                         link.send_frame(lane, bytes);

@@ -23,6 +23,15 @@ pub enum Action<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
+    /// Send a UDP packet that needs no link, from the address that this member advertises (R27).
+    /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
+    /// is `false`.
+    Packet {
+        /// The destination.
+        to: SocketAddr,
+        /// The packet.
+        bytes: &'a [u8],
+    },
     /// Send a frame, reliably and in order within its lane. Respond with `Written` once it has left
     /// the send queue.
     Frame {
@@ -111,7 +120,7 @@ pub enum WaitReason {
     Backlog,
     /// The next ping or ping timeout.
     Monitor,
-    /// A rebuttal timeout (R4).
+    /// A rebuttal timeout (R4), or the next probe or answer (R27).
     Suspicion,
     /// The expiry of a lease or certificate.
     Lease,
@@ -174,13 +183,20 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member is down.
+    /// A member is down: it was accused, and did not answer the local member's probes (R29).
     Down {
         /// The signed accusation that was not rebutted.
         accusation: Arc<Accusation>,
     },
-    /// A member has declared itself degraded (R8).
-    Degraded {
+    /// A member does not answer the local member's probes, but no monitor has accused it for a
+    /// detection bound (R30). It is treated as live, outside the accuracy guarantee.
+    Unreachable {
+        /// The member.
+        member: MemberId,
+    },
+    /// The values that a member has named did not arrive within a detection bound of the join.
+    /// [`View::has_all_values`](crate::view::View::has_all_values) no longer waits for them (R33).
+    ValuesMissing {
         /// The member.
         member: MemberId,
     },
@@ -361,10 +377,16 @@ pub enum Unreported {
     /// [`Action::Persist`].
     #[error("Action::Persist must be followed by Event::Persisted, or the view is not saved again")]
     Persist,
+    /// [`Action::Packet`]. A peer has answered over its link, but no packet has ever arrived.
+    #[error(
+        "probes are answered only over links: perform Action::Packet and pass in Event::Packet, or clear Config::has_packets"
+    )]
+    Packet,
 }
 
 impl Unreported {
-    pub(crate) const ALL: [Self; 4] = [Self::Dial, Self::DialSeed, Self::Frame, Self::Persist];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Dial, Self::DialSeed, Self::Frame, Self::Persist, Self::Packet];
 }
 
 impl Notification {
@@ -387,7 +409,8 @@ impl Notification {
         match self {
             Self::Up { member, .. }
             | Self::Rebutted { member, .. }
-            | Self::Degraded { member }
+            | Self::Unreachable { member }
+            | Self::ValuesMissing { member }
             | Self::Died { member, .. }
             | Self::Left { member }
             | Self::Expired { member }

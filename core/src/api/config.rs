@@ -24,7 +24,11 @@ pub struct Config {
     pub tags: Vec<u8>,
     /// Seeds through which to join the network.
     pub seeds: Seeds,
-    /// Policy for recovering from the degraded state (R8).
+    /// Whether the transport performs [`Action::Packet`](crate::Action::Packet). If not, a member is
+    /// dialled in order to be probed, so accuracy also requires that the handshake completes within
+    /// the patience. Defaults to `true`.
+    pub has_packets: bool,
+    /// Policy for members that keep going down (R31).
     pub recovery: RecoveryPolicy,
     /// The signature verifier.
     pub verifier: Arc<dyn Verifier>,
@@ -64,6 +68,7 @@ impl Config {
             addrs: Vec::new(),
             tags: Vec::new(),
             seeds: Seeds::named(0),
+            has_packets: true,
             recovery: RecoveryPolicy::default(),
             verifier: Arc::new(P256Verifier),
         }
@@ -109,15 +114,13 @@ impl Config {
     }
 }
 
-/// Policy for the *probation* period, during which a degraded member's links must be healthy before
-/// it becomes live again (R8). This is configurable per member because it does not affect other
-/// members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params),
-/// because other members rely on them.
+/// Policy for the *probation* of a member that has gone down twice in ten minutes (R31): the time for
+/// which it must fail no test before the local member lists it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPolicy {
     /// Initial probation period, doubled on each relapse.
     pub first: Duration,
-    /// Maximum probation period. After this long without a relapse, the period resets to `first`.
+    /// Maximum probation period.
     pub longest: Duration,
 }
 

@@ -34,10 +34,10 @@ pub struct Counters {
     pub probe_failures: u64,
     /// Accusations signed.
     pub accusations: u64,
+    /// Signatures created to answer probes (R27).
+    pub answer_batches: u64,
     /// Accusations received, by outcome.
     pub accusations_received: AccusationCounts,
-    /// Number of times that this member became degraded (R8).
-    pub degradations: u64,
     /// Rebuttals signed.
     pub rebuttals: u64,
     /// Synchronisations started (R13).
@@ -82,7 +82,7 @@ pub struct AccusationCounts {
     pub unknown_accuser: u64,
     /// Accusations on a ring that the accused has disabled (R3).
     pub ring_disabled: u64,
-    /// Accusations against a member that is unknown, is degraded or has left.
+    /// Accusations against a member that is unknown or has left.
     pub not_accusable: u64,
     /// Accusations with a live member between the accuser and the accused (R1).
     pub blocked: u64,
@@ -157,6 +157,8 @@ impl RoundTrips {
 pub struct Traffic {
     /// Pings and pongs.
     pub pings: u64,
+    /// Probes and their answers, and wills.
+    pub probes: u64,
     /// Hello frames, which are sent first on each link.
     pub hello: u64,
     /// Certificates, notes and accusations.
@@ -183,9 +185,10 @@ pub struct Traffic {
 
 impl Traffic {
     /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 12] {
+    pub fn each(&self) -> [(&'static str, u64); 13] {
         [
             ("pings", self.pings),
+            ("probes", self.probes),
             ("hello", self.hello),
             ("records", self.records),
             ("announce", self.announce),
@@ -200,6 +203,11 @@ impl Traffic {
         ]
     }
 
+    pub(crate) fn datagram(&mut self, bytes: &[u8]) {
+        let is_probe = bytes.first() == Some(&codes::DATAGRAM_PACKET);
+        *(if is_probe { &mut self.probes } else { &mut self.pings }) += bytes.len() as u64;
+    }
+
     pub(crate) fn frame(&mut self, bytes: &[u8]) {
         let Some(tag) = bytes.first() else { return };
         let sum = match *tag {
@@ -207,10 +215,7 @@ impl Traffic {
             codes::FRAME_RECORDS | codes::FRAME_PACKED => &mut self.records,
             codes::FRAME_ANNOUNCE => &mut self.announce,
             codes::FRAME_WANT | codes::FRAME_NO_NEWS => &mut self.want,
-            codes::FRAME_DOWN_ASK
-            | codes::FRAME_DOWN
-            | codes::FRAME_WALK_ASK
-            | codes::FRAME_WALK_TELL => &mut self.sync,
+            codes::FRAME_WALK_ASK | codes::FRAME_WALK_TELL => &mut self.sync,
             codes::FRAME_REDIRECT => &mut self.redirect,
             codes::FRAME_CLOCK | codes::FRAME_CLOCK_ASK => &mut self.clock,
             codes::FRAME_HOLDS | codes::FRAME_REVOCATIONS => &mut self.revocations,
@@ -238,7 +243,6 @@ pub struct NotificationCounts {
     pub rebutted: u64,
     pub cleared: u64,
     pub down: u64,
-    pub degraded: u64,
     pub left: u64,
     pub expired: u64,
     pub revoked: u64,
@@ -261,7 +265,7 @@ pub struct NotificationCounts {
 
 impl NotificationCounts {
     /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 25] {
+    pub fn each(&self) -> [(&'static str, u64); 24] {
         [
             ("joined", self.joined),
             ("up", self.up),
@@ -269,7 +273,6 @@ impl NotificationCounts {
             ("rebutted", self.rebutted),
             ("cleared", self.cleared),
             ("down", self.down),
-            ("degraded", self.degraded),
             ("left", self.left),
             ("expired", self.expired),
             ("revoked", self.revoked),
@@ -299,7 +302,6 @@ impl NotificationCounts {
             Notification::Rebutted { .. } => &mut self.rebutted,
             Notification::Cleared { .. } => &mut self.cleared,
             Notification::Down { .. } | Notification::Died { .. } => &mut self.down,
-            Notification::Degraded { .. } => &mut self.degraded,
             Notification::Left { .. } => &mut self.left,
             Notification::Expired { .. } => &mut self.expired,
             Notification::Revoked { .. } => &mut self.revoked,
@@ -322,6 +324,8 @@ impl NotificationCounts {
             Notification::Stalled { .. } => &mut self.stalled,
             Notification::Message { .. }
             | Notification::Sent { .. }
+            | Notification::Unreachable { .. }
+            | Notification::ValuesMissing { .. }
             | Notification::Unreported(_) => return,
         };
         *count += 1;

@@ -109,10 +109,13 @@ pub enum Event<'a> {
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A will (R25) from any sender. Use [`Note::has_header`](crate::records::Note::has_header) to
-    /// distinguish wills from other packets.
-    Will {
-        /// The signed note.
+    /// A UDP packet from any sender, which needs no link: a probe, an answer (R27) or a will (R25).
+    /// Use [`NetworkParams::is_packet`](crate::params::NetworkParams::is_packet) if the socket also
+    /// carries other traffic. A rejected packet can be dropped.
+    Packet {
+        /// The source address, which is not authenticated.
+        from: SocketAddr,
+        /// The packet.
         bytes: &'a [u8],
     },
     /// Sends a one-way message to any member, and dials it if there is no link (R26).

@@ -21,7 +21,6 @@ use crate::{
     time::Mono,
 };
 use alloc::vec::Vec;
-use core::time::Duration;
 
 /// The state of the record exchange with contacts.
 #[derive(Debug)]
@@ -65,41 +64,58 @@ pub(crate) enum ContactStep {
     Disconnect,
 }
 
-/// The outcome of a completed join.
+/// The phases of a join, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Joined {
-    /// Whether the view was synced with enough contacts.
-    pub(crate) is_confirmed: bool,
+pub(crate) enum Phase {
+    /// The view is being synced with the contacts.
+    Syncing,
+    /// The view is synced, but is incomplete during a burst of new members. The wait is bounded,
+    /// because a peer can announce bursts indefinitely.
+    Settling {
+        until: Mono,
+    },
+    /// The members of the view have this long to answer their first probes (R30).
+    Probing {
+        until: Mono,
+    },
+    Joined {
+        at: Mono,
+    },
 }
 
 impl Bootstrap {
-    /// Completes the join and returns its outcome if the conditions for joining are met.
-    pub(crate) fn poll_join(&mut self, exchange: &Exchange<'_>, now: Mono) -> Option<Joined> {
-        let is_enough = self.has_enough_contacts();
-        let is_settled = !is_enough && self.is_settled(exchange, now);
-        let is_alone = self.synced.is_empty() && self.is_only_member() && is_settled;
-        let is_confirmed = is_enough || is_alone;
-        if !(is_confirmed || is_settled && !self.is_alone()) {
-            return None;
+    /// Advances through the first two phases. Returns `true` once the view is ready to be probed.
+    pub(crate) fn poll_sync(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
+        let has_synced = !self.synced.is_empty() || self.referred.is_any_synced();
+        let has_tried_all =
+            || (has_synced || self.is_only_member()) && self.is_settled(exchange, now);
+        if !self.has_enough_contacts() && !has_tried_all() {
+            return false;
         }
-        // The view is incomplete during a burst of new members. Bound the delay, because a peer can
-        // announce bursts indefinitely.
         let delta = exchange.members.delta();
-        let limit = *self.ready.get_or_insert(now) + delta * BURST_DELTAS_MAX;
-        if now < self.burst.ends(delta).min(limit) {
-            return None;
+        if self.phase == Phase::Syncing {
+            self.phase = Phase::Settling { until: now + delta * BURST_DELTAS_MAX };
         }
-        match (is_alone, is_confirmed) {
+        matches!(self.phase, Phase::Settling { until } if now >= self.burst.ends(delta).min(until))
+    }
+
+    pub(crate) fn begin_probing(&mut self, until: Mono) {
+        self.phase = Phase::Probing { until };
+    }
+
+    /// Completes the join. Returns `true` if it is confirmed.
+    pub(crate) fn finish(&mut self, now: Mono) -> bool {
+        let is_first = self.synced.is_empty() && self.is_only_member();
+        self.phase = Phase::Joined { at: now };
+        self.is_confirmed = is_first;
+        self.poll_confirmation();
+        match (is_first, self.is_confirmed) {
             (true, _) => mark!(R16Alone),
             (false, true) => mark!(R16Confirmed),
             (false, false) => mark!(R16Unconfirmed),
         }
-        self.joined = Some(now);
-        self.is_confirmed = is_confirmed;
-        if is_confirmed {
-            self.pool = None;
-        }
-        Some(Joined { is_confirmed })
+        self.pool.take_if(|_| self.is_confirmed);
+        self.is_confirmed
     }
 
     /// Confirms the join once the view has been synced with enough contacts. Returns `true` if the
@@ -151,19 +167,6 @@ impl Bootstrap {
                 .known
                 .iter()
                 .all(|(member, known)| was_tried(member, known) && !waits_for(member))
-    }
-
-    /// Returns `true` if this member has joined, and every direct contact has responded to its dial
-    /// or has had time to do so.
-    pub(crate) fn has_tried_all(&self, links: &LinkTable, delta: Duration, now: Mono) -> bool {
-        let Some(joined) = self.joined else { return false };
-        let was_tried = |(member, known): (&MemberId, &Known)| {
-            known.was_tried
-                || links.contains(member)
-                || known.first_dialed.is_none_or(|asked| now.since(asked) >= delta * DIAL_DELTAS)
-        };
-        now.since(joined) >= delta * DIAL_DELTAS
-            || self.seeds.is_settled(|_| false, delta, now) && self.known.iter().all(was_tried)
     }
 
     /// Returns the contacts that have a link.

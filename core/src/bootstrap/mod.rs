@@ -2,20 +2,15 @@
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
 //! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
-//! joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known
-//! but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
+//! joined, and [`heal`] retries members that are down.
 
-mod down_reports;
 mod heal;
 mod join;
 mod referred;
-mod remembered;
 mod seeds;
 
-pub(crate) use down_reports::{DownReports, Join, send_down_report};
 pub(crate) use heal::Heal;
-pub(crate) use join::{ContactStep, Exchange, Joined};
-pub(crate) use remembered::Remembered;
+pub(crate) use join::{ContactStep, Exchange, Phase};
 
 use crate::{
     api::config,
@@ -28,7 +23,7 @@ use crate::{
     },
     params::Params,
     seed::Rng,
-    time::{Mono, Wall},
+    time::Mono,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use referred::Referred;
@@ -55,15 +50,9 @@ pub(crate) struct Bootstrap {
     burst: JoinBurst,
     /// Time at which the last sync with a contact started.
     sync_started: Mono,
-    /// Time at which this member first became ready to join. Bursts can only delay the join for a
-    /// bounded time after this.
-    ready: Option<Mono>,
-    /// Whether a previous run knew other members.
-    is_restart: bool,
     /// Whether the previous run left a network that had other members.
     has_left_peers: bool,
-    /// Time at which this member joined.
-    joined: Option<Mono>,
+    phase: Phase,
     /// Whether the view was synced with enough contacts, by this run or by the one that saved it.
     is_confirmed: bool,
     /// Number of other members, if known from the CA, the operator or a previous run.
@@ -118,10 +107,8 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             burst: JoinBurst::default(),
             sync_started: now,
-            ready: None,
-            is_restart: false,
             has_left_peers: false,
-            joined: None,
+            phase: Phase::Syncing,
             is_confirmed: false,
             others: seeds.others,
             contacts,
@@ -142,7 +129,6 @@ impl Bootstrap {
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
-        self.is_restart = others > 0;
 
         self.next_sample = self.next_sample + members.delta() * 2;
         if is_confirmed {
@@ -170,7 +156,15 @@ impl Bootstrap {
     }
 
     pub(crate) fn has_joined(&self) -> bool {
-        self.joined.is_some()
+        self.joined().is_some()
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    pub(crate) fn is_syncing(&self) -> bool {
+        matches!(self.phase, Phase::Syncing | Phase::Settling { .. })
     }
 
     /// Returns `true` if the previous run left other members, and this run has not joined yet.
@@ -194,7 +188,7 @@ impl Bootstrap {
     }
 
     pub(crate) fn joined(&self) -> Option<Mono> {
-        self.joined
+        if let Phase::Joined { at } = self.phase { Some(at) } else { None }
     }
 
     /// Returns `true` if this member has joined, but with fewer contacts than the guarantees
@@ -207,11 +201,6 @@ impl Bootstrap {
     /// this refers to the previous run.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed
-    }
-
-    /// Returns `true` if the view has not been synced with any contact.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.synced.is_empty() && !self.referred.is_any_synced()
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
@@ -244,10 +233,6 @@ impl Bootstrap {
 
     pub(crate) fn is_contact(&self, member: &MemberId) -> bool {
         self.is_direct_contact(member) || self.referred.contains(member)
-    }
-
-    pub(crate) fn join_at(&self, now: Wall) -> Join<'_> {
-        Join { synced: &self.synced, is_restart: self.is_restart, now }
     }
 
     /// Returns `true` if `member` is a contact from the view of a previous run.

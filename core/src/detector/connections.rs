@@ -164,9 +164,9 @@ impl Detector {
         planted!(NoLinkNoMiss => return self.on_withheld(&member, now + timeout));
         if let Some(started) = dialer.running_since(&member) {
             let remaining = (started + timeout * DIAL_PINGS).since(now);
-            self.on_sent(&member, true, now, remaining.max(timeout));
+            self.on_sent(&member, now, remaining.max(timeout));
         } else if dialer.has_just_failed(&member, now) {
-            self.on_sent(&member, true, now, timeout);
+            self.on_sent(&member, now, timeout);
         } else if dialer.is_queued(&member)
             || self.dial_neighbour(member, dialer, members, out, now)
         {
@@ -176,7 +176,7 @@ impl Detector {
             // A member without an address has to dial in, and would otherwise never miss a ping.
             // Allow it as much time as any other dial.
             let pings = if self.is_silent(&member) { 1 } else { DIAL_PINGS };
-            self.on_sent(&member, true, now, timeout * pings);
+            self.on_sent(&member, now, timeout * pings);
         } else {
             mark!(R12Withheld);
             let retry_at =
@@ -196,7 +196,7 @@ impl Detector {
     ) {
         if dialer.started(member, now) {
             self.schedule.next = now;
-            self.on_sent(member, true, now, members.params().ping_timeout * DIAL_PINGS);
+            self.on_sent(member, now, members.params().ping_timeout * DIAL_PINGS);
         }
     }
 }

@@ -31,20 +31,18 @@
 
 mod backoff;
 mod connections;
-mod isolation;
 mod statistics;
 mod survey;
 mod turns;
 
-pub(crate) use isolation::Isolation;
 pub use statistics::{Monitored, RoundTrip};
 
 use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
-        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, REACHED_ANSWERS, SUSPECTS_SHARE,
-        WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
+        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE, WITNESS_MISSES_MAX,
+        WITNESSES, WITNESSES_SILENT,
     },
     membership::{Ix, Membership, Touched},
     params::Params,
@@ -101,7 +99,6 @@ pub(crate) struct Detector {
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
     backoff: Backoff,
-    isolation: Option<Isolation>,
     /// Times of the last witness ping and of the last timely response to any ping.
     last_witness_ping: Option<Mono>,
     last_response: Mono,
@@ -128,21 +125,16 @@ struct Target {
     misses: u32,
     /// Time of the first of the consecutive misses.
     first_miss: Mono,
-    /// Number of further consecutive responses required for the member to count as reached (R8).
-    unproven: u8,
     /// Time of the last ping.
     pinged: Mono,
     /// Whether the member is live. Members that are not live are expected to be unresponsive.
     is_live: bool,
     /// Estimated ping loss in ppm, or `None` before the first sample.
     loss: Option<u32>,
-    /// Whether the member has declared itself degraded (R8), in which case missed pings do not lead
-    /// to an accusation.
-    is_degraded: bool,
     /// Whether a ping has been missed with no pong received since.
     is_escalated: bool,
     /// Whether the last response was timely. `None` if unknown, or if a member that always
-    /// responded in time has gone silent and may have crashed (R8).
+    /// responded in time has gone silent and may have crashed.
     in_time: Option<bool>,
     round_trip: RoundTrip,
 }
@@ -153,7 +145,6 @@ struct Pending {
     token: u64,
     sent: Mono,
     missed_at: Mono,
-    is_dial: bool,
     /// Whether the member has shown that it is alive without responding to this ping.
     is_alive: bool,
 }
@@ -177,7 +168,6 @@ impl Detector {
             missed: 0,
             has_acks: false,
             backoff: Backoff::default(),
-            isolation: None,
             last_witness_ping: None,
             last_response: now,
             has_many_suspects: false,
@@ -188,7 +178,7 @@ impl Detector {
     // ---- monitored members ----
 
     /// Returns the gossip peers: the closest live predecessor and successor on each ring, and any
-    /// accused or degraded members in between.
+    /// accused members in between.
     pub(crate) fn neighbours(&self) -> &IdSet {
         &self.neighbours
     }
@@ -257,7 +247,6 @@ impl Detector {
             let target = self.targets.remove(&id).expect("id was collected from `targets` above");
             self.queue.remove(&(target.deadline(), id));
         }
-        let unproven = if self.is_isolated() { REACHED_ANSWERS } else { 0 };
         for (ix, (rings, behind)) in monitored {
             let (id, note) = (members.id(*ix), &members.peer(*ix).note);
             let (rings, enabled) = (*rings, note.mask());
@@ -274,18 +263,15 @@ impl Detector {
                 acked: None,
                 misses: 0,
                 first_miss: now.mono,
-                unproven,
                 pinged: now.mono,
                 is_live: true,
                 loss: None,
-                is_degraded: false,
                 is_escalated: false,
                 in_time: None,
                 round_trip: RoundTrip::default(),
             };
             let target = self.targets.get_or_insert_with(id, fresh);
             let before = target.deadline();
-            target.is_degraded = note.degraded();
             target.is_live = members.is_live(*ix);
             if target.epoch != note.epoch() {
                 target.epoch = note.epoch();
@@ -334,9 +320,6 @@ impl Detector {
             target.next = now.mono + params.ping_timeout;
             return Some(Step::Ping(*id));
         };
-        self.on_unreached(id, (!pending.is_dial).then_some(pending.sent), now.mono);
-        let is_isolated = self.is_isolated();
-        let target = self.targets.get_mut(id)?;
         target.missed.push_back((pending.token, pending.sent));
         if target.missed.len() > LATE_PONGS_MAX {
             target.missed.pop_front();
@@ -345,13 +328,8 @@ impl Detector {
             target.misses = 0;
             target.is_escalated = false;
             target.in_time = Some(false);
-            let turn = next_turn(params, id, target.rings, target.enabled, now);
-            target.next = if is_isolated { now.mono + params.ping_timeout } else { turn };
-            self.add_sample(id, true, params);
-            return None;
-        }
-        if target.is_degraded {
             target.next = next_turn(params, id, target.rings, target.enabled, now);
+            self.add_sample(id, true, params);
             return None;
         }
         mark!(R5Miss);
@@ -487,20 +465,15 @@ impl Detector {
 
     /// Records that a ping was sent, and returns its token.
     pub(crate) fn on_ping(&mut self, id: &MemberId, now: Mono, params: &Params) -> u64 {
-        self.on_sent(id, false, now, self.ping_timeout(id, params))
+        self.on_sent(id, now, self.ping_timeout(id, params))
     }
 
     /// Records a ping, or a dial in place of a ping, that counts as a miss after `timeout`. Returns
     /// its token.
-    fn on_sent(&mut self, id: &MemberId, is_dial: bool, now: Mono, timeout: Duration) -> u64 {
+    fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
-        let pending = Pending {
-            token: self.token,
-            sent: now,
-            missed_at: now + timeout,
-            is_dial,
-            is_alive: false,
-        };
+        let pending =
+            Pending { token: self.token, sent: now, missed_at: now + timeout, is_alive: false };
         self.update_target(id, |target| {
             target.pending = Some(pending);
             target.pinged = now;
@@ -576,12 +549,8 @@ impl Detector {
         params: &Params,
     ) -> bool {
         self.has_acks = true;
-        // R8: on a busy link, some later packet is acknowledged in time even at 80 % loss, so only
-        // pongs end an isolation.
-        let is_isolated = self.is_isolated();
         let Some(target) = self.targets.get_mut(id) else { return false };
-        let pending = if is_isolated { None } else { target.pending };
-        let Some(pending) = pending else {
+        let Some(pending) = target.pending else {
             self.on_late_response(id);
             return false;
         };
@@ -592,11 +561,9 @@ impl Detector {
     }
 
     /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
-    /// miss, and during an isolation, a pong is also required.
+    /// miss, a pong is also required.
     pub(crate) fn is_acked(&self, id: &MemberId) -> bool {
-        self.has_acks
-            && !self.is_isolated()
-            && self.targets.get(id).is_some_and(|target| !target.is_escalated)
+        self.has_acks && self.targets.get(id).is_some_and(|target| !target.is_escalated)
     }
 
     /// Handles a timely response to the last ping.
@@ -611,7 +578,6 @@ impl Detector {
             target.round_trip.add(rtt);
         });
         self.add_sample(id, false, params);
-        self.on_reached(id, now.mono);
     }
 
     /// Handles evidence of liveness other than a timely response to the last ping.

@@ -71,17 +71,6 @@ impl Detector {
             || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 
-    /// R8: returns the percentage of monitored members, other than `peer`, that respond late, or
-    /// `None` if none has responded. Members that are degraded, or have gone silent and may have
-    /// crashed, are excluded.
-    pub(crate) fn late_percent(&self, peer: &MemberId) -> Option<u8> {
-        let others = self.targets.iter().filter(|(id, target)| *id != peer && !target.is_degraded);
-        let responses = others.filter_map(|(_, target)| target.in_time);
-        let (all, late) =
-            responses.fold((0u32, 0), |(all, late), in_time| (all + 1, late + u32::from(!in_time)));
-        u8::try_from((late * 100).checked_div(all)?).ok()
-    }
-
     pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {
         self.targets.iter().map(move |(id, target)| Monitored {
             id: *id,

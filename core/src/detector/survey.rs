@@ -3,7 +3,7 @@
 use crate::{
     id::MemberId,
     limits::SUPPORTS,
-    membership::{Ix, Membership, Status},
+    membership::{Ix, Membership},
     records::mask::Mask,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -16,7 +16,7 @@ pub(super) struct Survey {
     pub(super) monitored: BTreeMap<Ix, (Mask, bool)>,
     /// R6: accusations that this member must sign, as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
-    /// The closest live predecessors and successors, and any accused or degraded members in
+    /// The closest live predecessors and successors, and any accused members in
     /// between, sorted.
     pub(super) neighbours: Vec<Ix>,
     /// The neighbours that follow this member on some ring.
@@ -54,8 +54,7 @@ impl Survey {
                 if members.peer(ix).note.mask().enabled(ring) {
                     self.monitor(ix, ring, behind);
                 } else {
-                    // R8: a member with poor links ends up disabling its rings, but still needs
-                    // peers to measure those links.
+                    // Pings also carry the digests and keep the link open.
                     self.monitored.entry(ix).or_default();
                 }
                 // R5: if a member is accused, also ping the next member immediately.
@@ -70,16 +69,12 @@ impl Survey {
             if closest && needs_accusation(members, ix, ring) {
                 self.pending_accusations.push((ix, ring));
             }
-            let is_degraded = is_degraded(members, ix);
-            if is_degraded || members.is_quarantined(ix) {
+            if members.is_quarantined(ix) {
                 // A member that has been down for a long time is accused without a ping. Regularly
                 // scheduled pings are the fallback.
                 let may_be_back =
                     members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
-                self.monitor(ix, ring, behind && (is_degraded || may_be_back));
-            }
-            if is_degraded {
-                self.neighbours.push(ix); // still a gossip peer (R8)
+                self.monitor(ix, ring, behind && may_be_back);
             }
             behind = true;
         }
@@ -93,7 +88,7 @@ impl Survey {
             if is_live && core::mem::take(&mut is_closest) {
                 self.predecessors.push(ix);
             }
-            if is_live || is_degraded(members, ix) {
+            if is_live {
                 self.neighbours.push(ix);
             }
             if is_live && !members.is_suspected(ix) {
@@ -131,10 +126,6 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     let before =
         mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
     !is_valid(ring) && valid + before < SUPPORTS
-}
-
-fn is_degraded(members: &Membership, ix: Ix) -> bool {
-    members.status(ix) == Status::Degraded
 }
 
 #[cfg(test)]

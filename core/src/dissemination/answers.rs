@@ -37,11 +37,3 @@ pub(crate) fn respond(
     }
     wants.len() == 0
 }
-
-/// R7: returns `true` if a peer requests a note from `me` that is newer than the current `epoch`,
-/// which implies that the peer has an accusation against this member.
-pub(crate) fn requests_newer_note(wants: &[Want], me: &MemberId, epoch: u64) -> bool {
-    wants
-        .iter()
-        .any(|want| want.id == me.prefix() && want.epoch == epoch && want.accusations.is_none())
-}

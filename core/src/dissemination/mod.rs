@@ -8,7 +8,6 @@
 mod announcements;
 pub(crate) mod answers;
 pub(crate) mod frames;
-mod inquiries;
 mod push;
 mod referrals;
 mod requests;
@@ -17,7 +16,6 @@ mod sync;
 mod uploads;
 
 pub(crate) use announcements::Announcements;
-pub(crate) use inquiries::Inquiries;
 pub(crate) use push::Push;
 pub(crate) use referrals::Referrals;
 pub(crate) use requests::{Requester, Requests};

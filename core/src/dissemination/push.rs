@@ -1,12 +1,4 @@
 //! Selects the peers to which a full record is pushed (R7).
-//!
-//! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to
-//! the accused, but a Byzantine accuser may not. Members that push the accusation reach the accused
-//! only by chance, and only once, and the accused's own syncs may take longer than the rebuttal
-//! timeout. During that timeout, however, each of its ring neighbours requests a newer note from it
-//! three times ([`inquiries`](super::inquiries)). When a peer requests a note above the current
-//! epoch, the accused requests the accusations from that peer. It does so every time and for every
-//! peer, because the first requesters may be Byzantine.
 
 use super::{announcements::Announcements, frames};
 use crate::{

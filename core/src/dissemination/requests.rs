@@ -203,13 +203,12 @@ impl Requests {
     }
 
     /// Handles a member's records received from `from`, and returns `true` if they were the
-    /// response to a request. If they contain nothing new, the request is retried with another
-    /// peer: an empty response must not hide what other peers announced.
+    /// response to a request. The request is retried with the peers that announced
+    /// something else: no response may hide what other peers have offered.
     pub(crate) fn on_response(
         &mut self,
         id: &IdPrefix,
         from: &MemberId,
-        is_new: bool,
         requester: Requester<'_>,
         now: Mono,
     ) -> bool {
@@ -217,9 +216,7 @@ impl Requests {
             return false;
         }
         self.settle(from, id, requester.out);
-        if let Some(pending) = self.pending.remove(id)
-            && !is_new
-        {
+        if let Some(pending) = self.pending.remove(id) {
             self.retry_with_fallback(pending, requester, now);
         }
         true
@@ -245,11 +242,20 @@ impl Requests {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
+        // The records of a known member may be urgent and are small, so all peers are asked at once.
+        let others = if want.certificate {
+            Vec::new()
+        } else {
+            core::mem::take(&mut fallbacks).into_keys().collect()
+        };
         self.peers.entry(from).or_default().in_flight.insert(want.id);
         let until = now + request_timeout(members);
         self.pending.insert(want.id, Pending { from, want: want.clone(), until, fallbacks });
         self.next = self.next.or_else(|| Some(now + retry_delay(members)));
-        out.send(from, Lane::Records, Frame::Want(alloc::vec![want]).encode());
+        let frame = Frame::Want(alloc::vec![want]).encode();
+        for peer in others.into_iter().chain([from]) {
+            out.send(peer, Lane::Records, frame.clone());
+        }
     }
 
     /// Reassigns timed-out requests. Returns the peers that failed to send records they had listed.

@@ -258,11 +258,6 @@ impl Sync {
         self.peers.get(peer).is_some_and(|peer| peer.is_complete)
     }
 
-    /// Returns `true` if a sync has completed with any connected peer.
-    pub(crate) fn is_any_complete(&self) -> bool {
-        self.peers.values().any(|peer| peer.is_complete)
-    }
-
     pub(crate) fn is_busy(&self, peer: &MemberId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_busy)
     }

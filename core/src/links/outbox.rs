@@ -19,6 +19,7 @@ use core::net::SocketAddr;
 #[derive(Debug)]
 pub(crate) enum Out {
     Datagram { to: MemberId, token: u64, bytes: Vec<u8> },
+    Packet { to: SocketAddr, bytes: Vec<u8> },
     Frame { to: MemberId, lane: Lane, bytes: Vec<u8> },
     Dial { member: MemberId, addr: SocketAddr, is_down: bool },
     DialSeed { seed: u16 },
@@ -58,7 +59,8 @@ pub(crate) struct Tally {
 impl Tally {
     fn count(&mut self, out: &Out) {
         match out {
-            Out::Datagram { bytes, .. } => self.sent.pings += bytes.len() as u64,
+            Out::Datagram { bytes, .. } => self.sent.datagram(bytes),
+            Out::Packet { bytes, .. } => self.sent.probes += bytes.len() as u64,
             Out::Frame { bytes, .. } => self.sent.frame(bytes),
             Out::Disconnect { reason, .. } => self.disconnects.count(*reason),
             Out::Notify(notification) => self.notifications.count(notification),
@@ -171,7 +173,9 @@ impl Outbox {
             Out::DialSeed { .. } => Some(Unreported::DialSeed),
             Out::Frame { .. } => Some(Unreported::Frame),
             Out::Persist { .. } => Some(Unreported::Persist),
-            Out::Datagram { .. } | Out::Disconnect { .. } | Out::Notify(_) => None,
+            Out::Datagram { .. } | Out::Packet { .. } | Out::Disconnect { .. } | Out::Notify(_) => {
+                None
+            }
         }
     }
 
@@ -188,6 +192,7 @@ impl Outbox {
             Out::Datagram { to, token, bytes } => {
                 Action::Datagram { to: *to, token: *token, bytes }
             }
+            Out::Packet { to, bytes } => Action::Packet { to: *to, bytes },
             Out::Frame { to, lane, bytes } => Action::Frame { to: *to, lane: *lane, bytes },
             Out::Dial { member, addr, is_down } => {
                 Action::Dial { member: *member, addr: *addr, is_down: *is_down }
@@ -207,7 +212,9 @@ fn cost(out: &Out) -> usize {
     const OVERHEAD: usize = 64;
     OVERHEAD
         + match out {
-            Out::Datagram { bytes, .. } | Out::Frame { bytes, .. } => bytes.len(),
+            Out::Datagram { bytes, .. } | Out::Packet { bytes, .. } | Out::Frame { bytes, .. } => {
+                bytes.len()
+            }
             Out::Notify(Notification::Message { bytes, .. }) => bytes.len(),
             Out::Dial { .. }
             | Out::DialSeed { .. }

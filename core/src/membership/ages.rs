@@ -2,16 +2,15 @@
 //!
 //! An accusation's *age* starts when it becomes valid, and restarts whenever one of its
 //! dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout,
-//! [`Membership::on_timeout`] marks the member down. Time during which the local member could not
+//! [`Membership::on_timeout`] makes the member skippable. Time during which the local member could not
 //! have received a rebuttal is not counted.
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
-    api::action::Notification,
     params::{NetworkParams, Params},
     time::Mono,
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Membership {
@@ -76,7 +75,7 @@ impl Membership {
         self.timers.first().filter(|(at, _)| *at <= now).map(|(_, ix)| *ix)
     }
 
-    /// **Marks a member down** (R4). If it is already down, ends its quarantine and makes it live
+    /// Makes a member skippable (R4). If it already is, ends its quarantine and makes it live
     /// again (R6). Does nothing if the timer has not expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
         self.reopen_expiring_accusations(ix, now);
@@ -88,29 +87,23 @@ impl Membership {
             mark!(R6HoldEnds);
             suspicion.rank = None;
             suspicion.quarantined_until = None;
-            suspicion.is_reported = false;
-            let (member, epoch) = (self.id(ix), self.roster[ix].note.epoch());
             self.set_status(ix, Status::Live, now);
-            self.notifications.push(Notification::Up { member, epoch });
-            self.rejudged.insert(ix);
-        } else if let Some(accusation) = suspicion.oldest().map(|slot| Arc::clone(&slot.accusation))
-        {
+        } else {
             mark!(R4Down);
             self.rank += 1;
             suspicion.rank = Some(self.rank);
             self.set_status(ix, Status::Down, now);
-            self.notifications.push(Notification::Down { accusation });
         }
         self.unjudged.insert(ix);
         self.judge_pending(now);
     }
 
-    /// Re-evaluates accusations whose accuser is now close to expiry, so that they stop ageing.
+    /// Re-evaluates accusations whose accuser may now have expired, so that they stop ageing.
     fn reopen_expiring_accusations(&mut self, ix: Ix, now: Mono) {
         let accusers =
             self.suspicion(ix).map(|suspicion| suspicion.slots.iter().map(|slot| slot.accuser));
         for accuser in accusers.into_iter().flatten().collect::<Vec<_>>() {
-            if self.expires_soon(accuser, now) {
+            if self.may_have_expired(accuser, now) {
                 self.reopen_accusations_by(accuser);
             }
         }
@@ -143,7 +136,7 @@ impl Membership {
     }
 
     /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so
-    /// all members have received it. Always `false` for members that have left or are degraded,
+    /// all members have received it. Always `false` for members that have left,
     /// since they are never accused.
     pub(crate) fn is_accusation_propagated(&self, ix: Ix, now: Mono) -> bool {
         let since = self.suspicion(ix).and_then(Suspicion::oldest).and_then(|slot| slot.since);
@@ -199,6 +192,8 @@ impl Membership {
         self.params = Params {
             delta,
             rebuttal_timeout,
+            push_time: old.push_time.min(new.push_time),
+            ping_timeout: old.ping_timeout.max(new.ping_timeout),
             note_spread: old.note_spread.max(new.note_spread),
             ..new
         };

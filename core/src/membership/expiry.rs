@@ -40,14 +40,14 @@ impl Membership {
         self.expiries.remove(&(before, ix));
         self.expiries.insert((until, ix));
         if was_expiring {
+            self.doubts.insert(ix, now); // R3: peers may still have the expiring record
             self.reopen_accusations_by(ix);
         }
     }
 
     /// Returns `true` if the member's lease or certificate may have expired, or is about to, on
     /// another correct member's clock (R9). For short-lived certificates, the margin is a quarter
-    /// of their lifetime. Otherwise their owners would always be close to expiry, and their
-    /// accusations would never count. The CA refuses lifetimes for which that is less than the skew
+    /// of their lifetime. Otherwise their owners would always be close to expiry. The CA refuses lifetimes for which that is less than the skew
     /// ([`NetworkParams::certificate_lifetime_min`]), but a rotation can cut any certificate short.
     pub(super) fn expires_soon(&self, ix: Ix, now: Mono) -> bool {
         let Peer { certificate, until, .. } = &self.roster[ix];
@@ -55,6 +55,11 @@ impl Membership {
         let full = self.params.max_clock_skew * 2;
         let margin = if certificate.is_issued_by_former() { full } else { full.min(lifetime / 4) };
         *until <= now + margin
+    }
+
+    /// Returns `true` if the member may already have been removed by a member whose clock is ahead.
+    pub(super) fn may_have_expired(&self, ix: Ix, now: Mono) -> bool {
+        self.roster[ix].until <= now + self.params.max_clock_skew
     }
 
     /// Returns the time at which the next lease or certificate expires.
@@ -142,6 +147,7 @@ impl Membership {
         self.live -= usize::from(self.is_live(ix));
         self.remove_down(ix);
         self.doubts.remove(&ix);
+        self.unreviewed.remove(&ix);
         self.names.remove(ix, &self.roster[ix].certificate);
         self.roster.remove(ix);
         self.mark_all_changed();

@@ -66,7 +66,6 @@ pub(crate) fn note(
         id: id(member),
         epoch,
         leaving,
-        degraded: false,
         rebuttal: false,
         mask,
         addrs: Vec::new(),

@@ -94,9 +94,9 @@ pub(crate) struct Membership {
     newcomers: Vec<Ix>,
     /// Members whose accusations must be re-evaluated.
     unjudged: BTreeSet<Ix>,
-    /// Members that gained or lost a valid accusation since the last
-    /// [`Membership::take_notifications`].
-    rejudged: BTreeSet<Ix>,
+    /// Members whose records changed since the last [`Membership::take_unreviewed`], each with the
+    /// note that it had at that time, if it was known.
+    unreviewed: BTreeMap<Ix, Option<Arc<Note>>>,
     /// Members whose hash tree leaf is stale. Each leaf is rehashed once per turn.
     stale_leaves: BTreeSet<Ix>,
     /// Highest rank assigned so far (R2, see [`support`]).
@@ -124,17 +124,6 @@ pub(crate) struct Membership {
     pushes: Vec<Arc<Accusation>>,
 }
 
-/// The effect of applying a new note.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Adopted {
-    /// The member was unknown or not live, and is now live.
-    Up,
-    /// The note rebutted valid accusations.
-    Rebutted,
-    /// The member's status is unchanged, or it is no longer live.
-    Updated,
-}
-
 impl Membership {
     /// Creates an empty view. Ages are paused until [`Membership::resume_ages`] is called.
     pub(crate) fn new(network: &NetworkParams, now: Mono) -> Self {
@@ -158,7 +147,7 @@ impl Membership {
             timers: BTreeSet::new(),
             newcomers: Vec::new(),
             unjudged: BTreeSet::new(),
-            rejudged: BTreeSet::new(),
+            unreviewed: BTreeMap::new(),
             stale_leaves: BTreeSet::new(),
             rank: 0,
             support_lost: false,
@@ -247,7 +236,7 @@ impl Membership {
         self.roster.iter()
     }
 
-    /// Returns `true` if the member is not down, is not degraded, and has not left. A suspected
+    /// Returns `true` if the member is not skippable: it has not left, and no accusation against it has timed out. A suspected
     /// member is live until its timer fires.
     pub(crate) fn is_live(&self, ix: Ix) -> bool {
         self.status(ix).is_live()
@@ -379,7 +368,6 @@ impl Membership {
             Some(ix) => ix,
             None => self.apply_note(Arc::new(certificate), Arc::new(note), now).0,
         };
-        self.notifications.clear();
         ix
     }
 
@@ -396,20 +384,20 @@ impl Membership {
     }
 
     /// Applies a verified certificate and note. The note must be newer than the stored one, or have
-    /// the same epoch and a lower hash.
+    /// the same epoch and a lower hash. Also returns whether it rebuts a valid accusation.
     pub(crate) fn apply_note(
         &mut self,
         certificate: Arc<Certificate>,
         note: Arc<Note>,
         now: Now,
-    ) -> (Ix, Adopted) {
+    ) -> (Ix, bool) {
         let until = self.expiry(&certificate, &note, now);
         match self.roster.ix(&note.id()) {
             Some(ix) => {
                 self.add_newcomers(now.mono);
                 (ix, self.replace_note(ix, certificate, note, until, now.mono))
             }
-            None => (self.insert_newcomer(certificate, note, until, now.mono), Adopted::Up),
+            None => (self.insert_newcomer(certificate, note, until, now.mono), false),
         }
     }
 
@@ -466,7 +454,7 @@ impl Membership {
         until: Mono,
         now: Mono,
     ) -> Ix {
-        let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
+        let status = Status::from_note(&note);
         let ix = self.roster.insert(Peer {
             certificate,
             note,
@@ -484,12 +472,7 @@ impl Membership {
         self.live += usize::from(status.is_live());
         self.mark_all_changed(); // the newcomer will change the rings
         self.stale_leaves.insert(ix);
-        match status {
-            Status::Live => self.notifications.push(Notification::Up { member, epoch }),
-            Status::Degraded => self.notifications.push(Notification::Degraded { member }),
-            Status::Left => self.notifications.push(departure_notification(&self.roster[ix].note)),
-            Status::Down => unreachable!("a note cannot declare its owner down"),
-        }
+        self.unreviewed.insert(ix, None);
         ix
     }
 
@@ -515,16 +498,15 @@ impl Membership {
         note: Arc<Note>,
         until: Mono,
         now: Mono,
-    ) -> Adopted {
+    ) -> bool {
         let (was, since) = (self.status(ix), self.status_since(ix));
         if was == Status::Down {
             self.on_returned(since, now);
         }
+        self.mark_unreviewed(ix);
         let peer = &mut self.roster[ix];
         let newer = note.epoch() > peer.note.epoch();
-        let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
-        let has_restarted = note.run() != peer.note.run();
-        let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
+        let status = Status::from_note(&note);
         peer.note = note;
         peer.note_since = now;
         self.set_certificate(ix, certificate, now);
@@ -535,7 +517,6 @@ impl Membership {
         // A newer note rebuts all accusations for older epochs.
         let rebutted = self.end_suspicion(ix);
         let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
-        let is_reported = newer && rebutted.as_ref().is_some_and(|suspicion| suspicion.is_reported);
         // R4: a new note restarts the age of every accusation that skips its owner. To achieve
         // this, treat the member as live for a moment, which invalidates those accusations. If the
         // new note declares it not live, they become valid again below.
@@ -554,43 +535,12 @@ impl Membership {
             // The epoch is unchanged, so the accusations still apply unless the new mask excludes
             // them.
             self.suspicions.insert(ix, suspicion.restarted());
-            self.rejudged.insert(ix);
         }
         self.unjudged.insert(ix);
         self.mark_changed(ix); // the mask determines the member's monitors
         self.stale_leaves.insert(ix);
-        let adopted = match (was.is_live(), status.is_live()) {
-            (false, true) => Adopted::Up,
-            (_, true) if accused => Adopted::Rebutted,
-            (_, _) => Adopted::Updated,
-        };
-        let notification = match (adopted, status) {
-            (Adopted::Up, _) => Some(Notification::Up { member, epoch }),
-            (Adopted::Rebutted, _) => Some(Notification::Rebutted { member, epoch }),
-            (Adopted::Updated, Status::Degraded) if was != status => {
-                Some(Notification::Degraded { member })
-            }
-            (Adopted::Updated, Status::Left) if was != status => {
-                mark!(Left);
-                Some(departure_notification(&self.roster[ix].note))
-            }
-            // The accusations against the member became invalid earlier in this turn.
-            (Adopted::Updated, Status::Live) if is_reported => {
-                Some(Notification::Cleared { member })
-            }
-            (Adopted::Updated, _) => None,
-        };
-        self.notifications.extend(notification);
-        // One note can carry several changes, and each gets its own notification.
-        let is_running = |status: Status| status.is_live() || status == Status::Degraded;
-        if is_running(status) && has_restarted {
-            self.notifications.push(Notification::Restarted { member });
-        }
-        if is_running(status) && is_running(was) && changed {
-            self.notifications.push(Notification::Updated { member, epoch });
-        }
         self.judge_pending(now);
-        adopted
+        accused && was.is_live() && status.is_live()
     }
 
     /// Sets a member's status. Call [`Membership::judge_pending`] afterwards to re-evaluate
@@ -712,6 +662,16 @@ impl Membership {
         self.changes.get_or_insert_default().add(ix);
     }
 
+    fn mark_unreviewed(&mut self, ix: Ix) {
+        self.unreviewed.entry(ix).or_insert_with(|| Some(Arc::clone(&self.roster[ix].note)));
+    }
+
+    /// Takes the members whose note or accusations changed since the last call, each with its note
+    /// before the change, or `None` if it is new.
+    pub(crate) fn take_unreviewed(&mut self) -> BTreeMap<Ix, Option<Arc<Note>>> {
+        core::mem::take(&mut self.unreviewed)
+    }
+
     /// Marks all members as changed, so that every component re-examines the whole view.
     pub(crate) fn mark_all_changed(&mut self) {
         self.changes = Some(Touched::all());
@@ -739,7 +699,6 @@ impl Membership {
 
     /// Takes the notifications queued for the application since the last call.
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
-        self.report_rejudged();
         core::mem::take(&mut self.notifications)
     }
 
@@ -747,12 +706,6 @@ impl Membership {
     pub(crate) fn take_pushes(&mut self) -> Vec<Arc<Accusation>> {
         core::mem::take(&mut self.pushes)
     }
-}
-
-/// Returns the notification for a member's final note.
-fn departure_notification(note: &Note) -> Notification {
-    let member = note.id();
-    note.cause().map_or(Notification::Left { member }, |cause| Notification::Died { member, cause })
 }
 
 /// Returns the initial pause time. Ages start paused because a member that has not joined may miss

@@ -40,7 +40,7 @@ impl Membership {
                     "R6: accusations that skip a quarantined member must not age"
                 );
                 assert!(
-                    slot.since.is_some() || !ages || self.expires_soon(slot.accuser, now),
+                    slot.since.is_some() || !ages || self.may_have_expired(slot.accuser, now),
                     "R4: all other valid accusations must age"
                 );
             }
@@ -87,7 +87,7 @@ impl Membership {
     }
 
     /// Computes the least fixpoint of R2: the smallest set containing every down member with a
-    /// valid accusation that skips only members that are in the set, have left or are degraded.
+    /// valid accusation that skips only members that are in the set or have left.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.down().collect();
         let mut least = BTreeSet::new();

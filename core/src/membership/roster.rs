@@ -20,7 +20,6 @@ pub(crate) type Ix = u32;
 pub(crate) enum Status {
     Live,
     Down,
-    Degraded,
     Left,
 }
 
@@ -30,11 +29,7 @@ impl Status {
     }
 
     pub(crate) fn from_note(note: &Note) -> Self {
-        match (note.leaving(), note.degraded()) {
-            (true, _) => Self::Left,
-            (false, true) => Self::Degraded,
-            (false, false) => Self::Live,
-        }
+        if note.leaving() { Self::Left } else { Self::Live }
     }
 }
 
@@ -197,8 +192,6 @@ pub(crate) struct Suspicion {
     pub(super) pushed_valid: bool,
     /// Whether the first parked accusation has been pushed (R7).
     pub(super) pushed_parked: bool,
-    /// Whether this live member has been reported to the application as accused.
-    pub(super) is_reported: bool,
 }
 
 /// The accusation from the closest accuser against one member on one ring (R2).
@@ -263,8 +256,7 @@ impl Suspicion {
     /// Resets the accusations so that they are re-evaluated from scratch.
     pub(super) fn restarted(self) -> Self {
         let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation, slot.received);
-        let is_reported = self.is_reported && !self.is_down();
         let slots = self.slots.into_iter().map(restarted).collect();
-        Self { slots, is_reported, ..Self::default() }
+        Self { slots, ..Self::default() }
     }
 }

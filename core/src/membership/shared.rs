@@ -96,7 +96,7 @@ impl SharedView {
         }
         members.add_newcomers(since);
         members.rehash();
-        members.notifications.clear();
+        members.unreviewed.clear();
         Self { members: Arc::new(members), ..self.clone() }
     }
 

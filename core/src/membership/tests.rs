@@ -2,7 +2,7 @@ use super::{
     AccusationCheck, Membership,
     fixture::{MEMBERS, RINGS, accuse, before, certificate, ix, network, note, now, world},
 };
-use crate::{api::action::Notification, id::MemberId, params::NetworkParams, time::Now};
+use crate::{id::MemberId, params::NetworkParams, time::Now};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::time::Duration;
 use proptest::prelude::*;
@@ -140,7 +140,7 @@ proptest! {
         }
     }
 
-    /// The notifications are sufficient to reconstruct every member's state after each turn.
+    /// Every member whose note or suspicion has changed is passed on for review.
     #[test]
     fn every_state_change_is_reported(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
@@ -151,18 +151,12 @@ proptest! {
             ms += wait;
             fire_all(&mut state, now(ms));
             offer(&mut state, &network, &record, now(ms));
-            for notification in state.take_notifications() {
-                if matches!(notification, Notification::Updated { .. }) {
-                    continue;
-                }
-                let is_live = !matches!(notification, Notification::Down { .. } | Notification::Left { .. });
-                let status = (is_live, matches!(notification, Notification::Accused { .. }));
-                reported.insert(notification.subject().expect("notification should have a subject"), status);
+            let status = |state: &Membership, ix| (state.is_live(ix), state.is_suspected(ix), *state.peer(ix).note.hash());
+            for ix in state.take_unreviewed().into_keys() {
+                reported.insert(state.id(ix), status(&state, ix));
             }
-            for (id, ix) in state.iter() {
-                let is_live = state.is_live(ix);
-                let status = (is_live, is_live && state.is_suspected(ix));
-                prop_assert_eq!(reported.get(id), Some(&status), "{:?}", id);
+for (id, ix) in state.iter() {
+                prop_assert_eq!(reported.get(id), Some(&status(&state, ix)), "{:?}", id);
             }
         }
     }

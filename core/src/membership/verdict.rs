@@ -1,60 +1,14 @@
 //! Decides which accusations are valid (R1) and which one is kept for each ring (R2).
 //!
-//! An accusation *skips* the members between the accuser and the accused. Its *dependencies* are
-//! the accusation itself, the latest note of every skipped member, and the records that keep any
-//! skipped member down.
+//! An accusation *skips* the members between the accuser and the accused, and is valid if all of them
+//! are *skippable*: they have left, or an accusation against them has timed out ([`ages`](super::ages)).
 //!
-//! # Why Byzantine members cannot remove a correct member
-//! Byzantine members control which peers receive these dependencies, and when. Three rules ensure
-//! that correct members still base their decisions on the same records:
-//! * **Ages restart (R4).** An accusation is no older than its newest dependency. When a member
-//!   that is not live signs a new note and is still not live, the age of every accusation that
-//!   skips it restarts.
-//! * **A newer record never expires sooner (R9).** Epochs are timestamps, and leases are measured
-//!   from them. Every member keeps each owner's newest note, whatever its timestamp. The CA does
-//!   the same for certificates.
-//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock
-//!   skew. Once a lease is within twice that skew of its expiry, the owner's accusations do not
-//!   age, and the accused rebuts accusations that skip the owner.
-//!
-//! *Claim*: a correct, connected member v is never marked down by a correct member A.
-//! *Assumptions*: in the absence of rate limits, any record stored by a correct member, or a newer
-//! record from the same owner, reaches all members within Δ/2. PROTOCOL.md ("The delay budget")
-//! lists the delay added by each limit. Only the note limit (R12) adds more than a few
-//! milliseconds: a Byzantine member's note may be delayed by Δ/2 at every hop, so it reaches all
-//! members within S ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's
-//! `spread` invariant checks both bounds.
-//!
-//! *Proof*: suppose that A marks v down at time T, based on an accusation by L. Let W be the
-//! rebuttal timeout, which is at least 2Δ. None of the accusation's dependencies has changed at A
-//! since T - W, and A has stored the notes of the members between L and v since T - W - 2S
-//! (`earliest_age_start`).
-//! 1. By T - W - S, v has received each of these notes or a newer one. It has received no newer
-//!    note by T - S, because that note would have reached A by T and restarted the age. The
-//!    accusations therefore spread unhindered, and v has them by T - W + Δ.
-//! 2. Hence v has seen the same records as A. Consider a member m between L and v. If m is down at
-//!    A, it was accused by T - 2W, and v has known this for W. At v, one of the following holds: m
-//!    is not live either; m is suspected and v's timer merely lags behind A's; an accusation
-//!    against m has long been parked, because the same argument applies to the members it skips; or
-//!    m is close to expiry. v also knows L, whose lease is not close to expiry. R3 requires a
-//!    rebuttal in all these cases, and for a further 2W or S, whichever is longer, since a note
-//!    that ends such a case may take that long to reach A.
-//! 3. v's last note is at least Δ old at T - W, so v may sign immediately. Its notes are Δ/2 apart,
-//!    so they are never deferred. The rebuttal reaches A by T, is processed before the timer fires
-//!    (R4), and supersedes the accusation. ∎
-//!
-//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the
-//! duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it
-//! resumes. Delivering the accusation to v and the rebuttal back takes one push time in total.
-//!
-//! The proof does not depend on the limit of t Byzantine members directly preceding v. That limit
-//! bounds how often v must rebut ([`rebuttal`](crate::rebuttal)). It also ensures that v is
-//! reported down after a crash, because there is at least one ring on which no Byzantine member can
-//! restart the age.
+//! Nothing here removes a member. A valid accusation only causes a test
+//! ([`liveness`](crate::liveness)). The rules matter for completeness, because a monitor stops
+//! pinging a skippable member, and they make the digests of correct members converge.
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
-    api::action::Notification,
     id::MemberId,
     records::{accusation::Accusation, mask::Mask},
     time::Mono,
@@ -74,7 +28,7 @@ pub(crate) enum AccusationCheck {
     Future,
     /// The accused disabled this ring.
     RingDisabled,
-    /// The accused is unknown, has left or is degraded.
+    /// The accused is unknown or has left.
     NotAccusable,
     /// The accuser is unknown, so its records are requested.
     UnknownAccuser,
@@ -103,7 +57,7 @@ impl Membership {
             mark!(R1Disabled);
             return AccusationCheck::RingDisabled;
         }
-        if matches!(peer.declared, Status::Left | Status::Degraded) {
+        if peer.declared == Status::Left {
             return AccusationCheck::NotAccusable;
         }
         let Some(accuser) = self.roster.ix(&accusation.accuser) else {
@@ -117,7 +71,8 @@ impl Membership {
             return reason;
         }
         let mut between = self.between_members(accusation.ring, accuser, accused);
-        if self.is_joining || between.all(|ix| !self.is_live(ix) || self.is_in_doubt(ix, now)) {
+        // R3: forward whatever the accused must rebut.
+        if self.is_joining || between.all(|ix| self.may_be_down_elsewhere(ix, now)) {
             AccusationCheck::Fresh
         } else {
             mark!(R1Blocked);
@@ -190,11 +145,10 @@ impl Membership {
 
     /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a
     /// quarantined member; otherwise two unresponsive members with accusations that skip each other
-    /// would alternate between quarantined and down forever. Nor does it age while the accuser is
-    /// close to expiry, because the accused may already have removed the accuser and be unable to
-    /// rebut.
+    /// would alternate between quarantined and down forever. Nor does it age once the accuser may have
+    /// expired elsewhere: it could then stop a monitor without starting the others' tests (R32).
     fn is_ageing(&self, accused: Ix, slot: &Slot, now: Mono) -> bool {
-        !self.expires_soon(slot.accuser, now)
+        !self.may_have_expired(slot.accuser, now)
             && !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
     }
 
@@ -338,8 +292,10 @@ impl Membership {
         if was_valid != is_valid {
             self.doubts.insert(ix, now);
             self.mark_changed(ix);
-            self.rejudged.insert(ix);
         }
+        self.mark_unreviewed(ix);
+        // R7: otherwise attackers could spend the push on an accusation that they then invalidate.
+        suspicion.pushed_valid &= is_valid || suspicion.is_down();
         self.push_first_valid(&mut suspicion);
         self.support_lost |= self.lacks_support(ix, &suspicion);
         if is_valid && self.is_live(ix) {
@@ -351,8 +307,7 @@ impl Membership {
         self.update_timer(ix);
     }
 
-    /// Pushes the first valid accusation for each member and epoch, and notifies the application
-    /// (R7).
+    /// Pushes the first valid accusation against a member (R7).
     fn push_first_valid(&mut self, suspicion: &mut Suspicion) {
         let first = suspicion.slots.iter().find(|slot| slot.valid);
         let Some(accusation) = first.map(|slot| Arc::clone(&slot.accusation)) else { return };
@@ -365,30 +320,7 @@ impl Membership {
         if cfg!(ifrit_bug) && self.between(&accusation).next().is_some() {
             mark!(R1OverOut);
         }
-        self.pushes.push(Arc::clone(&accusation));
-        if !suspicion.is_down() {
-            suspicion.is_reported = true;
-            self.notifications.push(Notification::Accused { accusation });
-        }
-    }
-
-    /// Reports live members whose accusations became invalid, or valid again, without a new note.
-    pub(super) fn report_rejudged(&mut self) {
-        for ix in core::mem::take(&mut self.rejudged) {
-            let is_suspected = self.suspects.contains(&ix);
-            let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
-            if suspicion.is_down() || suspicion.is_reported == is_suspected {
-                continue;
-            }
-            suspicion.is_reported = is_suspected;
-            let first =
-                if is_suspected { suspicion.slots.iter().find(|slot| slot.valid) } else { None };
-            let notification = match first.map(|slot| Arc::clone(&slot.accusation)) {
-                Some(accusation) => Notification::Accused { accusation },
-                None => Notification::Cleared { member: self.id(ix) },
-            };
-            self.notifications.push(notification);
-        }
+        self.pushes.push(accusation);
     }
 
     // ---- stored accusations ----
@@ -416,6 +348,19 @@ impl Membership {
     pub(crate) fn valid_accusations(&self, ix: Ix) -> impl Iterator<Item = &Accusation> {
         let slots = self.suspicion(ix).map_or(&[][..], |suspicion| &suspicion.slots);
         slots.iter().filter(|slot| slot.valid).map(|slot| &*slot.accusation)
+    }
+
+    /// Returns an accusation that calls for a test of the member (R29): a valid one, or else one that
+    /// is valid for a member whose clock is ahead (R32). The member's monitor may have accepted the
+    /// latter, and stopped pinging.
+    pub(crate) fn evidence(&self, ix: Ix, now: Mono) -> Option<&Arc<Accusation>> {
+        let slots = &self.suspicion(ix)?.slots;
+        let is_valid_elsewhere = |slot: &&Slot| {
+            let is_gone = |other| !self.is_live(other) || self.expires_soon(other, now);
+            self.is_ring_enabled(ix, slot.ring) && self.between_slot(ix, slot).all(is_gone)
+        };
+        let valid = slots.iter().find(|slot| slot.valid);
+        valid.or_else(|| slots.iter().find(is_valid_elsewhere)).map(|slot| &slot.accusation)
     }
 
     /// Returns the live members with a valid accusation against them.

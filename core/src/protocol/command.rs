@@ -6,6 +6,7 @@ use crate::{
     api::event::{Command, Event, Lane, Refused},
     certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
+    liveness::packet::Packet,
     records::revocation::Revocations,
     time::{Mono, Now},
 };
@@ -37,9 +38,11 @@ impl Protocol {
             | Event::Datagram { .. }
             | Event::LinkUp { .. }
             | Event::SeedUp { .. } => self.check_capacity(),
-            Event::Will { bytes } => {
+            Event::Packet { bytes, .. } => {
                 self.check_capacity()?;
-                self.screen_will(bytes, now).map(|_| ()).ok_or(Refused::Backpressure)
+                let is_useful = Packet::parse(bytes, self.trust.network()).is_some()
+                    || self.screen_will(bytes, now).is_some();
+                if is_useful { Ok(()) } else { Err(Refused::Backpressure) }
             }
             Event::Frame { from, .. } => {
                 self.check_capacity()?;

@@ -44,16 +44,16 @@ impl Protocol {
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
-        self.remembered.on_change(member);
-        if self.bootstrap.is_known(&member) {
-            self.down_reports.on_direct_contact(member);
-        }
-
+        self.liveness.on_contact(member, now.mono);
         self.sync.on_link_up(member, now.mono);
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
         self.greet(member, now.mono);
         self.outgoing.on_link_up(member, &mut self.out);
+        if self.values.number(&self.me) > 0 {
+            // R22: the last change may have been pushed before this link existed.
+            self.values.announce(&self.me, alloc::vec![member], &mut self.out);
+        }
         if was_down {
             self.membership.on_reconnected(now.mono);
             self.heal.on_link_up(self.membership.params().heal_period);
@@ -64,9 +64,7 @@ impl Protocol {
         if dialed && self.bootstrap.is_known(&member) {
             self.start_sync(member, now.mono);
         }
-        if self.bootstrap.has_joined() {
-            self.request_down_report(member);
-        } else {
+        if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
         }
     }
@@ -139,7 +137,7 @@ impl Protocol {
         self.handshakes.on_link_down(member);
         self.lists.on_link_down(member);
         self.referrals.on_link_down(member);
-        self.health.on_link_down(member);
+        self.values.on_link_down(member);
         self.detector.on_links_changed();
     }
 
@@ -171,7 +169,6 @@ impl Protocol {
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
         if self.bootstrap.on_seed_up(seed, member, now) && self.links.contains(&member) {
-            self.down_reports.on_direct_contact(member);
             self.links.adopt(&member, now);
             self.bootstrap.on_sync(now);
             self.start_sync(member, now);

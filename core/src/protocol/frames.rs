@@ -6,6 +6,7 @@ use crate::{
         action::{Misbehaviour, Notification},
         event::Lane,
     },
+    codes::DATAGRAM_PACKET,
     dissemination::{
         Busy, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
@@ -13,6 +14,7 @@ use crate::{
     id::{IdPrefix, MemberId},
     limits::ANNOUNCE_MAX,
     links::{Out, Purpose, frame_cost},
+    liveness::{Path, packet::Packet},
     merkle::{
         Prefix,
         walk::{WalkRequest, WalkResponse},
@@ -49,21 +51,19 @@ impl Protocol {
             Ok(Frame::Revocations(list)) => self.on_list(from, list, now),
             Ok(Frame::NoNews(ids)) => {
                 for id in &ids {
-                    self.on_records_response(id, &from, false, now.mono);
+                    self.on_records_response(id, &from, now.mono);
                 }
             }
             Ok(Frame::ValuesAnnounce(sets)) => {
                 self.on_values_advertised(from, &sets, false, now.mono)
             }
             Ok(Frame::ValuesWant(sets)) => self.on_values_advertised(from, &sets, true, now.mono),
-            Ok(Frame::Values(change)) => self.on_values(from, &change, now.mono),
+            Ok(Frame::Values(change)) => self.on_values(from, &change, None, now.mono),
             Ok(Frame::ValuesPush(base, change)) => {
-                self.on_values_push(from, base, &change, now.mono)
+                self.on_values(from, &change, Some(base), now.mono)
             }
             Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
             Ok(Frame::ValuesTell(tell)) => self.on_values_tell(from, &tell, bytes.len(), now.mono),
-            Ok(Frame::DownAsk) => self.on_down_request(from, now.mono),
-            Ok(Frame::Down(page)) => self.on_down_report(from, &page),
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => {
                 self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono)
@@ -74,12 +74,19 @@ impl Protocol {
         }
     }
 
-    /// Handles a ping or a pong.
+    /// Handles a ping, a pong, or a probe or answer that uses a link.
     pub(super) fn on_datagram(&mut self, from: MemberId, bytes: &[u8], now: Now) {
         if !self.links.contains(&from) {
             return;
         }
-        self.counters.received.pings += bytes.len() as u64;
+        self.counters.received.datagram(bytes);
+        if let [DATAGRAM_PACKET, packet @ ..] = bytes {
+            match Packet::parse(packet, self.trust.network()) {
+                Some(packet) => _ = self.on_packet(Path::Link(from), &packet, now),
+                None => self.counters.unknown += 1,
+            }
+            return;
+        }
         let datagram = match Datagram::decode(bytes) {
             Ok(datagram) => datagram,
             Err(FrameError::Unknown) => {
@@ -90,10 +97,9 @@ impl Protocol {
                 return self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
             }
         };
-        self.health.on_report(from, datagram.late_percentage, now.mono);
         self.sync.on_digest(&from, datagram.digest);
         if datagram.kind != Kind::Pong {
-            let pong = self.datagram(&from, Kind::Pong, datagram.token);
+            let pong = self.datagram(Kind::Pong, datagram.token);
             let is_redundant = pong == Datagram { kind: Kind::Pong, ..datagram };
             // R5: the transport-level acknowledgement may be sufficient.
             if datagram.kind == Kind::Ping || !is_redundant {
@@ -117,6 +123,7 @@ impl Protocol {
             }
             self.on_values_digest(from, &datagram, now.mono);
         }
+        self.liveness.on_contact(from, now.mono);
         if self.membership.is_down(&from) {
             self.on_pong_from_down(from, now.mono);
         }
@@ -229,15 +236,6 @@ impl Protocol {
     }
 
     fn on_want(&mut self, from: MemberId, lane: Lane, wants: &[Want], now: Mono) {
-        // R7: a peer that requests a note newer than the current one has an accusation against this
-        // member. Request that accusation, unless a rebuttal is already due.
-        if answers::requests_newer_note(wants, &self.me, self.own.epoch())
-            && !self.own.must_rebut(&self.membership, now)
-        {
-            mark!(R7AskedAfter);
-            let want = want_newer(&self.membership, self.my_ix);
-            self.out.send(from, Lane::Urgent, Frame::Want(alloc::vec![want]).encode());
-        }
         let purpose = if lane == Lane::Urgent { Purpose::Urgent } else { Purpose::Other };
         if !answers::respond(from, wants, purpose, &self.membership, &mut self.out, now) {
             self.reply_busy(from, now);
@@ -261,16 +259,10 @@ impl Protocol {
 
     /// Handles a response from `from` that either contains a member's records or states that there
     /// are no newer ones.
-    pub(super) fn on_records_response(
-        &mut self,
-        id: &IdPrefix,
-        from: &MemberId,
-        is_new: bool,
-        now: Mono,
-    ) {
+    pub(super) fn on_records_response(&mut self, id: &IdPrefix, from: &MemberId, now: Mono) {
         let Self { membership: members, out, rng, .. } = self;
         let requester = Requester { members, out, rng };
-        let was_requested = self.requests.on_response(id, from, is_new, requester, now);
+        let was_requested = self.requests.on_response(id, from, requester, now);
         if was_requested && !self.bootstrap.has_joined() && self.requests.is_idle(from) {
             self.bootstrap.wake(now); // this may have been the last missing record
         }
@@ -285,7 +277,6 @@ impl Protocol {
         for peer in self.requests.poll(&mut requester, now) {
             self.sync.on_unanswered(&peer);
         }
-        self.inquiries.poll(&self.detector, &mut requester, now);
         self.sync.poll(now);
         self.sync_next_peer(now);
     }
@@ -306,7 +297,6 @@ impl Protocol {
             && self.sync.start(peer, self.new_records, self.membership.delta(), now)
         {
             self.counters.syncs += 1;
-            self.request_down_report(peer);
             self.lists.advertise(peer, &self.membership, &mut self.out);
             let nodes = alloc::vec![(Prefix::ROOT, self.membership.tree_root())];
             self.out.send(peer, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode());

@@ -2,18 +2,11 @@
 
 use super::Protocol;
 use crate::{
-    api::{
-        action::{DisconnectReason, Notification},
-        event::Lane,
-    },
-    bootstrap::{ContactStep, Exchange, Joined, send_down_report},
+    api::action::{DisconnectReason, Notification},
+    bootstrap::{ContactStep, Exchange, Phase},
     id::MemberId,
-    links::Purpose,
-    membership::Ix,
     time::Mono,
-    wire::{DownEntry, Frame},
 };
-use alloc::vec::Vec;
 
 /// Borrows the record exchange state that `Bootstrap` needs.
 macro_rules! exchange {
@@ -55,9 +48,16 @@ impl Protocol {
     /// Advances the join. Returns the time of the next check.
     fn join(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
-        if let Some(joined) = self.bootstrap.poll_join(exchange!(self), now) {
-            self.on_joined(joined, now);
-            return None;
+        if self.bootstrap.poll_sync(exchange!(self), now) {
+            self.begin_probing(now);
+        }
+        if let Phase::Probing { until } = self.bootstrap.phase() {
+            self.review_members();
+            if now < until && self.liveness.is_waiting(&self.membership) {
+                return Some(until);
+            }
+            self.on_joined(now);
+            return Some(now);
         }
         for member in self.bootstrap.find_more(exchange!(self), &mut self.rng, now) {
             self.links.on_useful(&member, now);
@@ -71,86 +71,30 @@ impl Protocol {
         Some(now + self.membership.delta() / checks_per_delta)
     }
 
-    fn on_joined(&mut self, joined: Joined, now: Mono) {
-        let doubts =
-            self.down_reports.doubts(&self.membership, self.bootstrap.join_at(self.now.wall));
-        if !doubts.is_empty() {
-            self.decide_reports(now);
-        }
-        self.remembered.presume(&doubts, self.my_ix, &mut self.membership, self.now);
-        self.membership.end_joining(now);
+    /// Tests the members of the synced view (R30).
+    fn begin_probing(&mut self, now: Mono) {
+        self.bootstrap.begin_probing(now);
+        self.review_members();
+        self.poll_liveness();
+        let volley = self.membership.params().volley_duration();
+        self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + volley);
+    }
+
+    fn on_joined(&mut self, now: Mono) {
+        let is_confirmed = self.bootstrap.finish(now);
         // Persist promptly, so that the contacts survive an early crash.
         self.persistence.save_soon(now);
-        self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
+        self.out.notify(Notification::Joined { unconfirmed: !is_confirmed });
+        if !core::mem::replace(&mut self.has_view, true) {
+            let Self { liveness, membership, me, .. } = self;
+            let notifications = liveness.initial_notifications(me, membership, now);
+            self.publish(notifications);
+        }
+        self.membership.end_joining(self.liveness.unlisted(), now);
         self.heal.start(self.membership.params().heal_period, now);
         // Contacts announce this member to their neighbours. This member dials its own neighbours
         // once it starts monitoring them.
         self.announcements.add(self.me, None);
-    }
-
-    /// Requests a peer's list of down members, if that report is still needed.
-    pub(super) fn request_down_report(&mut self, peer: MemberId) {
-        if self.down_reports.wants(&peer, self.bootstrap.is_contact(&peer)) {
-            self.out.send(peer, Lane::Sync, Frame::DownAsk.encode());
-        }
-    }
-
-    pub(super) fn on_down_request(&mut self, from: MemberId, now: Mono) {
-        // An empty report would count as a vote.
-        if !self.bootstrap.has_joined() {
-            return;
-        }
-        self.uploads().grant_supply(from);
-        if self.out.quota().remaining(&from, Purpose::Other, now) == 0 {
-            return self.reply_busy(from, now);
-        }
-        // R11: building the report requires a pass over all members.
-        self.work.charge(from, self.membership.len() as u64, self.links.len(), now);
-        send_down_report(from, &self.membership, &self.remembered, &mut self.out, now);
-    }
-
-    pub(super) fn on_down_report(&mut self, from: MemberId, page: &[DownEntry]) {
-        self.down_reports.on_page(from, self.bootstrap.is_contact(&from), page);
-    }
-
-    /// Resolves the state of members that were presumed dead when the local member joined (R16).
-    pub(super) fn review_presumed(&mut self, now: Mono) {
-        if self.remembered.is_review_due(now) {
-            self.decide_reports(now);
-            let confirmed = self.down_reports.take_confirmed(&self.membership);
-            self.adopt_down(confirmed, now);
-            self.remembered.review(self.my_ix, &mut self.membership, now);
-        }
-    }
-
-    /// Marks down the members that all contacts report as down, once every contact has been tried
-    /// (R16).
-    fn decide_reports(&mut self, now: Mono) {
-        if !self.down_reports.is_collecting() {
-            return;
-        }
-        if self.bootstrap.has_tried_all(&self.links, self.membership.delta(), now)
-            && let Some(down) = self.down_reports.decide(&self.membership)
-        {
-            self.adopt_down(down, now);
-        }
-        // Request second opinions, and retry contacts that were joining or busy.
-        for peer in self.links.peers().copied().collect::<Vec<_>>() {
-            self.request_down_report(peer);
-        }
-    }
-
-    /// Marks down the members that peers reported as down, unless there is local evidence to the
-    /// contrary.
-    fn adopt_down(&mut self, mut down: Vec<Ix>, now: Mono) {
-        down.retain(|ix| {
-            let id = self.membership.id(*ix);
-            id != self.me && !self.links.contains(&id) && self.remembered.is_unannounced(&id)
-        });
-        for ix in &down {
-            self.remembered.on_change(self.membership.id(*ix));
-        }
-        self.membership.adopt_down(&down, now);
     }
 
     /// Keeps looking for contacts after joining with too few. Returns the time of the next check.
@@ -176,10 +120,6 @@ impl Protocol {
         for contact in self.bootstrap.linked_contacts(&self.links) {
             if !self.links.contains(&contact) {
                 continue;
-            }
-            // A member may already have been connected when it was selected as a contact.
-            if self.bootstrap.is_known(&contact) {
-                self.down_reports.on_direct_contact(contact);
             }
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
                 Some(ContactStep::Compare) => self.start_sync(contact, now),

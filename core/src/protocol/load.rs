@@ -4,8 +4,8 @@
 use super::Protocol;
 use crate::limits::{
     FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, NON_NEIGHBOUR_LINKS_MAX,
-    OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
-    WAITING_NOTES_MAX, WANTS_WAITING,
+    OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_PER_PEER, WAITING_NOTES_MAX,
+    WANTS_WAITING,
 };
 
 /// Minimum size of a record bundle in a frame, which is just an id.
@@ -31,10 +31,8 @@ pub struct Load {
     pub pulls: usize,
     /// Number of cached invalid signatures (R10).
     pub failed: usize,
-    /// Number of value sets requested but not yet processed (R22).
+    /// Number of value sets requested from a peer (R33).
     pub value_sets: usize,
-    /// Size in bytes of the value sets awaiting processing.
-    pub value_bytes: usize,
     /// Size in bytes of the undrained actions.
     pub outbox: usize,
 }
@@ -51,13 +49,12 @@ impl Load {
         waiting_notes: WAITING_NOTES_MAX,
         pulls: PULLS_MAX,
         failed: FAILED_MEMORY,
-        value_sets: VALUES_ASKED_MAX,
-        value_bytes: VALUES_ASKED_MAX * (VALUES_MAX + VALUES_REMOVED_MAX),
+        value_sets: VALUES_ASKED_PER_PEER,
         outbox: 2 * OUTBOX_HIGH_WATER,
     };
 
     /// Returns the name, current value and upper bound of each resource.
-    pub fn each(&self) -> [(&'static str, usize, usize); 11] {
+    pub fn each(&self) -> [(&'static str, usize, usize); 10] {
         let max = Self::MAX;
         [
             ("non-neighbour links", self.non_neighbours, max.non_neighbours),
@@ -69,7 +66,6 @@ impl Load {
             ("pulls", self.pulls, max.pulls),
             ("failed signatures", self.failed, max.failed),
             ("pending value sets", self.value_sets, max.value_sets),
-            ("pending value bytes", self.value_bytes, max.value_bytes),
             ("outbox bytes", self.outbox, max.outbox),
         ]
     }
@@ -78,7 +74,7 @@ impl Load {
 impl Protocol {
     pub(super) fn load(&self) -> Load {
         let (inbox, inbox_bytes) = self.inboxes.fullest();
-        let (value_sets, value_bytes) = self.values.load();
+        let value_sets = self.values.load();
         Load {
             non_neighbours: self.links.non_neighbours(self.detector.neighbours()),
             inbox,
@@ -89,7 +85,6 @@ impl Protocol {
             pulls: self.requests.pending(),
             failed: self.trust.cached_failures(),
             value_sets,
-            value_bytes,
             outbox: self.out.bytes(),
         }
     }

@@ -9,6 +9,7 @@ mod command;
 mod connections;
 mod frames;
 mod joining;
+mod liveness;
 mod load;
 mod messages;
 mod readiness;
@@ -24,18 +25,18 @@ use crate::{
         counters::Counters,
         event::{Event, Lane, Refused},
     },
-    bootstrap::{Bootstrap, DownReports, Heal, Remembered},
+    bootstrap::{Bootstrap, Heal},
     clock_check::ClockCheck,
     crypto::{Hash, Signature, Signer},
     detector::{Detector, Step},
-    dissemination::{Announcements, Inquiries, ListExchange, Push, Referrals, Requests, Sync},
+    dissemination::{Announcements, ListExchange, Push, Referrals, Requests, Sync},
     handshake::Handshakes,
-    health::{self, Health},
     id::MemberId,
     intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Out, Outbox, Tally, WorkBudget},
+    liveness::{Liveness, Path, Responder, packet::Packet},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -65,7 +66,7 @@ use view::View;
 ///   packets, frames, links, commands, Wake          datagrams, frames, dials, notifications
 ///            │                                                   ▲
 ///            ▼                                                   │
-///   handle(now, event) ──► rules R1-R25 over records ──► poll_action() … until Wait { until }
+///   handle(now, event) ──► rules R1-R33 over records ──► poll_action() … until Wait { until }
 /// ```
 ///
 /// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as
@@ -92,7 +93,11 @@ pub struct Protocol {
 
     membership: Membership,
     detector: Detector,
-    health: Health,
+    liveness: Liveness,
+    responder: Responder,
+    has_packets: bool,
+    /// Whether the application is told about other members, which it is from the join onwards.
+    has_view: bool,
     own: LocalNote,
     validity: Validity,
 
@@ -111,7 +116,6 @@ pub struct Protocol {
     announcements: Announcements,
     requests: Requests,
     sync: Sync,
-    inquiries: Inquiries,
     referrals: Referrals,
     lists: ListExchange,
     values: Values,
@@ -121,8 +125,6 @@ pub struct Protocol {
     bootstrap: Bootstrap,
     burst: JoinBurst,
     heal: Heal,
-    remembered: Remembered,
-    down_reports: DownReports,
 
     clock_check: ClockCheck,
     stalls: Stalls,
@@ -204,7 +206,7 @@ impl Protocol {
     ) -> Result<Self, ConfigError> {
         let configured = config.root.clone();
         let (certificate, revoked) = config.check(&me, &stored, now)?;
-        let Config { root, addrs, tags, seeds, recovery, verifier } = config;
+        let Config { root, addrs, tags, seeds, has_packets, recovery, verifier } = config;
         let (id, network, mono) = (certificate.id, root.params, now.mono);
         let new_root = (root != configured).then(|| root_notification(&configured, &root));
         if network != configured.params {
@@ -225,11 +227,12 @@ impl Protocol {
             signer,
             rng,
             trust: Trust::new(root, verifier, store),
-            remembered: Remembered::default(),
-            down_reports: DownReports::new(),
             membership,
             detector: Detector::new(id, is_reachable, mono),
-            health: Health::new(recovery),
+            liveness: Liveness::new(recovery, now),
+            responder: Responder::default(),
+            has_packets,
+            has_view: false,
             own,
             validity: Validity::Valid,
             links: LinkTable::default(),
@@ -245,7 +248,6 @@ impl Protocol {
             announcements: Announcements::default(),
             requests: Requests::default(),
             sync: Sync::default(),
-            inquiries: Inquiries::default(),
             referrals: Referrals::default(),
             lists: ListExchange::default(),
             values: Values::default(),
@@ -273,7 +275,7 @@ impl Protocol {
         member.membership.restore_revocations(revoked, my_ix, mono);
         // The members of a shared view are known to be live.
         if member.membership.len() > 1 {
-            member.remembered = Remembered::empty();
+            member.has_view = true;
             member.values.set_complete();
         }
         if let Some(notification) = new_root {
@@ -284,7 +286,7 @@ impl Protocol {
             membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
         member.membership.add_newcomers(mono);
         member.bootstrap.remember(&member.membership, previous_run, &mut member.rng);
-        member.turn(now);
+        member.turn(true, now);
         Ok(member)
     }
 
@@ -307,7 +309,8 @@ impl Protocol {
         self.signs_left = SIGNS_PER_EVENT - 1;
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
-        if self.inboxes.is_empty() || event == Event::Wake {
+        let is_wake = event == Event::Wake;
+        if self.inboxes.is_empty() || is_wake {
             self.trust.refill();
         }
         match event {
@@ -338,7 +341,13 @@ impl Protocol {
                     self.own.on_persisted(ceiling);
                 }
             }
-            Event::Will { bytes } => self.on_will(bytes, now),
+            Event::Packet { from, bytes } => {
+                self.counters.received.probes += bytes.len() as u64;
+                match Packet::parse(bytes, self.trust.network()) {
+                    Some(packet) => can_skip_turn = !self.on_packet(Path::Addr(from), &packet, now),
+                    None => self.on_will(bytes, now),
+                }
+            }
             Event::Send { to, token, bytes } => {
                 can_skip_turn = !self.on_send(to, token, bytes, now.mono)
             }
@@ -348,7 +357,7 @@ impl Protocol {
         }
         let is_early = self.wake.0.is_none_or(|at| now.mono < at);
         if !(can_skip_turn && self.is_waiting && is_early) {
-            self.turn(now);
+            self.turn(is_wake, now);
         }
         Ok(())
     }
@@ -408,19 +417,23 @@ impl Protocol {
     // ---- turns ----
 
     /// Processes the effects of an event and any work that is now due.
-    fn turn(&mut self, now: Now) {
+    fn turn(&mut self, is_wake: bool, now: Now) {
         self.is_waiting = false;
         self.process_inboxes(now);
         self.poll_clock_check(now.mono);
         self.membership.add_newcomers(now.mono);
         self.run_timers(now);
         self.poll_validity(now);
-        self.poll_health(now.mono);
         self.propagate_changes(now);
         self.poll_detector(now);
         self.poll_dissemination(now.mono);
+        self.answer_probes(now.mono);
+        self.review_members();
+        // R28: only `Wake` fails a test, so that a driver can pass in waiting answers first.
+        if is_wake {
+            self.poll_liveness();
+        }
         self.poll_bootstrap(now.mono);
-        self.review_presumed(now.mono);
         self.poll_values(now);
         self.poll_messages(now.mono);
         self.sweep(now);
@@ -547,6 +560,7 @@ impl Protocol {
         self.notes.sweep(now.mono);
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
+        self.liveness.sweep(now.mono);
         // Links to down members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| {
             self.detector.is_neighbour(id) || self.membership.is_down(id) || self.has_messages(id)
@@ -576,13 +590,13 @@ impl Protocol {
             (self.leave_deadline, WaitReason::OwnNote),
             (self.clock_check.next(), WaitReason::OwnNote),
             (self.own.next(), WaitReason::OwnNote),
-            (self.health.next(), WaitReason::OwnNote),
+            (self.next_test(), WaitReason::Suspicion),
+            (self.responder.next(), WaitReason::Suspicion),
             (self.membership.next_timer(), WaitReason::Suspicion),
             (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
             (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
             (self.announcements.next(), WaitReason::Gossip),
             (self.requests.next(), WaitReason::Gossip),
-            (self.inquiries.next(), WaitReason::Gossip),
             (self.notes.next(params.note_limit()), WaitReason::Gossip),
             (self.sync.next(params.delta), WaitReason::Gossip),
             (values, WaitReason::Gossip),
@@ -639,29 +653,16 @@ impl Protocol {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
-        // A newcomer counts pongs to determine when it has all values (R22). A pong from a down
-        // member triggers a hello, which notifies it that it is considered down (R3).
-        let is_acked = self.detector.is_acked(&member)
-            && !self.membership.is_down(&member)
-            && self.view().has_all_values();
+        // A pong from a skippable member triggers a hello, which asks it for a new note (R3).
+        let is_acked = self.detector.is_acked(&member) && !self.membership.is_down(&member);
         let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
-        let bytes = self.encode(&self.datagram(&member, kind, token));
+        let bytes = self.encode(&self.datagram(kind, token));
         self.out.push(Out::Datagram { to: member, token, bytes });
     }
 
-    /// Builds a ping or pong with the local digests and a report on local link health (R8).
-    fn datagram(&self, to: &MemberId, kind: Kind, token: u64) -> Datagram {
-        let late_percent =
-            health::report(&self.detector, to, self.membership.params(), self.now.mono);
-        let (values, lacks_values) = (self.values.digest(token), !self.values.is_complete());
-        Datagram {
-            kind,
-            token,
-            digest: self.digest.into(),
-            late_percentage: late_percent,
-            values,
-            lacks_values,
-        }
+    /// Builds a ping or pong with the local digests.
+    fn datagram(&self, kind: Kind, token: u64) -> Datagram {
+        Datagram { kind, token, digest: self.digest.into(), values: self.values.digest(token) }
     }
 
     fn encode(&self, datagram: &Datagram) -> Vec<u8> {
@@ -681,9 +682,9 @@ impl Protocol {
         }
     }
 
-    /// Signs an accusation, unless this member is barred from accusing or has already signed it.
+    /// Signs an accusation, unless this member has already signed it.
     fn accuse(&mut self, accused: Ix, ring: u8, now: Now) {
-        if !self.health.may_accuse() || self.membership.is_accused_by(&self.me, accused, ring) {
+        if self.membership.is_accused_by(&self.me, accused, ring) {
             return;
         }
         if self.signs_left == 0 {
@@ -768,45 +769,11 @@ impl Protocol {
         }
     }
 
-    /// Checks local link health (R8). If this member became degraded or recovered, its next note
-    /// reflects that.
-    fn poll_health(&mut self, now: Mono) {
-        self.own.set_isolated(self.detector.is_isolated(), now);
-        let must_rebut = || self.own.must_rebut(&self.membership, now);
-        if self.health.poll(self.detector.isolation(), must_rebut, self.membership.params(), now) {
-            let is_degraded = self.health.is_degraded();
-            self.counters.degradations += u64::from(is_degraded);
-            self.own.set_degraded(is_degraded, now);
-            // After recovering, the member signs the accusations that it withheld.
-            self.membership.mark_all_changed();
-        }
-    }
-
     // ---- notifications ----
 
     /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
-        let mut notifications = self.membership.take_notifications();
-        // The application requested these changes to the local member, and `on_command` has already
-        // reported new tags and addresses.
-        notifications.retain(|notification| {
-            !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } | Notification::Restarted { member } if *member == self.me)
-        });
-        self.invalidate_values(&notifications);
-        self.fail_messages(&notifications);
-        let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
-        let is_alone = self.bootstrap.has_joined().then_some(is_alone);
-        self.remembered.report(
-            notifications,
-            is_alone,
-            self.my_ix,
-            &self.membership,
-            &mut self.out,
-            self.now.mono,
-        );
-        if self.bootstrap.has_joined() && self.remembered.are_reports_settled() {
-            self.down_reports.close();
-        }
+        self.review_members();
         self.report_values();
         while let Some(kind) = self.outcomes.take_overdue(self.now.mono) {
             self.out.notify(Notification::Unreported(kind));

@@ -11,7 +11,6 @@ use crate::{
     id::MemberId,
     intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
     limits::RECORD_MAX,
-    membership::Adopted,
     rebuttal::Reaction,
     records::{accusation::Accusation, note::Note},
     stalls::Stalls,
@@ -134,7 +133,7 @@ impl Protocol {
             let outcome = self.on_accusation(bundle.id, bytes, now);
             is_disconnected = count(self, outcome);
         }
-        self.on_records_response(&bundle.id.prefix(), &from, new_records > 0, now.mono);
+        self.on_records_response(&bundle.id.prefix(), &from, now.mono);
         self.counters.new_records += new_records;
         self.new_records += new_records;
         if new_records > 0 {
@@ -250,15 +249,14 @@ impl Protocol {
         }
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.intern_note(note);
-        let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
-        self.remembered.on_change(member);
+        let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         if is_new_member {
             self.burst.on_new_member(now.mono, self.membership.delta());
         }
-        if adopted == Adopted::Rebutted && note.is_rebuttal() {
+        if has_rebutted && note.is_rebuttal() {
             self.detector.on_rebuttal(self.membership.params(), now.mono);
         }
-        let is_urgent = adopted == Adopted::Rebutted || is_pushed;
+        let is_urgent = has_rebutted || is_pushed;
         let has_joined = self.bootstrap.has_joined();
         self.push().spread_note(ix, is_urgent, Some(from), has_joined, now);
         if is_last_will {

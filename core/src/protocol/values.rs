@@ -45,17 +45,12 @@ impl Protocol {
         }
     }
 
-    pub(super) fn on_values(&mut self, from: MemberId, change: &Change<'_>, now: Mono) {
-        if let Err(kind) = self.values.on_set(from, change, self.trust.network()) {
-            self.on_misbehaviour(from, kind, now);
-        }
-    }
-
-    pub(super) fn on_values_push(
+    /// Handles a requested set, or a change that its owner has pushed on top of the set `pushed_on`.
+    pub(super) fn on_values(
         &mut self,
         from: MemberId,
-        base: u64,
         change: &Change<'_>,
+        pushed_on: Option<u64>,
         now: Mono,
     ) {
         if !self.is_monitoring() {
@@ -63,8 +58,10 @@ impl Protocol {
         }
         let network = *self.trust.network();
         let (values, mut context) = self.values(now);
-        if let Err(kind) = values.on_push(from, base, change, &network, &mut context) {
-            self.on_misbehaviour(from, kind, now);
+        match values.on_change(from, change, pushed_on, &network, &mut context) {
+            Ok(Some(received)) => self.on_value_set(from, received, now),
+            Ok(None) => {}
+            Err(kind) => self.on_misbehaviour(from, kind, now),
         }
     }
 
@@ -87,49 +84,39 @@ impl Protocol {
     /// Handles the values digest in a solicited pong.
     pub(super) fn on_values_digest(&mut self, from: MemberId, pong: &Datagram, now: Mono) {
         if self.is_monitoring() {
-            let (values, mut context) = self.values(now);
-            values.on_pong(from, pong, &mut context);
+            let (values, context) = self.values(now);
+            values.on_pong(from, pong, &context);
         }
     }
 
-    /// Processes values at the lowest priority, and only while no records are queued (R22).
+    /// Publishes the local changes, and requests those of other members.
     pub(super) fn poll_values(&mut self, now: Now) {
         if !self.is_monitoring() {
             return;
         }
-        while self.inboxes.is_empty() && !self.trust.is_exhausted() {
-            let (values, mut context) = self.values(now.mono);
-            match values.next_received(&mut context) {
-                Some(Ok(received)) => self.on_value_set(received, now.mono),
-                Some(Err((from, kind))) => self.on_misbehaviour(from, kind, now.mono),
-                None => break,
-            }
-        }
         self.publish_values(now.mono);
         let (values, mut context) = self.values(now.mono);
         values.poll(&mut context);
-        if !self.values.is_complete() {
-            let monitored = self
-                .detector
-                .monitored(self.membership.params().loss_ppm)
-                .map(|monitored| monitored.id);
-            self.values.poll_complete(monitored, &self.me, &self.membership, now.mono);
+        // A member that is alone has no evidence of what others have published.
+        if !self.values.is_complete() && self.view().live() > 1 {
+            for member in self.values.poll_complete(self.membership.params().detection, now.mono) {
+                self.out.notify(Notification::ValuesMissing { member });
+            }
         }
     }
 
-    fn on_value_set(&mut self, received: crate::values::Received, now: Mono) {
-        let (from, id) = (received.from, received.set.head().owner());
+    fn on_value_set(&mut self, from: MemberId, received: crate::values::Received, now: Mono) {
+        let id = received.set.head().owner();
         let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else {
             return;
         };
         if !self.trust.verify(&key, received.set.head().signed()) {
-            let (values, mut context) = self.values(now);
-            values.on_forged(received, &mut context);
             return self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
         }
         let hash = *received.set.head().hash();
         let (values, context) = self.values(now);
-        let Some(size) = values.accept(received.set, &context) else { return };
+        let size = values.accept(received.set, &context);
+        let Some(size) = size.filter(|_| !received.is_backlog) else { return };
         let mut to = self.push().targets(&hash, Some(from));
         if size <= VALUES_PUSH_MAX {
             // R22: the owner has pushed this change to its own ring neighbours.
@@ -181,6 +168,12 @@ impl Protocol {
                 && let Some(peer) = self.membership.by_id(member).filter(|_| *member != self.me)
             {
                 self.values.on_returned(&peer.note);
+            } else if let Notification::Down { .. }
+            | Notification::Died { .. }
+            | Notification::Left { .. } = notification
+                && let Some(member) = notification.subject()
+            {
+                self.values.on_gone(&member);
             }
         }
     }

@@ -6,8 +6,9 @@ use crate::{
     certificate::{Certificate, Grant, Root},
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
+    liveness::Verdict,
     membership::{
-        Ix, Status,
+        Ix,
         shared::{PreviousRun, Snapshot},
     },
     params::Params,
@@ -33,30 +34,26 @@ pub enum State {
     Live,
     /// The member is alive but has a valid accusation against it.
     Accused,
-    /// The member did not rebut a valid accusation in time (R4), or its process has terminated
+    /// The member was accused and did not answer the local member's probes (R29), or its process has terminated
     /// (R25).
     Down,
-    /// The member has declared itself degraded (R8).
-    Degraded,
     /// The member has left the network.
     Left,
     /// The member's certificate has expired.
     Expired,
     /// The member was revoked by the CA (R14).
     Revoked,
-    /// The member was loaded from disk or learned from peers before the local member joined, and
-    /// has shown no sign of life yet. All other members are in this state until the local member
-    /// has joined.
+    /// The member is known, from disk or from peers, but has not answered a probe yet (R30). All other
+    /// members are in this state until the local member has joined.
     Remembered,
 }
 
 impl State {
     /// All states.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 7] = [
         Self::Live,
         Self::Accused,
         Self::Down,
-        Self::Degraded,
         Self::Left,
         Self::Expired,
         Self::Revoked,
@@ -69,7 +66,6 @@ impl State {
             Self::Live => "live",
             Self::Accused => "accused",
             Self::Down => "down",
-            Self::Degraded => "degraded",
             Self::Left => "left",
             Self::Expired => "expired",
             Self::Revoked => "revoked",
@@ -86,12 +82,6 @@ impl State {
     /// immediately.
     pub fn is_gone(self) -> bool {
         matches!(self, Self::Down | Self::Left | Self::Expired | Self::Revoked)
-    }
-
-    /// Returns `true` if accusations may skip a member in this state (R1): it is down, degraded, or
-    /// no longer a member.
-    pub fn is_out(self) -> bool {
-        !self.is_live() && self != Self::Remembered
     }
 }
 
@@ -134,7 +124,8 @@ pub struct Suspicion {
     /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is
     /// not down.
     pub quarantined_until: Option<Mono>,
-    /// Time at which the member is marked down unless it sends a rebuttal.
+    /// Time at which the member becomes skippable unless it sends a rebuttal (R4). If it answers no
+    /// probe either, it is reported down shortly afterwards.
     pub deadline: Option<Mono>,
     /// All stored accusations for the member's current epoch.
     pub accusations: Vec<StoredAccusation>,
@@ -224,9 +215,14 @@ impl View<'_> {
 
     /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
-        let Protocol { membership, remembered, my_ix, .. } = self.0;
-        let is_excluded = membership.is_live(*my_ix) && !self.state(*my_ix).is_live();
-        remembered.live(membership).saturating_sub(is_excluded.into())
+        let others = self.known().saturating_sub(1 + self.0.liveness.unlisted().len());
+        usize::from(self.state(self.0.my_ix).is_live()) + if self.0.has_view { others } else { 0 }
+    }
+
+    /// Returns `true` if accusations may skip the member (R1): it has left, or an accusation against
+    /// it has timed out. This follows from the records alone, and does not make a member down.
+    pub fn is_skippable(&self, id: &MemberId) -> bool {
+        self.0.membership.ix(id).is_some_and(|ix| !self.0.membership.is_live(ix))
     }
 
     /// Returns the number of members with a valid lease, including the local member.
@@ -273,8 +269,8 @@ impl View<'_> {
         self.0.values.of(id, run, &self.0.me)
     }
 
-    /// Returns `true` once the local member has synced values with enough peers that have all
-    /// values themselves (R22). It then has all values that the network stored when it joined.
+    /// Returns `true` once the local member has the values that the live members named when it joined,
+    /// or has waited for them for a detection bound (R33).
     /// Also returns `true` while no other member is live, even if the cause is a partition.
     pub fn has_all_values(&self) -> bool {
         self.0.values.is_complete() || self.joined() && self.live() <= 1
@@ -354,28 +350,18 @@ impl View<'_> {
             return Vec::new();
         }
         let before = members.predecessor(ring, me).map(|ix| members.id(ix)).filter(|id| id != me);
-        let mut neighbours: Vec<_> = before
-            .into_iter()
-            .chain(self.find_successor(ring, |ix| members.is_live(*ix)))
-            .collect();
+        let mut neighbours: Vec<_> = before.into_iter().chain(self.successor(ring)).collect();
         neighbours.dedup();
         neighbours
     }
 
-    /// Returns the closest successor on a ring that is live or degraded (R8), or `None` if there is
-    /// no such member or ring.
+    /// Returns the closest successor on a ring that is not skippable, or `None` if there is no such
+    /// member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
-        let members = &self.0.membership;
-        self.find_successor(ring, |ix| {
-            members.is_live(*ix) || members.status(*ix) == Status::Degraded
-        })
-    }
-
-    fn find_successor(&self, ring: u8, predicate: impl Fn(&Ix) -> bool) -> Option<MemberId> {
         let members = &self.0.membership;
         let mut after =
             (ring < members.params().rings).then(|| members.successors(ring, &self.0.me))?;
-        after.find(predicate).map(|ix| members.id(ix))
+        after.find(|ix| members.is_live(*ix)).map(|ix| members.id(ix))
     }
 
     /// Returns all members in ring order, starting with the local member. Each item holds the id,
@@ -465,7 +451,7 @@ impl View<'_> {
     /// Returns `true` if requests and streams from the given member should be accepted. Remembered
     /// members are accepted, because a message proves that they are alive.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
-        self.state_of(id).is_some_and(|state| !state.is_out())
+        self.state_of(id).is_some_and(|state| !state.is_gone())
     }
 
     /// Appends the records to persist for the next run (see
@@ -494,14 +480,14 @@ impl View<'_> {
         } else {
             (peer.note.addrs(), peer.note.tags())
         };
+        let judged = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
+        let accused = members.suspected_since(ix).filter(|_| self.state(ix) == State::Accused);
+        let since = accused.or(judged).unwrap_or_else(|| members.status_since(ix));
         MemberView {
             id: peer.note.id(),
             state: self.state(ix),
             cause: peer.note.cause(),
-            since: members
-                .suspected_since(ix)
-                .unwrap_or_else(|| members.status_since(ix))
-                .min(self.0.now.mono),
+            since: since.min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
             run: peer.note.run(),
@@ -528,18 +514,19 @@ impl View<'_> {
 
     fn state(&self, ix: Ix) -> State {
         let members = &self.0.membership;
-        match members.status(ix) {
-            _ if ix == self.0.my_ix && self.0.membership.is_revoked(&self.0.me) => State::Revoked,
-            _ if ix == self.0.my_ix && self.0.validity.is_expired() => State::Expired,
-            Status::Live if self.0.remembered.contains(ix, self.0.my_ix, &self.0.membership) => {
-                State::Remembered
-            }
-            Status::Live if self.0.membership.is_suspected(ix) => State::Accused,
-            Status::Live => State::Live,
-            Status::Down => State::Down,
-            Status::Degraded => State::Degraded,
-            Status::Left if members.peer(ix).note.cause().is_some() => State::Down,
-            Status::Left => State::Left,
+        let (is_me, note) = (ix == self.0.my_ix, &members.peer(ix).note);
+        let verdict =
+            self.0.liveness.verdict(&note.id()).map_or(Verdict::Up, |(verdict, _)| verdict);
+        match verdict {
+            _ if is_me && members.is_revoked(&self.0.me) => State::Revoked,
+            _ if is_me && self.0.validity.is_expired() => State::Expired,
+            _ if note.cause().is_some() => State::Down,
+            _ if note.leaving() => State::Left,
+            _ if !is_me && !self.0.has_view => State::Remembered,
+            Verdict::Up if members.is_suspected(ix) => State::Accused,
+            Verdict::Up => State::Live,
+            Verdict::Unconfirmed if members.is_live(ix) => State::Remembered,
+            Verdict::Unconfirmed | Verdict::Down | Verdict::Probation(_) => State::Down,
         }
     }
 }

@@ -70,8 +70,6 @@ pub(crate) struct LocalNote {
     is_leaving: bool,
     /// Whether the final note has been signed, because this member left or was revoked.
     has_ended: bool,
-    is_degraded: bool,
-    is_isolated: bool,
     epochs: Epochs,
     rings: DisabledRings,
     /// Closest accusation for the current epoch on each ring, whether or not it needs a rebuttal.
@@ -127,8 +125,6 @@ impl LocalNote {
             tags,
             is_leaving: false,
             has_ended: false,
-            is_degraded: false,
-            is_isolated: false,
             epochs: Epochs::new(ceiling, now),
             rings: DisabledRings::new(k),
             accusations: BTreeMap::new(),
@@ -171,19 +167,6 @@ impl LocalNote {
     pub(crate) fn set_tags(&mut self, tags: Vec<u8>, now: Mono) {
         self.tags = tags;
         self.renew(now);
-    }
-
-    pub(crate) fn set_degraded(&mut self, is_degraded: bool, now: Mono) {
-        self.is_degraded = is_degraded;
-        self.renew(now);
-    }
-
-    /// Sets the isolation flag (R8). An isolated member does not sign a note just to re-enable a
-    /// ring: its packets may still get through, and each note would briefly make it live again.
-    pub(crate) fn set_isolated(&mut self, is_isolated: bool, now: Mono) {
-        if core::mem::replace(&mut self.is_isolated, is_isolated) != is_isolated {
-            self.wake(now);
-        }
     }
 
     pub(crate) fn leave(&mut self, now: Mono) {
@@ -301,8 +284,7 @@ impl LocalNote {
         epoch: u64,
         now: Mono,
     ) {
-        // A degraded member has declared itself not live, so there is nothing to rebut.
-        if epoch != self.epoch() || self.is_leaving || self.is_degraded {
+        if epoch != self.epoch() || self.is_leaving {
             return;
         }
         self.renewals.retain(|_, (_, until)| *until > now);
@@ -333,12 +315,11 @@ impl LocalNote {
     }
 
     /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid
-    /// in another view or a peer has reported this member as down. A degraded member never rebuts
-    /// (R8).
+    /// in another view or a peer has reported this member as down.
     pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
         let is_accused =
             || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
-        !self.is_degraded && (self.is_reported_down || (!self.is_leaving && is_accused()))
+        self.is_reported_down || (!self.is_leaving && is_accused())
     }
 
     /// Returns the next note if one is due.
@@ -373,11 +354,10 @@ impl LocalNote {
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
-        if !self.is_isolated && self.rings.due(&self.me, members, now).is_some() {
+        if self.rings.due(&self.me, members, now).is_some() {
             return Some(later);
         }
-        let next_enable = if self.is_isolated { None } else { self.rings.next() };
-        let timed = next_enable.into_iter().chain([self.renew_at]).min();
+        let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
         timed.filter(|at| *at != Mono::NEVER).map(|at| at.max(later))
     }
 
@@ -385,7 +365,7 @@ impl LocalNote {
     pub(crate) fn draft(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Draft {
         let previous = self.epoch();
         let rebutted = self.rebutted(members, now.mono);
-        let is_rebuttal = !rebutted.is_empty() || (self.is_reported_down && !self.is_degraded);
+        let is_rebuttal = !rebutted.is_empty() || self.is_reported_down;
         if rebutted.is_empty()
             && let Some(at) = self.rings.due(&self.me, members, now.mono)
         {
@@ -415,9 +395,7 @@ impl LocalNote {
     /// Returns the accusations that the next note rebuts.
     fn rebutted(&self, members: &Membership, now: Mono) -> Vec<Arc<Accusation>> {
         planted!(UnanswerableDisables => return self.accusations.values().cloned().collect());
-        let needs_rebuttal = |stored: &&Arc<Accusation>| {
-            !self.is_degraded && self.needs_rebuttal(stored, members, now)
-        };
+        let needs_rebuttal = |stored: &&Arc<Accusation>| self.needs_rebuttal(stored, members, now);
         self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }
 
@@ -426,7 +404,6 @@ impl LocalNote {
             id: self.me,
             epoch: self.epoch(),
             leaving: self.is_leaving,
-            degraded: self.is_degraded,
             rebuttal: is_rebuttal,
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),

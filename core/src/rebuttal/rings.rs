@@ -10,7 +10,7 @@
 //! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time it
 //! is disabled, a ring is also re-enabled when the closest predecessor changes. This applies only
 //! once, because two adjacent attackers could change the predecessor at will by toggling the
-//! degraded flag.
+//! leaving flag.
 
 use crate::{
     id::MemberId,

@@ -43,6 +43,7 @@ impl RunningDigest {
             Action::Datagram { to, token, bytes } => {
                 self.put(&[1]).put(&to.0).number(*token).bytes(bytes);
             }
+            Action::Packet { to, bytes } => self.put(&[11]).bytes(bytes).addr(to),
             Action::Frame { to, lane, bytes } => {
                 self.put(&[2]).put(&to.0).put(&[*lane as u8]).bytes(bytes);
             }
@@ -80,7 +81,8 @@ impl RunningDigest {
                 self.put(&[4]).put(&member.0).number(*epoch)
             }
             Notification::Down { accusation } => self.put(&[5]).accusation(accusation),
-            Notification::Degraded { member } => self.put(&[6]).put(&member.0),
+            Notification::Unreachable { member } => self.put(&[31]).put(&member.0),
+            Notification::ValuesMissing { member } => self.put(&[32]).put(&member.0),
             Notification::Left { member } => self.put(&[7]).put(&member.0),
             Notification::Expired { member } => self.put(&[8]).put(&member.0),
             Notification::Updated { member, epoch } => self.put(&[9]).put(&member.0).number(*epoch),

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub const MAGIC: [u8; 8] = *b"ifrit tr";
 /// Trace format version, which also covers the encoding of events and digests. Readers reject all
 /// other versions.
-pub(super) const VERSION: u8 = 6;
+pub(super) const VERSION: u8 = 7;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;
@@ -42,6 +42,7 @@ pub(super) struct Header<'a> {
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) tags: &'a [u8],
     pub(super) seeds: Seeds,
+    pub(super) has_packets: bool,
     pub(super) recovery: RecoveryPolicy,
     pub(super) certificate: &'a [u8],
     pub(super) epoch_ceiling: u64,
@@ -64,6 +65,7 @@ impl<'a> Header<'a> {
             addrs: config.addrs.clone(),
             tags: &config.tags,
             seeds: config.seeds,
+            has_packets: config.has_packets,
             recovery: config.recovery,
             certificate,
             epoch_ceiling: stored.epoch_ceiling,

@@ -20,7 +20,7 @@
 //!
 //! | kind | payload |
 //! |---|---|
-//! | 1 header * | crate version, root, addresses, tags, seeds, recovery policy, certificate, persisted state, seed, start |
+//! | 1 header * | crate version, root, addresses, tags, seeds, packet support, recovery policy, certificate, persisted state, seed, start |
 //! | 2 event * | time, [`Event`] |
 //! | 3 signature | 64 bytes; follows the event that caused it |
 //! | 4 check | actions drained since the last check `u32`, running digest `[16]` |

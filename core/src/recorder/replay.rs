@@ -246,8 +246,15 @@ impl<'a, 'w> Run<'a, 'w> {
             check: Arc::clone(&check),
         };
         let (addrs, tags) = (header.addrs.clone(), header.tags.to_vec());
-        let config =
-            Config { root, addrs, tags, seeds: header.seeds, recovery: header.recovery, verifier };
+        let config = Config {
+            root,
+            addrs,
+            tags,
+            seeds: header.seeds,
+            has_packets: header.has_packets,
+            recovery: header.recovery,
+            verifier,
+        };
         let me =
             LocalIdentity { certificate: header.certificate.to_vec(), signer: Box::new(signer) };
         let stored = PersistedState {

@@ -30,7 +30,7 @@ pub(super) fn event(event: &Event<'_>) -> String {
             format!("{bytes} bytes written to {} on lane {lane:?}", member.short())
         }
         Event::Persisted { seq } => format!("write {seq} persisted"),
-        Event::Will { bytes } => with_bytes("a will", bytes),
+        Event::Packet { from, bytes } => format!("{} from {from}", packet(bytes)),
         Event::Send { to, token, bytes } => {
             format!("send {} with token {token} to {}", with_bytes("a message", bytes), to.short())
         }
@@ -61,6 +61,7 @@ pub(super) fn action(action: &Action<'_>) -> String {
         Action::Datagram { to, token, bytes } => {
             format!("send {} with token {token} to {}", datagram(bytes), to.short())
         }
+        Action::Packet { to, bytes } => format!("send {} to {to}", packet(bytes)),
         Action::Frame { to, lane, bytes } => {
             format!("send {} on lane {lane:?} to {}", frame(bytes), to.short())
         }
@@ -88,7 +89,18 @@ fn datagram(bytes: &[u8]) -> String {
     let name = match bytes.first() {
         Some(&(codes::DATAGRAM_PING | codes::DATAGRAM_QUIET_PING)) => "a ping",
         Some(&codes::DATAGRAM_PONG) => "a pong",
+        Some(&codes::DATAGRAM_PACKET) => return packet(&bytes[1..]),
         _ => "an unknown datagram",
+    };
+    with_bytes(name, bytes)
+}
+
+fn packet(bytes: &[u8]) -> String {
+    let name = match bytes.get(1) {
+        Some(&codes::BODY_PROBE) => "a probe",
+        Some(&codes::BODY_ANSWER) => "an answer",
+        Some(&codes::BODY_NOTE) => "a will",
+        _ => "an unknown packet",
     };
     with_bytes(name, bytes)
 }
@@ -106,8 +118,6 @@ fn frame(bytes: &[u8]) -> String {
         Some(&codes::FRAME_CLOCK_ASK) => "a clock request",
         Some(&codes::FRAME_HOLDS) => "a revocation list version",
         Some(&codes::FRAME_REVOCATIONS) => "a revocation list",
-        Some(&codes::FRAME_DOWN_ASK) => "a down report request",
-        Some(&codes::FRAME_DOWN) => "a down report",
         Some(&codes::FRAME_NO_NEWS) => "a no-updates response",
         Some(&codes::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&codes::FRAME_VALUES_WANT) => "a request for values",

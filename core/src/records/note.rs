@@ -14,10 +14,9 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const FLAG_LEAVING: u8 = 1;
-const FLAG_DEGRADED: u8 = 2;
 const FLAG_REBUTTAL: u8 = 4;
 const FLAG_WILL: u8 = 8;
-const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DEGRADED | FLAG_REBUTTAL | FLAG_WILL;
+const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_REBUTTAL | FLAG_WILL;
 
 /// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
@@ -37,9 +36,6 @@ pub struct NoteFields {
     pub epoch: u64,
     /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
-    /// Whether the owner is degraded. A degraded member is not live but still takes part in gossip
-    /// (R8).
-    pub degraded: bool,
     /// Whether the note is a rebuttal. Rebuttals are pushed in full (R7).
     pub rebuttal: bool,
     /// The rings on which the owner may be accused.
@@ -102,9 +98,7 @@ impl NoteFields {
 
     fn flags(&self) -> u8 {
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-        flag(self.leaving, FLAG_LEAVING)
-            | flag(self.degraded, FLAG_DEGRADED)
-            | flag(self.rebuttal, FLAG_REBUTTAL)
+        flag(self.leaving, FLAG_LEAVING) | flag(self.rebuttal, FLAG_REBUTTAL)
     }
 }
 
@@ -211,13 +205,6 @@ impl Note {
         Self { hash: signed.hash(), mask_len: network.rings.div_ceil(8), signed }
     }
 
-    /// Returns `true` if `bytes` start with the note header for this network. A QUIC packet matches
-    /// with probability at most 2⁻⁷².
-    pub fn has_header(bytes: &[u8], network: &NetworkParams) -> bool {
-        let rest = bytes.strip_prefix(&[BODY_VERSION, BODY_NOTE]);
-        rest.is_some_and(|rest| rest.starts_with(&network.id.prefix()))
-    }
-
     /// Returns the owner's id.
     pub fn id(&self) -> MemberId {
         let mut id = [0; 32];
@@ -242,15 +229,10 @@ impl Note {
         self.flags() & FLAG_LEAVING != 0
     }
 
-    /// Returns `true` if the owner is degraded (R8).
-    pub fn degraded(&self) -> bool {
-        self.flags() & FLAG_DEGRADED != 0
-    }
-
     /// Returns `true` if the note changes whether its owner is live, in which case it is pushed
     /// rather than announced (R7).
     pub(crate) fn is_urgent(&self) -> bool {
-        self.is_rebuttal() || self.leaving() || self.degraded()
+        self.is_rebuttal() || self.leaving()
     }
 
     /// Returns `true` if the note is a rebuttal.
@@ -354,7 +336,6 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
         id,
         epoch,
         leaving: set(FLAG_LEAVING),
-        degraded: set(FLAG_DEGRADED),
         rebuttal: set(FLAG_REBUTTAL),
         mask,
         addrs,
@@ -410,7 +391,6 @@ mod tests {
             id: MemberId([1; 32]),
             epoch: 5,
             leaving: false,
-            degraded: false,
             rebuttal: true,
             mask: Mask::all(RINGS),
             addrs: Vec::new(),
@@ -461,7 +441,7 @@ mod tests {
         for (cause, signed) in &wills {
             assert!(
                 signed.verify(&P256Verifier, &signer.public_key())
-                    && Note::has_header(signed.bytes(), &network)
+                    && network.is_packet(signed.bytes())
             );
             let will = Note::parse(signed.bytes(), &network).expect("valid note");
             assert_eq!((will.cause(), will.leaving(), will.id()), (Some(*cause), true, note.id()));

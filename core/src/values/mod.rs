@@ -11,8 +11,8 @@
 //!
 //! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members
 //! combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange
-//! only their own. Received sets are processed only when no records are queued, so values never
-//! delay accusations or rebuttals.
+//! only their own. Requests, comparisons and their budgets are kept per peer (R33), so no peer can
+//! cancel or hold up what another offers.
 
 mod completeness;
 mod held;
@@ -47,14 +47,14 @@ use crate::{
     wire::{AdvertisedSet, Datagram, Frame, ValuesDigest},
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use completeness::Completeness;
 use core::time::Duration;
 use held::SetStore;
 use own::LocalValues;
-use requests::{Requests, SetResponse};
+use requests::{Request, Requests};
 
 /// All published values known to this member.
 #[derive(Debug, Default)]
@@ -62,15 +62,13 @@ pub(crate) struct Values {
     local: LocalValues,
     store: SetStore,
     requests: Requests,
-    walk: Option<Walk>,
-    /// Deadline of the current comparison. No new comparison starts before then, unless this one
-    /// and its requests have completed.
-    walk_deadline: Mono,
-    /// Peer of the last completed comparison, and whether it had all values, while the resulting
-    /// requests are in progress.
-    compared: Option<(MemberId, bool)>,
-    /// Bytes spent on comparisons.
-    walked: TokenBucket,
+    walks: BTreeMap<MemberId, Walk>,
+    /// Peers whose last pong had a different digest, in the order in which they are compared.
+    differing: VecDeque<(MemberId, Datagram)>,
+    /// Time at which the next comparison starts even if others are still running.
+    next_walk: Mono,
+    /// Bytes spent on comparisons with each peer.
+    walked: BTreeMap<MemberId, TokenBucket>,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
     completeness: Completeness,
@@ -86,9 +84,7 @@ pub(crate) struct Values {
 /// An ongoing comparison with a peer.
 #[derive(Debug)]
 struct Walk {
-    peer: MemberId,
-    /// Whether the peer had all values when the comparison began, and none of them was skipped.
-    is_peer_complete: bool,
+    deadline: Mono,
     /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
     /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting
@@ -119,6 +115,13 @@ fn publish_limit(members: &Membership) -> RateLimit {
     RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
 }
 
+impl SetStore {
+    /// Returns `true` if a new set of `id` may be fetched (R21).
+    fn may_fetch(&self, id: &MemberId, ctx: &ValuesContext<'_>) -> bool {
+        ctx.members.ix(id).is_some() && !self.is_rate_limited(id, owner_limit(ctx.members), ctx.now)
+    }
+}
+
 impl ValuesContext<'_> {
     /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four
     /// times the peer's share of the changes that correct members may make.
@@ -142,32 +145,9 @@ impl ValuesContext<'_> {
 /// A received set whose signature has not been verified yet.
 #[derive(Debug)]
 pub(crate) struct Received {
-    pub(crate) from: MemberId,
     pub(crate) set: ValueSet,
-    /// Other peers that have the set.
-    others: Vec<MemberId>,
-}
-
-/// Parses a received set or delta. Returns `Ok(None)` if it is from a later version or another
-/// network.
-fn parse(
-    from: MemberId,
-    change: &Change<'_>,
-    network: &NetworkParams,
-) -> Result<Option<SetResponse>, Misbehaviour> {
-    if change.pairs.len() > VALUES_MAX + VALUES_REMOVED_MAX {
-        return Err(Misbehaviour::TooLarge);
-    }
-    match Head::parse(change.head, network) {
-        Ok(head) => Ok(Some(SetResponse {
-            from,
-            head,
-            is_whole: change.is_whole,
-            pairs: change.pairs.to_vec(),
-        })),
-        Err(HeadError::Foreign) => Ok(None),
-        Err(HeadError::Malformed) => Err(Misbehaviour::Malformed),
-    }
+    /// Whether the peer is supplying a backlog, which other peers already have.
+    pub(crate) is_backlog: bool,
 }
 
 impl Values {
@@ -295,16 +275,17 @@ impl Values {
         for advertised in sets {
             let Some(ix) = ctx.members.ix_by_prefix(&advertised.id) else { continue };
             let id = ctx.members.id(ix);
-            if !is_neighbour && id != from && id != ctx.me {
-                continue;
+            let may_exchange = is_neighbour || id == from || id == ctx.me;
+            if may_exchange && self.store.version(&id) < advertised.version {
+                self.add_request(id, from, Some(advertised.version), ctx);
             }
-            if self.store.version(&id) < advertised.version {
-                self.add_request(id, from, true, ctx);
-                continue;
-            }
-            self.requests.on_none(&id, &from);
             if wants {
-                self.serve(from, &id, advertised.version, ctx);
+                self.serve(from, &id, advertised.version, may_exchange, ctx);
+            } else if let Some(request) = self.requests.get(&id, &from)
+                && request.base == advertised.version
+                && request.failed_delta.is_none()
+            {
+                self.requests.set(id, from, None); // the peer has nothing newer
             }
         }
     }
@@ -319,43 +300,37 @@ impl Values {
         &mut self,
         id: MemberId,
         from: MemberId,
-        is_announced: bool,
+        version: Option<SetVersion>,
         ctx: &mut ValuesContext<'_>,
     ) {
-        if !self.may_fetch(&id, &from, ctx) {
+        if !self.store.may_fetch(&id, ctx) {
             return;
         }
         let (limit, now) = (owner_limit(ctx.members), ctx.now);
         if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
-            let others = ctx.neighbours.iter().filter(|peer| **peer != from);
+            let others =
+                ctx.neighbours.iter().filter(|peer| **peer != from && ctx.out.is_connected(peer));
             let at = ctx.rng.below(ctx.neighbours.len() as u64);
             if let Some(other) = others.cycle().nth(at as usize) {
-                self.requests.add(id, *other, false);
+                self.requests.add(id, *other, None, now);
             }
         }
-        self.requests.add(id, from, is_announced);
+        self.requests.add(id, from, version, now);
     }
 
-    /// Returns `true` if a new set of `id` may be taken from the peer `from` (R21, R22).
-    fn may_fetch(&self, id: &MemberId, from: &MemberId, ctx: &ValuesContext<'_>) -> bool {
-        ctx.members.ix(id).is_some()
-            && !self.store.is_rate_limited(id, owner_limit(ctx.members), ctx.now)
-            && !self.requests.is_penalised(from, ctx.now)
-    }
-
-    /// Sends a peer the changes it is missing, or reports that there are none, subject to its rate
-    /// limit.
+    /// Sends a peer the changes it is missing, subject to its rate limit. Otherwise echoes its
+    /// version, so that every request has a response (R33).
     fn serve(
         &mut self,
         to: MemberId,
         id: &MemberId,
         peer_version: SetVersion,
+        may_exchange: bool,
         ctx: &mut ValuesContext<'_>,
     ) {
-        if !self.may_serve(to, ctx) {
-            return;
-        }
-        let newer = self.store.get(id).filter(|set| set.head().version() > peer_version);
+        let may_serve = may_exchange && self.may_serve(to, ctx);
+        let newer =
+            self.store.get(id).filter(|set| may_serve && set.head().version() > peer_version);
         let frame = newer.map_or_else(
             || {
                 Frame::ValuesAnnounce(alloc::vec![AdvertisedSet {
@@ -384,126 +359,103 @@ impl Values {
         ctx.out.send(to, Lane::Sync, frame);
     }
 
-    /// Requests announced sets that are missing locally.
+    /// Requests the sets that peers have offered, and starts the comparisons that are due.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
-        if self.requests.is_idle() {
-            if let Some((peer, is_peer_complete)) = self.compared.take()
-                && !self.requests.is_penalised(&peer, ctx.now)
-            {
-                self.completeness.on_agreement(&peer, is_peer_complete);
-            }
-            return;
-        }
+        let (delta, now) = (ctx.members.delta(), ctx.now);
+        let base = |id: &MemberId| self.store.may_fetch(id, ctx).then(|| self.store.version(id));
         let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
-        for (peer, id) in self.requests.due(ctx.members.delta(), ctx.out, ctx.now) {
-            let advertised = AdvertisedSet { id: id.prefix(), version: self.store.version(&id) };
-            wants.entry(peer).or_default().push(advertised);
+        for (peer, id, version) in self.requests.due(base, delta, now) {
+            wants.entry(peer).or_default().push(AdvertisedSet { id: id.prefix(), version });
         }
         for (peer, sets) in wants {
             ctx.out.send(peer, Lane::Sync, Frame::ValuesWant(sets).encode());
+        }
+        self.walks.retain(|_, walk| walk.deadline > now);
+        // Concurrent comparisons would find the same sets, so they are staggered.
+        while (self.next_walk <= now || self.walks.is_empty() && self.requests.is_idle())
+            && let Some((peer, pong)) = self.differing.pop_front()
+        {
+            if pong.values != self.digest(pong.token) {
+                self.next_walk = now + delta / 4;
+                let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
+                let budget = WALK_MAX + ctx.members.len();
+                self.request_nodes(peer, Walk { deadline: now + delta * 4, frontier, budget }, ctx);
+            }
         }
     }
 
     // ---- incoming sets ----
 
-    /// Buffers a requested set until [`Values::next_received`] is called.
-    pub(crate) fn on_set(
-        &mut self,
-        from: MemberId,
-        change: &Change<'_>,
-        network: &NetworkParams,
-    ) -> Result<(), Misbehaviour> {
-        if let Some(response) = parse(from, change, network)? {
-            self.requests.on_response(response);
-        }
-        Ok(())
-    }
-
-    /// Buffers a change that its owner has pushed. A change that does not apply to the stored set,
-    /// or exceeds a limit, counts as an announcement.
-    pub(crate) fn on_push(
-        &mut self,
-        from: MemberId,
-        base: u64,
-        change: &Change<'_>,
-        network: &NetworkParams,
-        ctx: &mut ValuesContext<'_>,
-    ) -> Result<(), Misbehaviour> {
-        let Some(push) = parse(from, change, network)? else { return Ok(()) };
-        if push.head.owner() != from {
-            return Err(Misbehaviour::Malformed);
-        }
-        let stored = self.store.version(&from);
-        if push.head.version() <= stored || !self.may_fetch(&from, &from, ctx) {
-            return Ok(());
-        }
-        let applies = push.is_whole || stored.number == base;
-        if !self.requests.on_push(push, applies, ctx.now) {
-            self.add_request(from, from, true, ctx);
-        }
-        Ok(())
-    }
-
-    /// Returns the next set whose signature must be verified, or an error identifying a peer whose
-    /// data does not match the signed hash.
+    /// Handles a response, or a change that its owner has pushed on top of the set `pushed_on`.
+    /// Returns the set if its signature must be verified.
     ///
     /// R20: if a delta does not match the hash, the full set is requested from the same peer to
     /// determine who is at fault. If a correct delta would have matched, the peer sent a bad one.
     /// Otherwise the owner signed a set that does not derive from the previous one, and is charged
     /// for the full set.
-    pub(crate) fn next_received(
+    pub(crate) fn on_change(
         &mut self,
+        from: MemberId,
+        change: &Change<'_>,
+        pushed_on: Option<u64>,
+        network: &NetworkParams,
         ctx: &mut ValuesContext<'_>,
-    ) -> Option<Result<Received, (MemberId, Misbehaviour)>> {
-        while let Some((response, failed_delta, others)) = self.requests.take_response() {
-            let SetResponse { from, head, is_whole, pairs } = response;
-            let (id, version, stored) =
-                (head.owner(), head.version(), self.store.get(&head.owner()));
-            let before = self.store.version(&id);
-            if version <= before {
-                continue;
-            }
-            let set = ValueSet::assemble(head, is_whole, &pairs, stored);
-            let failed_delta = failed_delta.filter(|(peer, ..)| *peer == from);
-            let was_forged = |set: &ValueSet| {
-                failed_delta == Some((from, before, version)) && set.delta_from(stored).is_some()
-            };
-            match set {
-                Some(set) if !was_forged(&set) => return Some(Ok(Received { from, set, others })),
-                None if !is_whole => {
-                    self.requests.request_full(id, (from, before, version), others, ctx.now);
-                    let all = AdvertisedSet { id: id.prefix(), version: SetVersion::default() };
-                    ctx.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![all]).encode());
-                }
-                Some(_) | None => {
-                    self.request_from_others(id, others, ctx);
-                    return Some(Err((from, Misbehaviour::BadSignature)));
-                }
-            }
+    ) -> Result<Option<Received>, Misbehaviour> {
+        if change.pairs.len() > VALUES_MAX + VALUES_REMOVED_MAX {
+            return Err(Misbehaviour::TooLarge);
         }
-        None
-    }
-
-    /// Requests a set from its other announcers after a peer sent invalid data.
-    fn request_from_others(
-        &mut self,
-        id: MemberId,
-        others: Vec<MemberId>,
-        ctx: &mut ValuesContext<'_>,
-    ) {
-        for peer in others {
-            self.add_request(id, peer, true, ctx);
+        let head = match Head::parse(change.head, network) {
+            Ok(head) if pushed_on.is_none() || head.owner() == from => head,
+            Err(HeadError::Foreign) => return Ok(None),
+            Ok(_) | Err(HeadError::Malformed) => return Err(Misbehaviour::Malformed),
+        };
+        let (id, version) = (head.owner(), head.version());
+        let (base, pending) = (self.store.version(&id), self.requests.get(&id, &from));
+        let request = match (pushed_on, pending) {
+            // A delta that is late, because the full set has been requested since, is ignored.
+            (None, Some(request)) if request.failed_delta.is_none() || change.is_whole => request,
+            (Some(number), None)
+                if (change.is_whole || number == base.number)
+                    && self.store.may_fetch(&id, ctx)
+                    && self.requests.has_capacity(&from) =>
+            {
+                Request { base, is_announced: true, failed_delta: None, since: ctx.now }
+            }
+            (Some(_), _) => {
+                self.add_request(id, from, Some(version), ctx);
+                return Ok(None);
+            }
+            (None, _) => return Ok(None),
+        };
+        if version <= base {
+            // After a bad delta, only a new set or the timeout frees the slot, which bounds hashing.
+            self.requests.set(id, from, request.failed_delta.map(|_| request));
+            return Ok(None);
+        }
+        let stored = self.store.get(&id);
+        let was_forged = |set: &ValueSet| {
+            (request.base, request.failed_delta) == (base, Some(version))
+                && set.delta_from(stored).is_some()
+        };
+        match ValueSet::assemble(head, change.is_whole, &change.pairs, stored) {
+            Some(set) if !was_forged(&set) => {
+                self.requests.set(id, from, None);
+                let is_backlog = !request.is_announced && self.requests.queued(&from) >= BULK;
+                Ok(Some(Received { set, is_backlog }))
+            }
+            None if !change.is_whole => {
+                let request = Request { failed_delta: Some(version), since: ctx.now, ..request };
+                self.requests.set(id, from, Some(request));
+                let all = AdvertisedSet { id: id.prefix(), version: SetVersion::default() };
+                ctx.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![all]).encode());
+                Ok(None)
+            }
+            Some(_) | None => Err(Misbehaviour::BadSignature),
         }
     }
 
-    /// Handles a set with an invalid signature.
-    pub(crate) fn on_forged(&mut self, received: Received, ctx: &mut ValuesContext<'_>) {
-        self.request_from_others(received.set.head().owner(), received.others, ctx);
-    }
-
-    /// Stores a set with a valid signature. Returns the size of the change if it should be
-    /// announced. Sets are not announced while many are still missing, because this member is then
-    /// catching up and its peers already have them.
+    /// Stores a set with a valid signature. Returns the size of the change, unless the set is the
+    /// local member's.
     pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> Option<usize> {
         let id = set.head().owner();
         if id == ctx.me {
@@ -522,7 +474,8 @@ impl Values {
             self.required.remove(&id);
         }
         self.changed.insert(id);
-        (self.requests.queued() < BULK).then_some(size)
+        self.completeness.on_set(&id, number);
+        Some(size)
     }
 
     // ---- comparisons ----
@@ -538,65 +491,26 @@ impl Values {
         ValuesDigest([a, b, c, d])
     }
 
-    /// Handles the values digest in a pong. If it differs, starts a comparison, with at most one
-    /// peer at a time (R22).
-    pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &mut ValuesContext<'_>) {
-        let (token, advertised, is_peer_complete) = (pong.token, pong.values, !pong.lacks_values);
-        self.completeness.on_pong(from, is_peer_complete);
-        // Once the deadline passes, another peer gets a turn, even if the current peer keeps
-        // announcing sets.
-        let has_time = self.walk_deadline > ctx.now;
-        if !has_time && self.requests.end_comparison() {
-            self.compared = None;
+    /// Handles the values digest in a pong. If it differs, queues a comparison with that peer.
+    pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &ValuesContext<'_>) {
+        let differs =
+            pong.values != ValuesDigest::default() && pong.values != self.digest(pong.token);
+        let may_walk = self.walked.get(&from).is_none_or(|it| it.has(1, ctx.walk_limit(), ctx.now));
+        if let Some((_, queued)) = self.differing.iter_mut().find(|(peer, _)| *peer == from) {
+            *queued = *pong;
+        } else if differs && may_walk && !self.walks.contains_key(&from) {
+            self.differing.push_back((from, *pong));
         }
-        let is_busy = has_time && (self.walk.is_some() || !self.requests.is_idle());
-        let local = self.digest(token);
-        if advertised == local {
-            self.completeness.on_agreement(&from, is_peer_complete);
-        }
-        let is_equal = advertised == ValuesDigest::default() || advertised == local;
-        let may_walk = self.walked.has(1, ctx.walk_limit(), ctx.now)
-            && !self.requests.is_penalised(&from, ctx.now);
-        if !is_equal && !is_busy && may_walk {
-            self.walk_deadline = ctx.now + ctx.members.delta() * 4;
-            self.compared = None;
-            let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
-            self.request_nodes(
-                Walk {
-                    peer: from,
-                    is_peer_complete,
-                    frontier,
-                    budget: WALK_MAX + ctx.members.len(),
-                },
-                ctx,
-            );
-        }
-    }
-
-    /// Checks whether this member has synced all values (R22).
-    pub(crate) fn poll_complete(
-        &mut self,
-        monitored: impl Iterator<Item = MemberId>,
-        me: &MemberId,
-        members: &Membership,
-        now: Mono,
-    ) {
-        let is_oldest = || {
-            let age = |ix| (members.peer(ix).note.run(), members.id(ix));
-            let mine = members.ix(me).map(age);
-            members.iter().all(|(_, ix)| !members.is_live(ix) || Some(age(ix)) >= mine)
-        };
-        self.completeness.poll(monitored, is_oldest, members.params(), now);
     }
 
     /// Requests nodes from the end of the frontier. A depth-first walk keeps the frontier short.
-    fn request_nodes(&mut self, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
+    fn request_nodes(&mut self, peer: MemberId, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
         let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
         walk.budget = walk.budget.saturating_sub(nodes.len());
         let frame = Frame::ValuesAsk(WalkRequest { nodes }).encode();
-        self.walked.take(frame.len() as u64, ctx.walk_limit(), ctx.now);
-        ctx.out.send(walk.peer, Lane::Sync, frame);
-        self.walk = Some(walk);
+        self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.walk_limit(), ctx.now);
+        ctx.out.send(peer, Lane::Sync, frame);
+        self.walks.insert(peer, walk);
     }
 
     pub(crate) fn on_walk_request(
@@ -620,19 +534,35 @@ impl Values {
         bytes: usize,
         ctx: &mut ValuesContext<'_>,
     ) {
-        let Some(mut walk) = self.walk.take_if(|walk| walk.peer == from) else { return };
-        self.walked.take(bytes as u64, ctx.walk_limit(), ctx.now);
+        let Some(mut walk) = self.walks.remove(&from) else { return };
+        self.walked.entry(from).or_default().take(bytes as u64, ctx.walk_limit(), ctx.now);
         let differences = self.store.compare(response);
         for id in &differences.members {
-            walk.is_peer_complete &= self.may_fetch(id, &from, ctx);
-            self.add_request(*id, from, false, ctx);
+            self.add_request(*id, from, None, ctx);
         }
         walk.frontier.extend(differences.deeper);
-        if walk.frontier.is_empty() {
-            self.compared = Some((from, walk.is_peer_complete));
-        } else if walk.budget > 0 && self.walk_deadline > ctx.now {
-            self.request_nodes(walk, ctx);
+        if !walk.frontier.is_empty() && walk.budget > 0 {
+            self.request_nodes(from, walk, ctx);
         }
+    }
+
+    // ---- completeness ----
+
+    /// Waits for the set that a live member has named in a note or an answer (R33).
+    pub(crate) fn expect(&mut self, owner: MemberId, number: u64) {
+        if number > self.number(&owner) {
+            self.completeness.expect(owner, number);
+        }
+    }
+
+    /// Stops waiting for the set of a member that is no longer live.
+    pub(crate) fn on_gone(&mut self, owner: &MemberId) {
+        self.completeness.on_set(owner, u64::MAX);
+    }
+
+    /// Checks whether this member has all values. Returns the owners that it stops waiting for.
+    pub(crate) fn poll_complete(&mut self, timeout: Duration, now: Mono) -> Vec<MemberId> {
+        self.completeness.poll(timeout, now)
     }
 
     // ---- maintenance and queries ----
@@ -640,6 +570,7 @@ impl Values {
     /// Drops the values of a removed member (R24).
     pub(crate) fn remove(&mut self, id: &MemberId) {
         self.required.remove(id);
+        self.on_gone(id);
         if self.store.remove(id) {
             self.changed.insert(*id);
         }
@@ -649,6 +580,7 @@ impl Values {
     /// that the set is out of date (R24).
     pub(crate) fn on_returned(&mut self, note: &Note) {
         let (id, required) = (note.id(), note.values().max(note.run()));
+        self.expect(id, note.values());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
         // Without a stored set, a peer may still supply an outdated one.
         if stored.map_or_else(|| note.values() > 0, |number| number < required) {
@@ -660,6 +592,13 @@ impl Values {
     /// Removes token buckets that have fully refilled.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.store.sweep(now);
+        self.walked.retain(|_, walked| !walked.is_full(now));
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
+        self.requests.on_link_down(peer);
+        self.walks.remove(peer);
+        self.differing.retain(|(other, _)| other != peer);
     }
 
     /// Returns the members whose values changed since the last call.
@@ -703,14 +642,15 @@ impl Values {
         self.store.version(id).number
     }
 
-    /// Returns the number of requests in flight and the number of received bytes not yet processed.
-    pub(crate) fn load(&self) -> (usize, usize) {
+    /// Returns the largest number of requests in flight to one peer.
+    pub(crate) fn load(&self) -> usize {
         self.requests.load()
     }
 
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
-        let requests = self.requests.next(ctx.members.delta(), ctx.now);
+        let walk = (!self.differing.is_empty()).then_some(self.next_walk);
+        let requests = self.requests.next(ctx.members.delta()).into_iter().chain(walk);
         self.local.next(publish_limit(ctx.members), ctx.now).into_iter().chain(requests).min()
     }
 }

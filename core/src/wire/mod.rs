@@ -15,8 +15,7 @@ use crate::{
     crypto::{Hash, ShortHash},
     id::{IdPrefix, MemberId},
     limits::{
-        ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX,
-        VALUES_ASKED_MAX, WANT_MAX,
+        ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX, WANT_MAX,
     },
     merkle::walk::{WalkRequest, WalkResponse},
     records::{
@@ -123,17 +122,6 @@ pub(crate) struct AdvertisedSet {
     pub(crate) version: SetVersion,
 }
 
-/// A member that is not live in the sender's view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct DownEntry {
-    pub(crate) id: IdPrefix,
-    /// Epoch of the member's note.
-    pub(crate) epoch: u64,
-    /// Whether the member is down because of accusations. If `false`, either its own note declares
-    /// it not live or the sender does not know its state.
-    pub(crate) is_down: bool,
-}
-
 /// The first frame on a link. It is sent again to a peer that is down in the local view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
@@ -174,10 +162,6 @@ pub(crate) enum Frame<'a> {
     ValuesPush(u64, Change<'a>),
     ValuesAsk(WalkRequest),
     ValuesTell(WalkResponse),
-    /// A joining member's request for the list of down members (R16).
-    DownAsk,
-    /// One page of the response to [`Frame::DownAsk`].
-    Down(Vec<DownEntry>),
 }
 
 /// The contents of a snapshot.
@@ -248,10 +232,6 @@ impl<'a> Frame<'a> {
             }
             codes::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
             codes::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
-            codes::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
-            codes::FRAME_DOWN => {
-                Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?))
-            }
             _ => Err(FrameError::Unknown),
         }
     }
@@ -298,8 +278,6 @@ impl<'a> Frame<'a> {
             Self::ValuesPush(base, change) => framed(codes::FRAME_VALUES_PUSH, &(base, change)),
             Self::ValuesAsk(ask) => framed(codes::FRAME_VALUES_ASK, ask),
             Self::ValuesTell(tell) => framed(codes::FRAME_VALUES_TELL, tell),
-            Self::DownAsk => framed(codes::FRAME_DOWN_ASK, &()),
-            Self::Down(entries) => framed(codes::FRAME_DOWN, entries),
         }
     }
 }
@@ -375,22 +353,16 @@ pub(crate) struct Datagram {
     pub(crate) token: u64,
     /// The digest of the sender's view.
     pub(crate) digest: ShortHash,
-    /// Percentage of the other members monitored by the sender whose last response was late, or 255
-    /// if unknown (R8).
-    pub(crate) late_percentage: u8,
     /// Digest of all values. Omitted from the end of the datagram while no member publishes values.
     pub(crate) values: ValuesDigest,
-    /// Whether the sender has not yet synced all values (R22). Omitted if `false`.
-    pub(crate) lacks_values: bool,
 }
 
 /// A short digest of all values, salted with a token. Zero if there are no values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ValuesDigest(pub(crate) [u8; 4]);
 
-/// Maximum encoded size of a datagram: tag, token, digest, late percentage, values digest, flags.
-pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 1 + 4 + 1;
-const FLAG_LACKS_VALUES: u8 = 1;
+/// Maximum encoded size of a datagram: tag, token, digest, values digest.
+pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 4;
 
 impl Datagram {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
@@ -406,12 +378,9 @@ impl Datagram {
         };
         // Future minor versions may append fields, which are ignored.
         let mut reader = crate::read::Reader::new(&bytes[1..]);
-        let read = (|| Some((reader.u64()?, reader.array()?, reader.u8()?)))();
-        let (token, digest, late_percentage) = read.ok_or(FrameError::Malformed)?;
+        let (token, digest) = reader.u64().zip(reader.array()).ok_or(FrameError::Malformed)?;
         let values = ValuesDigest(reader.array().unwrap_or_default());
-        let lacks_values =
-            bytes.get(DATAGRAM_LEN - 1).is_some_and(|flags| flags & FLAG_LACKS_VALUES != 0);
-        Ok(Self { kind, token, digest: ShortHash(digest), late_percentage, values, lacks_values })
+        Ok(Self { kind, token, digest: ShortHash(digest), values })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -423,12 +392,8 @@ impl Datagram {
         });
         out.extend(self.token.to_be_bytes());
         out.extend(self.digest.0);
-        out.push(self.late_percentage);
-        if self.values != ValuesDigest::default() || self.lacks_values {
+        if self.values != ValuesDigest::default() {
             out.extend(self.values.0);
-        }
-        if self.lacks_values {
-            out.push(FLAG_LACKS_VALUES);
         }
         out
     }
@@ -457,7 +422,7 @@ mod tests {
         fn frames_round_trip(token in any::<u64>(), digest in any::<[u8; 16]>(), id in any::<[u8; 32]>(), kind in 0..3usize) {
             let kind = [Kind::Ping, Kind::QuietPing, Kind::Pong][kind];
             for values in [0, 1].map(|byte| ValuesDigest([byte; 4])) {
-                let datagram = Datagram { kind, token, digest: ShortHash(digest), late_percentage: 7, values, lacks_values: token % 2 == 0 };
+                let datagram = Datagram { kind, token, digest: ShortHash(digest), values };
                 prop_assert_eq!(Datagram::decode(&datagram.encode()), Ok(datagram));
             }
             let bundle = Bundle { id: MemberId(id), certificate: None, note: Some(&digest), accusations: alloc::vec![&id] };
@@ -489,8 +454,6 @@ mod tests {
             Frame::Ask(WalkRequest { nodes: alloc::vec![node] }),
             Frame::Tell(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
             Frame::NoNews(alloc::vec![id]),
-            Frame::DownAsk,
-            Frame::Down(alloc::vec![DownEntry { id, epoch: 1, is_down: true }]),
         ];
         for frame in valid {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));

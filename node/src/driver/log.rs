@@ -45,8 +45,7 @@ impl EventLog {
             | Event::Down { .. }
             | Event::Expired { .. }
             | Event::AccusedMyself { .. } => info!(event = kind, suppressed, "{event}"),
-            Event::Degraded { .. }
-            | Event::Revoked { .. }
+            Event::Revoked { .. }
             | Event::RootRotated { .. }
             | Event::Equivocation { .. }
             | Event::ValuesEquivocation { .. }
@@ -84,8 +83,7 @@ fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
         | Event::Slow { .. }
         | Event::Stalled { .. }
         | Event::AccusedMyself { .. } => Some(None),
-        Event::Degraded { member }
-        | Event::Left { member }
+        Event::Left { member }
         | Event::Restarted { member }
         | Event::Expired { member }
         | Event::Down { member, reason: DownReason::Cause(_) } => Some(Some(member.id)),
@@ -110,7 +108,7 @@ mod tests {
                 name_attested: false,
                 roles: Default::default(),
                 id,
-                state: State::Degraded,
+                state: State::Left,
                 name: None,
                 addrs: Vec::new(),
                 tags,
@@ -118,15 +116,13 @@ mod tests {
                 run: 1,
             }
         };
-        let mut logged = |n: u8| log.check_throttle(&Event::Degraded { member: member(n) }, now);
+        let mut logged = |n: u8| log.check_throttle(&Event::Left { member: member(n) }, now);
         assert_eq!(
             [logged(1), logged(1), logged(1), logged(2)],
             [Some(None), None, None, Some(None)]
         );
         log.write(&Event::Expired { member: member(1) }, now);
-        for repeated in
-            [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }]
-        {
+        for repeated in [Event::Left { member: member(1) }, Event::Expired { member: member(1) }] {
             assert_eq!(
                 log.check_throttle(&repeated, now),
                 None,

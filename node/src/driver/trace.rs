@@ -228,6 +228,7 @@ mod tests {
         let me = network::identity(&network::authority(0), 1);
         let verifier = Arc::new(RingVerifier);
         let config = Config {
+            has_packets: true,
             root: me.root.clone(),
             addrs: vec![],
             tags: vec![],

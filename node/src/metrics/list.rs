@@ -184,7 +184,6 @@ pub const METRICS: &[Metric] = &[
         let reported = s.core.notifications;
         labelled([
             ("down", reported.down),
-            ("degraded", reported.degraded),
             ("left", reported.left),
             ("expired", reported.expired),
             ("revoked", reported.revoked),
@@ -196,12 +195,6 @@ pub const METRICS: &[Metric] = &[
     counter("links_closed", "reason", "Links closed by this member", |s| {
         labelled(s.core.disconnects.each())
     }),
-    counter(
-        "self_degraded",
-        "",
-        "Number of times this member reported itself degraded because of poor connectivity",
-        |s| count(s.core.degradations),
-    ),
     counter(
         "misbehaviour",
         "peer,kind",

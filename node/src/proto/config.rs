@@ -42,7 +42,7 @@ pub struct NodeConfig {
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
     pub limits: Limits,
-    /// Policy by which a degraded member becomes live again (R8).
+    /// Policy for members that keep going down (R31).
     pub recovery: RecoveryPolicy,
 }
 

@@ -63,7 +63,7 @@ use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Event, Inbox, LocalIdentity, MemberId, Mono, Now, PersistedState,
     Protocol, Refused, RngSeed, SendError, WaitReason, crypto::Signature, limits::SEEDS_MAX,
-    recorder::Recorder, records::Note, view::View,
+    recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -115,6 +115,8 @@ pub struct Node {
     core_reason: WaitReason,
     /// Whether the core may have new actions.
     needs_drain: bool,
+    /// Whether the core's timers have yet to be checked in this turn.
+    may_wake: bool,
     /// Whether the core rejected a link event in this turn, in which case all later events are
     /// deferred.
     is_blocked: bool,
@@ -219,6 +221,7 @@ impl Node {
         .map_err(|error| NodeError::Tls(error.to_string()))?;
         let seeds = Seeds::new(config.seeds, contacts);
         let core = Config {
+            has_packets: true,
             root: config.identity.root.clone(),
             addrs: config.addrs,
             tags: config.tags,
@@ -247,6 +250,7 @@ impl Node {
             core_deadline: None,
             core_reason: WaitReason::Idle,
             needs_drain: true,
+            may_wake: false,
             is_blocked: false,
             retry_at: Mono(0),
             budget: TURN_WORK,
@@ -278,13 +282,15 @@ impl Node {
         let now = self.begin_turn(now);
         match input {
             Input::Ca(response) => self.on_ca_response(now, response),
-            Input::Datagram { bytes, .. }
-                if Note::has_header(bytes, self.app.signer().network()) =>
+            Input::Datagram { from, local, bytes, .. }
+                if self.app.signer().network().is_packet(bytes) =>
             {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
-                // Datagrams are unreliable anyway, so a rejected will can be dropped.
-                let _ = self.core(now, Event::Will { bytes });
+                // Datagrams are unreliable anyway, so a rejected one can be dropped.
+                if self.core(now, Event::Packet { from, bytes }).is_ok() {
+                    self.transport.on_core_packet(from, local);
+                }
             }
             Input::Datagram { from, local, ecn, bytes } => {
                 self.transport.handle_datagram(now, from, local, ecn, bytes)

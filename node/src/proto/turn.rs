@@ -41,7 +41,8 @@ impl Node {
         self.now
     }
 
-    /// Begins a turn: resets the work budget, retries deferred input and fires all expired timers.
+    /// Begins a turn: resets the work budget, retries deferred input and fires the expired timers of
+    /// the links and requests.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
         if let Some(due) = self.core_deadline.into_iter().chain(self.transport.deadline()).min() {
@@ -56,12 +57,17 @@ impl Node {
         self.session(now).wake();
         self.close_lingering(now);
         self.update_seeds(now);
-        if !self.stopped && self.core_deadline.take_if(|until| *until <= now.mono).is_some() {
-            // `Wake` is never rejected. A single wake-up covers all expired timers, and the core
-            // signals if work remains.
-            let _ = self.core(now, Event::Wake);
-        }
+        self.may_wake = true;
         now
+    }
+
+    /// Fires the core's expired timers, at most once per turn. This follows the input, so that an
+    /// answer that has already arrived counts (R28).
+    fn wake_core(&mut self, now: Now) -> bool {
+        let is_due = std::mem::take(&mut self.may_wake)
+            && self.core_deadline.take_if(|until| *until <= now.mono).is_some();
+        // `Wake` is never rejected, and the core signals if work remains.
+        is_due && self.core(now, Event::Wake).is_ok()
     }
 
     /// Passes an event to the core, through the recorder if there is one. All events pass through
@@ -129,6 +135,7 @@ impl Node {
         }
         self.dispatch_link_event(now)
             || self.execute_actions(now)
+|| self.wake_core(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
@@ -300,6 +307,7 @@ impl Node {
                 Action::Datagram { to, token, bytes } => {
                     requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
                 }
+                Action::Packet { to, bytes } => self.transport.send_core_packet(to, bytes),
                 Action::Frame { to, lane, bytes } => {
                     _ = self.transport.send_frame(now, to, lane, bytes)
                 }
@@ -385,6 +393,14 @@ impl Node {
                 self.ca.on_root_rotated(now.mono);
                 self.on_root_rotated();
             }
+            (Notification::Unreachable { member }, _) => tracing::warn!(
+                %member,
+                "a member does not answer this member's probes, and is listed only because no monitor accuses it: check that its addresses are reachable from here"
+            ),
+            (Notification::ValuesMissing { member }, _) => tracing::warn!(
+                %member,
+                "a member's values have not arrived; continuing without them"
+            ),
             // The link to a revoked member stays open for a moment, but only to carry the proof.
             (
                 Notification::Down { .. }

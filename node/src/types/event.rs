@@ -71,11 +71,6 @@ pub enum Event {
         #[serde(flatten)]
         reason: DownReason,
     },
-    /// A member has reported poor connectivity. It does not count as live while degraded.
-    Degraded {
-        /// The member.
-        member: Member,
-    },
     /// A member has left.
     Left {
         /// The member.
@@ -289,9 +284,6 @@ impl Event {
             Notification::Died { member: id, cause } => {
                 Self::Down { member: member(id, State::Down), reason: DownReason::Cause(*cause) }
             }
-            Notification::Degraded { member: id } => {
-                Self::Degraded { member: member(id, State::Degraded) }
-            }
             Notification::Left { member: id } => Self::Left { member: member(id, State::Left) },
             Notification::Expired { member: id } => {
                 Self::Expired { member: member(id, State::Expired) }
@@ -341,6 +333,8 @@ impl Event {
             Notification::Stalled { late_ms } => Self::Stalled { late_ms: *late_ms },
             Notification::Message { .. }
             | Notification::Sent { .. }
+            | Notification::Unreachable { .. }
+            | Notification::ValuesMissing { .. }
             | Notification::Unreported(_) => return None,
         })
     }
@@ -354,7 +348,6 @@ impl Event {
             | Self::Rebutted { member }
             | Self::Cleared { member }
             | Self::Down { member, .. }
-            | Self::Degraded { member }
             | Self::Left { member }
             | Self::Expired { member }
             | Self::Revoked { member }
@@ -415,7 +408,6 @@ impl fmt::Display for Event {
             }
             Self::Cleared { member } => write!(f, "{} is no longer accused", name(member)),
             Self::Down { member, reason } => write!(f, "{} is down, {reason}", name(member)),
-            Self::Degraded { member } => write!(f, "{} reports poor connectivity", name(member)),
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),

@@ -69,7 +69,7 @@ pub enum Health {
     Critical,
     /// The instance was taken out of service on purpose.
     Maintenance,
-    /// The member is down or degraded. Only readers assign this; if published, it means critical.
+    /// The member is down. Only readers assign this; if published, it means critical.
     Down,
 }
 
@@ -289,8 +289,7 @@ impl Instance {
         values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
         reader: ServiceReader,
     ) -> Vec<Self> {
-        let is_listed =
-            member.state.is_live() || matches!(member.state, State::Down | State::Degraded);
+        let is_listed = member.state.is_live() || member.state == State::Down;
         let ips: Vec<_> = member
             .addrs
             .iter()
@@ -454,7 +453,6 @@ mod tests {
             Some(Health::Maintenance)
         );
         assert_eq!(health(State::Down, PLAIN), Some(Health::Down));
-        assert_eq!(health(State::Degraded, PLAIN), Some(Health::Down));
         for state in [State::Left, State::Revoked, State::Expired, State::Remembered] {
             assert_eq!(health(state, PLAIN), None);
         }

@@ -26,7 +26,6 @@ pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
         id,
         epoch: WALL_START.0,
         leaving: false,
-        degraded: false,
         rebuttal: false,
         mask: Mask::all(pki.params().rings),
         addrs: vec!["10.1.2.3:7000".parse().expect("valid address")],
@@ -45,6 +44,7 @@ pub(crate) fn member(
 ) -> Protocol {
     let me = pki.enrol(0);
     let config = Config {
+        has_packets: true,
         root: pki.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

@@ -21,7 +21,6 @@ pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
         id: own.id,
         epoch: own.epoch,
         leaving: false,
-        degraded: false,
         rebuttal: false,
         mask: own.mask,
         addrs: own.addrs,

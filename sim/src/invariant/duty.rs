@@ -9,7 +9,7 @@
 
 use super::{
     Findings, Invariant,
-    ring_order::{RingOrder, state},
+    ring_order::{RingOrder, is_monitor},
 };
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
@@ -47,7 +47,9 @@ impl Invariant for Duty {
         {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             let down = view.suspicions().filter(|suspicion| {
-                suspicion.member.state == State::Down && suspicion.quarantined_until.is_none()
+                view.is_skippable(&suspicion.member.id)
+                    && suspicion.member.state == State::Down
+                    && suspicion.quarantined_until.is_none()
             });
             for suspicion in down {
                 self.check(snapshot, observer, &view, &suspicion, findings);
@@ -78,8 +80,7 @@ impl Duty {
         let accused_on: Vec<u8> = valid.map(|stored| stored.accusation.ring).collect();
         let uncovered = suspicion.member.mask.rings().filter(|ring| !accused_on.contains(ring));
         for ring in uncovered.take(SUPPORTS.saturating_sub(accused_on.len())) {
-            let live =
-                |member: &usize| state(snapshot.world, view, *member).is_some_and(State::is_live);
+            let live = |member: &usize| is_monitor(snapshot.world, view, *member);
             let Some(closest) = self.ring_order.before(ring, subject).find(live) else { continue };
             if self.is_ready(closest, snapshot) {
                 let detail = format!(

@@ -1,4 +1,4 @@
-//! A view's state (valid accusations, down members and running timers) is the least fixpoint of its
+//! A view's state (valid accusations, skippable members and running timers) is the least fixpoint of its
 //! records (R1, R2, R4). Recomputes the fixpoint for four members per second, round-robin.
 
 use super::{
@@ -40,7 +40,7 @@ impl Invariant for LeastFixpoint {
             let least = self.least_fixpoint(snapshot, &view, &suspicions);
             if down != least {
                 let detail = format!(
-                    "{observer} considers {down:?} down, but its records support {least:?}"
+                    "{observer} considers {down:?} skippable, but its records support {least:?}"
                 );
                 findings.violation(Some(observer), detail);
             }
@@ -49,14 +49,13 @@ impl Invariant for LeastFixpoint {
 }
 
 fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
-    let down = view.members().filter(is_down_by_accusation);
+    let down = view.members().filter(|member| is_timed_out(view, member));
     down.map(|member| snapshot.world.index(&member.id)).collect()
 }
 
-/// Returns `true` if `member` is down because of an accusation. A will (R25) needs no supporting
-/// accusation.
-fn is_down_by_accusation(member: &MemberView) -> bool {
-    member.state == State::Down && member.cause.is_none()
+/// Returns `true` if `member` is skippable because of an accusation, rather than its own note.
+fn is_timed_out(view: &View<'_>, member: &MemberView) -> bool {
+    view.is_skippable(&member.id) && member.state != State::Left && member.cause.is_none()
 }
 
 impl LeastFixpoint {
@@ -101,7 +100,7 @@ impl LeastFixpoint {
         }
         let oldest = suspicion.accusations.iter().filter_map(|stored| stored.since).min();
         let timer = oldest.map(|since| since + snapshot.params.rebuttal_timeout);
-        let timer_is_running = !suspicion.member.state.is_out();
+        let timer_is_running = !view.is_skippable(&suspicion.member.id);
         (timer_is_running && timer != suspicion.deadline)
             .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
@@ -118,8 +117,8 @@ impl LeastFixpoint {
         let mut least = BTreeSet::new();
         loop {
             let supports = |member: usize| match view.member(&snapshot.world.id(member)) {
-                Some(entry) if is_down_by_accusation(&entry) => least.contains(&member),
-                Some(entry) => entry.state.is_out(),
+                Some(entry) if is_timed_out(view, &entry) => least.contains(&member),
+                Some(entry) => view.is_skippable(&entry.id) || entry.state == State::Revoked,
                 None => true,
             };
             let is_supported = |suspicion: &&Suspicion| {
@@ -128,8 +127,7 @@ impl LeastFixpoint {
                     suspicion.quarantined_until.is_some_and(|until| until != Mono(0));
                 is_quarantined || valid.any(|stored| self.between(snapshot, stored).all(supports))
             };
-            let down =
-                suspicions.iter().filter(|suspicion| is_down_by_accusation(&suspicion.member));
+            let down = suspicions.iter().filter(|suspicion| is_timed_out(view, &suspicion.member));
             let next: BTreeSet<_> = down
                 .filter(is_supported)
                 .map(|suspicion| snapshot.world.index(&suspicion.member.id))

@@ -7,7 +7,7 @@ use super::{
     overdue::Overdue,
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{Mono, certificate::Certificate, view::State};
+use ifrit_core::certificate::Certificate;
 
 #[derive(Debug, Default)]
 pub(super) struct NeverOut {
@@ -22,10 +22,7 @@ impl Invariant for NeverOut {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let now = snapshot.now();
         let mut expected = vec![0u64; snapshot.world.len().div_ceil(64)];
-        // A degraded member's timer starts when it recovers.
-        let is_eligible = |subject: &usize| {
-            snapshot.truth.is_healthy(*subject, now) && !is_degraded(snapshot, *subject)
-        };
+        let is_eligible = |subject: &usize| snapshot.truth.is_healthy(*subject, now);
         for subject in (0..snapshot.world.len()).filter(is_eligible) {
             expected[subject / 64] |= 1 << (subject % 64);
         }
@@ -52,14 +49,6 @@ impl Invariant for NeverOut {
             }
         }
     }
-}
-
-/// Returns `true` if `member` reports itself as degraded during its probation after a disturbance
-/// (R8).
-fn is_degraded(snapshot: &Snapshot<'_>, member: usize) -> bool {
-    let own = || snapshot.world.sees(member, member).map(|view| view.state);
-    let fact = &snapshot.truth.facts[member];
-    fact.disturbed_until.max(fact.partitioned_until) != Mono(0) && own() == Some(State::Degraded)
 }
 
 /// Returns `true` if the certificate of `member` may have expired, allowing for the maximum clock

@@ -44,7 +44,7 @@ impl Invariant for NoteRate {
             let allowed = uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos()
                 + u128::from(NOTE_BUCKET)
                 + 1;
-            let notes = counters.signed - counters.accusations;
+            let notes = counters.signed - counters.accusations - counters.answer_batches;
             if u128::from(notes) > allowed {
                 let detail = format!(
                     "{member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}"

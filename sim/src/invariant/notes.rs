@@ -49,7 +49,6 @@ impl Invariant for NoteRule {
         | Notification::Rebutted { member, .. }
         | Notification::Updated { member, .. }
         | Notification::Died { member, .. }
-        | Notification::Degraded { member }
         | Notification::Left { member }) = &observation.notice
         else {
             return;

@@ -77,12 +77,17 @@ pub(super) fn state(world: &World, view: &View<'_>, member: usize) -> Option<Sta
     view.state_of(&world.id(member))
 }
 
-/// Returns `true` if no member in `between` is live in `view`, which makes the accuser the closest
+/// Returns `true` if the member is known in `view` and accusations may not skip it (R1).
+pub(super) fn is_monitor(world: &World, view: &View<'_>, member: usize) -> bool {
+    view.note(&world.id(member)).is_some() && !view.is_skippable(&world.id(member))
+}
+
+/// Returns `true` if every member in `between` is skippable in `view`, which makes the accuser the closest
 /// predecessor (R1).
 pub(super) fn is_clear(
     world: &World,
     view: &View<'_>,
     mut between: impl Iterator<Item = usize>,
 ) -> bool {
-    between.all(|member| state(world, view, member).is_none_or(State::is_out))
+    between.all(|member| !is_monitor(world, view, member))
 }

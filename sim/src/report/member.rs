@@ -108,9 +108,9 @@ impl ReplayObserver for ReplayStats {
         bucket.known = known;
         bucket.links = links;
         match event {
-            Event::Datagram { bytes, .. } | Event::Frame { bytes, .. } => {
-                bucket.received += bytes.len() as u64
-            }
+            Event::Datagram { bytes, .. }
+            | Event::Packet { bytes, .. }
+            | Event::Frame { bytes, .. } => bucket.received += bytes.len() as u64,
             Event::LinkUp { .. } => self.count("links established"),
             Event::LinkDown { .. } => self.count("links lost or dials failed"),
             _ => {}
@@ -119,7 +119,9 @@ impl ReplayObserver for ReplayStats {
 
     fn action(&mut self, now: Now, action: &Action<'_>) {
         match action {
-            Action::Datagram { bytes, .. } | Action::Frame { bytes, .. } => {
+            Action::Datagram { bytes, .. }
+            | Action::Packet { bytes, .. }
+            | Action::Frame { bytes, .. } => {
                 self.bucket(now).sent += bytes.len() as u64;
             }
             Action::Dial { .. } | Action::DialSeed { .. } => self.count("dials"),

@@ -14,7 +14,7 @@ const RADIUS: f64 = 208.0;
 const CHORDS: usize = 400;
 /// Maximum ring size at which every member is labelled with its index.
 const SMALL: usize = 40;
-/// Maximum number of labels on larger rings, where only Byzantine, degraded and non-running members
+/// Maximum number of labels on larger rings, where only Byzantine and non-running members
 /// are labelled. More would overlap.
 const NUMBERS: usize = 60;
 /// Length of arc occupied by a label.
@@ -27,20 +27,18 @@ fn class(summary: &MemberSummary) -> &'static str {
         MemberSummary { fate: FinalState::Crashed, .. } => "crashed",
         MemberSummary { fate: FinalState::Left, .. } => "left",
         MemberSummary { fate: FinalState::Absent, .. } => "absent",
-        MemberSummary { degraded: true, .. } => "degraded",
         MemberSummary { disturbed: true, .. } => "disturbed",
         _ => "correct",
     }
 }
 
 /// CSS classes and their legend labels.
-const CLASSES: [(&str, &str); 7] = [
+const CLASSES: [(&str, &str); 6] = [
     ("correct", "correct"),
     ("liar", "Byzantine"),
     ("crashed", "crashed"),
     ("left", "left"),
     ("absent", "never started"),
-    ("degraded", "degraded"),
     ("disturbed", "temporarily disturbed"),
 ];
 
@@ -157,7 +155,6 @@ fn mark(class: &str, x: f64, y: f64, r: f64) -> Markup {
             "liar" => rect.dot.liar x=(x - r) y=(y - r) width=(2.0 * r) height=(2.0 * r) {},
             "crashed" => path.dot.crashed d=(format!("M{} {}l{} {}m0 {}l{} {}", x - r, y - r, 2.0 * r, 2.0 * r, -2.0 * r, -2.0 * r, 2.0 * r)) {},
             "left" => path.dot.left d=(format!("M{} {}h{}", x - r, y, 2.0 * r)) {},
-            "degraded" => path.dot.degraded d=(format!("M{} {}l{} {}h{}z", x, y - r, r, 2.0 * r, -2.0 * r)) {},
             "absent" => circle.dot.absent cx=(x) cy=(y) r=(r) {},
             "disturbed" => circle.dot.disturbed cx=(x) cy=(y) r=(r * 0.8) {},
             _ => circle.dot.correct cx=(x) cy=(y) r=(r) {},

@@ -158,7 +158,7 @@ fn side(playout: &Playout<'_>, step: Step, near: bool, far: bool) -> String {
 }
 
 fn note(playout: &Playout<'_>, step: Step) -> String {
-    let word = |word: u8| ["", "it is live", "it is degraded", "it is leaving"][usize::from(word)];
+    let word = |word: u8| ["", "it is live", "it is leaving", "it is leaving"][usize::from(word)];
     let (near, far) = (step[plan::NEAR], step[plan::FAR]);
     let one = |word_of: u8, to_near, to_far| {
         format!("announces to {} that {}", side(playout, step, to_near, to_far), word(word_of))

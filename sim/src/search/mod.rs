@@ -8,7 +8,7 @@
 //! ```
 //!
 //! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step,
-//!   a Byzantine member signs a note (live, degraded or leaving, with any epoch, date and mask),
+//!   a Byzantine member signs a note (live or leaving, with any epoch, date and mask),
 //!   accuses a member, replays an old record, or goes silent. It can send one message to the
 //!   victim's side and a different message to all other members, once or repeatedly. Other steps
 //!   crash, isolate or add members.

@@ -299,8 +299,7 @@ impl<'a> Playout<'a> {
         *last = epoch.max(*last);
         let note = self.world.note(liar, 0, |fields| {
             fields.epoch = epoch;
-            fields.degraded = claim == 2;
-            fields.leaving = claim == 3;
+            fields.leaving = claim >= 2;
             let (rings, off) =
                 (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
             let off = match step[plan::MORE] {

@@ -270,8 +270,6 @@ pub struct MemberSummary {
     pub lies: Option<String>,
     /// The member's final state.
     pub fate: FinalState,
-    /// Whether any observer saw the member as degraded.
-    pub degraded: bool,
     /// Whether the member was disturbed or cut off.
     pub disturbed: bool,
     /// Seconds for which the member's view was wrong.

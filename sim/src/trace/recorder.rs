@@ -58,7 +58,6 @@ pub struct TraceRecorder {
 
 #[derive(Clone, Debug, Default)]
 struct MemberCounts {
-    degraded: bool,
     disturbed: bool,
     wrong_s: u32,
     wronged_s: u32,
@@ -286,9 +285,6 @@ impl Listener for TraceRecorder {
             | Notification::Up { member, epoch } => {
                 self.accusations.rebutted(snapshot.world.index(member), *epoch);
             }
-            Notification::Degraded { member } => {
-                self.counts[snapshot.world.index(member)].degraded = true
-            }
             _ => {}
         }
     }
@@ -372,7 +368,6 @@ fn summaries(
         member,
         lies: strategies.get(&member).cloned(),
         fate: final_state(snapshot.truth, member),
-        degraded: count.degraded,
         disturbed: count.disturbed,
         wrong_s: count.wrong_s,
         wronged_s: count.wronged_s,
@@ -386,10 +381,8 @@ fn summaries(
             summaries.len()
         ));
         let ordinary = |summary: &MemberSummary| {
-            let is_special = summary.lies.is_some()
-                || summary.fate != FinalState::Runs
-                || summary.degraded
-                || summary.disturbed;
+            let is_special =
+                summary.lies.is_some() || summary.fate != FinalState::Runs || summary.disturbed;
             (!is_special, std::cmp::Reverse(summary.wronged_s.max(summary.wrong_s)), summary.member)
         };
         summaries.sort_by_key(ordinary);

@@ -75,6 +75,7 @@ impl World {
         ProcessInit {
             index: node,
             config: Config {
+                has_packets: self.setup.has_packets,
                 root: self.pki.root().clone(),
                 addrs: vec![*addr],
                 tags: Vec::new(),

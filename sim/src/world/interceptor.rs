@@ -2,7 +2,7 @@
 //! interceptor has only that member's key.
 
 use ifrit_core::{Lane, MemberId, Mono, Now, Protocol, crypto::Signer, params::NetworkParams};
-use std::{fmt, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 /// A message as seen by the core.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +33,21 @@ pub trait Interceptor: fmt::Debug + Send {
         _from: MemberId,
         _message: Message<'_>,
     ) -> bool {
+        true
+    }
+
+    /// Called when the member sends a probe or an answer without a link. Return `false` to drop it.
+    fn on_send_packet(
+        &mut self,
+        _ctx: &mut AdversaryCtx<'_>,
+        _to: SocketAddr,
+        _bytes: &[u8],
+    ) -> bool {
+        true
+    }
+
+    /// Called when a packet arrives without a link. Return `false` to hide it from the member.
+    fn on_packet(&mut self, _ctx: &mut AdversaryCtx<'_>, _from: SocketAddr, _bytes: &[u8]) -> bool {
         true
     }
 
@@ -89,6 +104,7 @@ pub struct AdversaryCtx<'a> {
 pub(crate) enum AdversaryAction {
     Datagram(MemberId, Vec<u8>),
     Frame(MemberId, Lane, Vec<u8>),
+    Packet(SocketAddr, Vec<u8>),
     Effect(Effect),
 }
 
@@ -111,6 +127,11 @@ impl AdversaryCtx<'_> {
     /// Sends a frame over an existing link.
     pub fn send_frame(&mut self, to: MemberId, lane: Lane, bytes: Vec<u8>) {
         self.actions.push(AdversaryAction::Frame(to, lane, bytes));
+    }
+
+    /// Sends a packet that needs no link.
+    pub fn send_packet(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        self.actions.push(AdversaryAction::Packet(to, bytes));
     }
 
     /// Dials a member. Has no effect if a link already exists or the member does not respond.

@@ -105,6 +105,8 @@ pub struct Setup {
     /// Whether identical records and hash trees are shared between members. Only affects memory use
     /// and speed.
     pub is_sharing: bool,
+    /// Whether bare cores can send packets without a link (R27).
+    pub has_packets: bool,
 }
 
 impl Setup {
@@ -124,6 +126,7 @@ impl Setup {
             spawn: state_machine::spawn_member,
             stack: Stack::Core,
             is_sharing: true,
+            has_packets: true,
         }
     }
 
@@ -186,6 +189,8 @@ pub struct World {
     quic_origin: Instant,
     /// Number of dials per (dialer, peer) pair, excluding seed dials.
     dials: BTreeMap<(usize, usize), u64>,
+    /// Bytes of probes and answers sent to each address.
+    packet_bytes: HashMap<SocketAddr, u64>,
     observations: Vec<Observation>,
     /// Recorded messages. `None` until [`World::record_messages`] is called.
     messages: Option<Vec<SentMessage>>,
@@ -230,6 +235,7 @@ impl World {
             empty_view,
             quic_origin: quic::origin(),
             dials: BTreeMap::new(),
+            packet_bytes: HashMap::new(),
             observations: Vec::new(),
             messages: None,
             crashed_adversaries: Vec::new(),
@@ -276,6 +282,7 @@ impl World {
             timer: WakeTimer::default(),
             idle_wakeups: IdleWakeups::default(),
             uptime: Uptime::default(),
+            packets_sent: 0,
         });
     }
 

@@ -30,6 +30,8 @@ pub(super) struct Process {
     pub(super) timer: WakeTimer,
     pub(super) idle_wakeups: IdleWakeups,
     pub(super) uptime: Uptime,
+    /// Number of probes and answers sent by all incarnations.
+    pub(super) packets_sent: u64,
 }
 
 /// The program that a process runs.

@@ -60,6 +60,10 @@ impl World {
             EventKind::AdversaryWake => self.wake_adversary(node),
             EventKind::Effect(effect) => self.apply_effect(node, effect),
             EventKind::Link(event) => self.handle_link_event(node, event),
+            EventKind::Udp { from, bytes, .. } if self.setup.stack == Stack::Core => {
+                // A rejected packet is dropped.
+                self.try_deliver_event(node, Event::Packet { from, bytes: &bytes }).ok();
+            }
             EventKind::Udp { from, ecn, bytes } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
                 // Only commands can be rejected.
@@ -405,6 +409,23 @@ impl World {
         self.net.send_udp(&mut self.schedule, node, packet, count);
     }
 
+    /// Sends a packet that needs no link (R27) on behalf of `node`.
+    pub fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: &[u8]) {
+        self.digest.add(&[self.now().0, 11, node as u64], bytes);
+        let count = self.processes[node].packets_sent;
+        self.processes[node].packets_sent += 1;
+        *self.packet_bytes.entry(to).or_default() += bytes.len() as u64;
+        let to = self.by_addr.get(&to).copied();
+        let packet = UdpPacket { from: self.processes[node].addr, to, ecn: None, bytes };
+        // The high bit separates these packets' random decisions from those of the links.
+        self.net.send_udp(&mut self.schedule, node, packet, count | 1 << 62);
+    }
+
+    /// Returns the number of bytes of probes and answers sent to `addr`, which need not be a member's.
+    pub fn packet_bytes_to(&self, addr: SocketAddr) -> u64 {
+        self.packet_bytes.get(&addr).copied().unwrap_or(0)
+    }
+
     /// Passes a packet to the on-path attacker. Returns `true` if the packet is forwarded.
     fn tamper(&mut self, from: usize, to: usize, bytes: &[u8], count: u64) -> bool {
         let bits = CounterRng::new(self.setup.seed).bits(Decision::Liar, from, to, count);
@@ -449,6 +470,13 @@ impl World {
                     let peer = self.find(&to).unwrap_or(node);
                     self.record_message(node, peer, false, bytes);
                     self.send_datagram(node, peer, Some(token), bytes);
+                }
+            }
+            Action::Packet { to, bytes } => {
+                if self
+                    .with_adversary(node, |adversary, ctx| adversary.on_send_packet(ctx, to, bytes))
+                {
+                    self.send_packet(node, to, bytes);
                 }
             }
             Action::Frame { to, lane, bytes } => {
@@ -526,16 +554,15 @@ impl World {
 
     /// Sends a will to `to` from a process without a key (R25). A rejected will is dropped.
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
+        let from = self.processes[to].addr;
         match self.setup.stack {
-            Stack::Core => self.try_deliver_event(to, Event::Will { bytes: will }).ok(),
-            Stack::Node => {
-                let from = self.processes[to].addr;
-                self.deliver_quic_input(
+            Stack::Core => self.try_deliver_event(to, Event::Packet { from, bytes: will }).ok(),
+            Stack::Node => self
+                .deliver_quic_input(
                     to,
                     Input::Datagram { from, local: None, ecn: None, bytes: will },
                 )
-                .ok()
-            }
+                .ok(),
         };
     }
 
@@ -578,6 +605,10 @@ impl World {
         let (from, message) = match *event {
             Event::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
             Event::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
+            Event::Packet { from, bytes } => {
+                return self
+                    .with_adversary(node, |adversary, ctx| adversary.on_packet(ctx, from, bytes));
+            }
             _ => return true,
         };
         let passes =
@@ -641,9 +672,9 @@ impl World {
         if let Some(adversary) = &mut self.processes[node].adversary {
             match action {
                 AdversaryAction::Effect(_) => adversary.stats.effects += 1,
-                AdversaryAction::Datagram(..) | AdversaryAction::Frame(..) => {
-                    adversary.stats.sent += 1
-                }
+                AdversaryAction::Datagram(..)
+                | AdversaryAction::Frame(..)
+                | AdversaryAction::Packet(..) => adversary.stats.sent += 1,
             }
         }
         match action {
@@ -651,6 +682,7 @@ impl World {
                 let peer = self.find(&to).unwrap_or(node);
                 self.send_datagram(node, peer, None, &bytes);
             }
+            AdversaryAction::Packet(to, bytes) => self.send_packet(node, to, &bytes),
             AdversaryAction::Frame(to, lane, bytes) => {
                 let peer = self.find(&to).unwrap_or(node);
                 if self.setup.stack == Stack::Node || self.net.has_capacity(node, peer, lane) {

@@ -478,7 +478,6 @@ fn expired_lease() -> Result<(), String> {
         id: world.id(GONE),
         epoch: world.wall().0 - ago,
         leaving: false,
-        degraded: false,
         rebuttal: false,
         mask: Mask::all(7),
         addrs: Vec::new(),

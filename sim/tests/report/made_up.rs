@@ -141,7 +141,6 @@ fn summary(member: usize) -> MemberSummary {
         member,
         lies: (member == 3).then(|| "false-accuser".into()),
         fate: if member == 5 { FinalState::Crashed } else { FinalState::Runs },
-        degraded: member == 9,
         disturbed: member == 8,
         wrong_s: if member == 1 { 9 } else { 5 },
         wronged_s: 0,

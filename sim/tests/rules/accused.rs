@@ -74,51 +74,6 @@ fn r3_accusation_reaches_accused_via_third_party() {
     }
 }
 
-/// Never pushes accusations to the given member, as is likely in a large network.
-#[derive(Debug)]
-struct NoPushTo(MemberId);
-
-impl Interceptor for NoPushTo {
-    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let Message::Frame(Lane::Urgent, frame) = message else { return true };
-        let accuses = |bundle: &Bundle| bundle.id == to && !bundle.accusations.is_empty();
-        to != self.0 || !read_records(frame).is_some_and(|bundles| bundles.iter().any(accuses))
-    }
-}
-
-#[test]
-fn r7_accused_is_notified_in_time_without_push() {
-    let victim = 3;
-    for seed in 1..=8 {
-        let mut world = converged(12, 7, seed);
-        let accused = world.id(victim);
-        let others = (0..12).filter(|node| *node != victim);
-        for node in others {
-            world.corrupt(node, Box::new(NoPushTo(accused)));
-        }
-        let (attacker, since, timeout) =
-            (world.along(0, victim, -1), world.now(), world.params().rebuttal_timeout);
-        let accusation = world.accuse(attacker, victim, 0);
-        let bundle = Bundle::of(world.id(victim)).accusation(&accusation);
-        for to in world.linked(attacker).into_iter().filter(|to| *to != victim) {
-            world.send_records(attacker, to, std::slice::from_ref(&bundle));
-        }
-        world.run_for(timeout);
-        let of_me = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
-        let notified = world
-            .observations_since(since)
-            .iter()
-            .find(|seen| seen.observer == victim && of_me(&seen.notice));
-        let notified = notified.map(|seen| seen.at.since(since));
-        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The
-        // victim's own syncs could take longer than the timeout.
-        assert!(
-            notified.is_some_and(|notified| notified <= timeout * 5 / 16),
-            "seed {seed}: notified after {notified:?}, timeout is {timeout:?}"
-        );
-    }
-}
-
 #[test]
 fn r3_valid_accusation_just_after_rebuttal_disables_ring() {
     let mut world = converged(20, 7, 1);

@@ -362,59 +362,6 @@ fn r11_silent_member_does_not_slow_neighbours() {
     assert!(took <= delta.max(without), "took {took:?}, but {without:?} without the silent member");
 }
 
-#[test]
-fn r13_every_neighbour_is_queried_before_accused_goes_down() {
-    let mut world = converged(30, 9, 3);
-    let crashed = world.id(4);
-    world.record_messages();
-    let start = world.now();
-    world.crash(4);
-    world.run_for(s(8));
-    for observer in world.correct().into_iter().filter(|node| *node != 4) {
-        let notified_at = |is: fn(&Notification) -> Option<&Accusation>| {
-            let of = |seen: &&Observation| {
-                seen.observer == observer
-                    && is(&seen.notice).is_some_and(|of| of.accused == crashed)
-            };
-            world.observations_since(start).iter().find(of).map(|seen| seen.at).unwrap()
-        };
-        let accused = notified_at(|notice| {
-            if let Notification::Accused { accusation } = notice { Some(accusation) } else { None }
-        });
-        let down = notified_at(|notice| {
-            if let Notification::Down { accusation } = notice { Some(accusation) } else { None }
-        });
-        let mut requests: BTreeMap<usize, usize> = BTreeMap::new();
-        let is_request = |message: &&SentMessage| {
-            message.from == observer
-                && message.frame
-                && message.bytes[0] == FRAME_WANT
-                && message.at < down
-        };
-        // Count only requests sent to several members at once. An announced record is requested
-        // from a single member.
-        for message in world.messages_since(accused).iter().filter(is_request) {
-            let is_concurrent = |other: &&SentMessage| {
-                is_request(other) && other.at == message.at && other.to != message.to
-            };
-            if world
-                .messages_since(message.at)
-                .iter()
-                .take_while(|other| other.at == message.at)
-                .any(|other| is_concurrent(&other))
-            {
-                *requests.entry(message.to).or_default() += 1;
-            }
-        }
-        let neighbours: BTreeSet<usize> =
-            (0..9).flat_map(|ring| [1, -1].map(|way| world.along(ring, observer, way))).collect();
-        for peer in neighbours.into_iter().filter(|peer| *peer != 4) {
-            let times = requests.get(&peer).copied().unwrap_or(0);
-            assert!((1..=2).contains(&times), "{observer} queried {peer} {times} times");
-        }
-    }
-}
-
 /// A member's accusations are ignored while its lease or certificate is about to expire. That
 /// window must not cover most of the lifetime.
 #[test]

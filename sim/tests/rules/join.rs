@@ -3,15 +3,15 @@
 use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
-    internals::{FRAME_DOWN, FRAME_WALK_ASK, FRAME_WALK_TELL, Prefix, WalkRequest},
+    internals::{FRAME_WALK_ASK, FRAME_WALK_TELL, Prefix, WalkRequest},
     view::State,
 };
 use ifrit_sim::{
     Setup, World,
-    wire::{Bundle, announce, down, read_records, redirect, want},
+    wire::{Bundle, announce, read_records, redirect, want},
     world::{AdversaryCtx, Interceptor, Message},
 };
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 #[test]
 fn r16_hundred_members_join_through_one_seed() {
@@ -548,124 +548,6 @@ fn same_seed_gives_identical_run() {
     assert_ne!(run(5), run(6));
 }
 
-/// A contact that falsely reports either all members or no members as down.
-#[derive(Debug)]
-struct FalseReporter(Vec<u8>);
-
-impl Interceptor for FalseReporter {
-    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let Message::Frame(lane, [FRAME_DOWN, ..]) = message else { return true };
-        ctx.send_frame(to, lane, self.0.clone());
-        false
-    }
-}
-
-#[test]
-fn r16_false_reports_neither_revive_nor_hide_members() {
-    let (live, all) = (30, 120);
-    for (attackers, names_all) in [(0, false), (2, false), (1, true)] {
-        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-        for node in live..all {
-            world.crash(node);
-        }
-        world.converge_within(s(120));
-        world.run_for(s(30));
-        let count = if names_all { all } else { 0 };
-        let named = (0..count).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch));
-        let report = down(&named.collect::<Vec<_>>());
-        for node in 0..attackers {
-            world.corrupt(node, Box::new(FalseReporter(report.clone())));
-        }
-        world.set_seeds(all, vec![0, 1, 2]);
-        let since = world.now();
-        world.start(all);
-        world.run_for(s(5));
-        let reported_up = |world: &World| {
-            let own = world.observations_since(since).iter().filter(|seen| seen.observer == all);
-            let up = own.filter(|seen| matches!(seen.notice, Notification::Up { .. }));
-            up.filter_map(|seen| world.find(&seen.notice.subject()?)).collect::<BTreeSet<_>>()
-        };
-        assert_eq!(reported_up(&world), (0..live).collect(), "{attackers} attackers");
-        if attackers == 0 {
-            assert!((live..all).all(|dead| world.sees(all, dead).unwrap().state == State::Down));
-        }
-        world.converge_within(s(120));
-        assert_eq!(reported_up(&world), (0..live).collect(), "{attackers} attackers");
-    }
-}
-
-/// A contact whose report of Down members never arrives, as if it were still joining or had
-/// exhausted its quota.
-#[derive(Debug)]
-struct NoReport;
-
-impl Interceptor for NoReport {
-    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        !matches!(message, Message::Frame(_, [FRAME_DOWN, ..]))
-    }
-}
-
-#[test]
-fn r16_false_reports_are_harmless_if_correct_contact_is_silent() {
-    let all = 120;
-    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    let named: Vec<_> =
-        (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
-    for node in 0..2 {
-        world.corrupt(node, Box::new(FalseReporter(down(&named))));
-    }
-    world.corrupt(2, Box::new(NoReport));
-    world.set_seeds(all, vec![0, 1, 2]);
-    world.start(all);
-    for _ in 0..100 {
-        world.run_for(s(1) / 20);
-        let is_down =
-            |node: &usize| world.sees(all, *node).is_some_and(|seen| seen.state == State::Down);
-        assert_eq!((0..all).find(is_down), None);
-    }
-    world.converge_within(s(60));
-}
-
-/// A correct contact that is too busy to sync, which makes the newcomer close the link.
-#[derive(Debug)]
-struct NoSync;
-
-impl Interceptor for NoSync {
-    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        !matches!(message, Message::Frame(_, [FRAME_WALK_TELL, ..]))
-    }
-}
-
-#[test]
-fn r16_false_reports_are_harmless_if_correct_contact_is_slow() {
-    let removed = [(2, false), (8, true)].map(|(attackers, is_slow)| {
-        let all = 120;
-        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-        let named: Vec<_> =
-            (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
-        for node in 0..attackers {
-            world.corrupt(node, Box::new(FalseReporter(down(&named))));
-        }
-        if is_slow {
-            world.pause(attackers, s(1));
-        } else {
-            world.corrupt(attackers, Box::new(NoSync));
-        }
-        world.set_seeds(all, (0..=attackers).collect());
-        world.start(all);
-        let is_down = |world: &World, node| {
-            world.sees(all, node).is_some_and(|seen| seen.state == State::Down)
-        };
-        let removed = (0..200).any(|_| {
-            world.run_for(s(1) / 20);
-            (0..all).any(|node| is_down(&world, node))
-        });
-        assert!(world.member(all).view().joined());
-        removed
-    });
-    assert_eq!(removed, [false; 2]);
-}
-
 /// Announces unknown members in bursts. Each pause is just long enough to end a burst.
 #[derive(Debug)]
 struct Bursts {
@@ -703,31 +585,4 @@ fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
         world.run_for(delta * 5);
         assert!(world.member(all).view().joined(), "seed {seed}");
     }
-}
-
-/// A contact that withholds its report of Down members until the given time, as if it were still
-/// joining.
-#[derive(Debug)]
-struct LateReport(Mono);
-
-impl Interceptor for LateReport {
-    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        ctx.now.mono >= self.0 || NoReport.on_send(ctx, to, message)
-    }
-}
-
-#[test]
-fn r16_missing_down_report_is_requested_again() {
-    let (live, all) = (10, 120);
-    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    for node in live..all {
-        world.crash(node);
-    }
-    world.converge_within(s(120));
-    world.run_for(s(30));
-    world.corrupt(2, Box::new(LateReport(world.now() + s(1) / 2)));
-    world.set_seeds(all, vec![0, 1, 2]);
-    world.start(all);
-    world.run_for(s(2));
-    assert!((live..all).all(|dead| world.sees(all, dead).unwrap().state == State::Down));
 }

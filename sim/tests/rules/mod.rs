@@ -4,7 +4,8 @@
 
 mod accused;
 mod crash;
-mod degraded;
+mod first_hand;
+mod flapping;
 mod join;
 mod liars;
 mod messages;

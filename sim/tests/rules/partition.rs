@@ -158,7 +158,8 @@ fn r3_accusations_are_sent_to_accused_once_per_link() {
     world.corrupt(5, Box::new(DropRecords));
     partition_and_heal(&mut world, &[vec![5], (0..12).filter(|node| *node != 5).collect()], s(40));
     world.run_for(s(20));
-    assert_eq!(world.live_view(5).len(), 1, "{}", world.explain());
+    let view = world.member(5).view();
+    assert_eq!((0..12).filter(|node| view.is_skippable(&world.id(*node))).count(), 11);
     let before = world.sent(5);
     world.run_for(s(60));
     let rate = (world.sent(5) - before) / 60;

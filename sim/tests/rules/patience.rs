@@ -54,8 +54,9 @@ fn r4_crash_is_detected_soon_after_patience() {
     for (patience, later) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
+        let volley = world.params().volley_duration(); // R28
         assert_eq!(
-            crash_and_count_reports(&mut world, 7, MS * (patience + later)),
+            crash_and_count_reports(&mut world, 7, MS * (patience + later) + volley),
             59,
             "{patience} ms"
         );

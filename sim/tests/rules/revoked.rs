@@ -120,6 +120,7 @@ pub(crate) fn start_again(
 ) -> Result<Protocol, ConfigError> {
     let network = world.pki();
     let config = ifrit_core::Config {
+        has_packets: true,
         root: network.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

@@ -22,9 +22,9 @@ impl Interceptor for Puppet {
 }
 
 /// Sends the puppet's next note to all of its peers.
-fn send_puppet_note(world: &mut World, puppet: usize, above: u64, degraded: bool) {
+fn send_puppet_note(world: &mut World, puppet: usize, above: u64, leaving: bool) {
     let note = world.note(puppet, above, |note| {
-        note.degraded = degraded;
+        note.leaving = leaving;
         note.rebuttal = true;
     });
     world.send_records_to_all(puppet, &[Bundle::of(world.id(puppet)).note(&note)]);
@@ -33,7 +33,7 @@ fn send_puppet_note(world: &mut World, puppet: usize, above: u64, degraded: bool
 /// Returns the number of notes that a member has signed.
 fn notes(world: &World, member: usize) -> u64 {
     let counters = world.member(member).counters();
-    counters.signed - counters.accusations
+    counters.signed - counters.accusations - counters.answer_batches
 }
 
 #[test]

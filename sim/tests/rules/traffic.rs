@@ -44,7 +44,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
     let mut costs = Vec::new();
     for above in 1..40 {
         let note = world.note(0, above, |note| {
-            note.degraded = true;
+            note.leaving = true;
             note.tags = (0..=255).collect();
         });
         let before = sent(&world);

@@ -195,7 +195,7 @@ fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
         chain.send_link(&mut world, 2, &rest);
         world.run_for(delta / 2);
     }
-    let second = world.sees(rest[1], second).map(|member| member.state);
-    assert_eq!(second, Some(State::Down), "victim's predecessor should be down");
+    let is_skippable = world.member(rest[1]).view().is_skippable(&world.id(second));
+    assert!(is_skippable, "victim's predecessor should be skippable");
     assert_eq!(world.removals(since), []);
 }

@@ -12,8 +12,9 @@ fn bit_flipper() {
     let is_blamed = |world: &World| {
         count_notifications(world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 0
     };
-    assert!(world.run_until_condition(s(600), is_blamed).is_some());
+    // An idle member sends no frames, but it does forward accusations.
     assert_crash_detected(&mut world, 2);
+    assert!(world.run_until_condition(s(600), is_blamed).is_some());
 }
 
 /// Each file in `strategies/` must have a test named after its strategy.

@@ -44,7 +44,7 @@ fn twin_jammer() {
             > 14
     );
     assert!(
-        attackers.into_iter().any(|near| world.all_see(near, State::Degraded)),
+        attackers.into_iter().any(|near| world.all_see(near, State::Left)),
         "{}",
         world.explain()
     );

@@ -9,6 +9,7 @@ use ifrit_core::{
     Action, Command, Config, Event, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
     PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
+    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION},
     limits::{FRAME_MAX, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
     recorder::{Recorder, replay},
     records::{self, Accusation, Mask, Note},
@@ -17,10 +18,13 @@ use ifrit_sim::wire::{self, Bundle};
 use std::{
     collections::BTreeMap,
     mem,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
+/// The source of all packets.
+const SOURCE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 7000);
 /// Maximum number of actions per event; more is treated as an infinite loop.
 const ACTIONS_MAX: usize = 100_000;
 /// Maximum number of wake-ups at a single instant. Draining a full inbox takes 16.
@@ -79,6 +83,8 @@ struct Run {
     epochs: Vec<u64>,
     sent: Vec<(MemberId, Lane, Vec<u8>)>,
     tokens: Vec<u64>,
+    /// Probes and answers that the member has sent.
+    packets: Vec<Vec<u8>>,
     saved: Vec<u64>,
 }
 
@@ -91,6 +97,7 @@ fn start(
 ) -> (Protocol, Option<Recorder>) {
     let me = &WORLD.members[0];
     let config = Config {
+        has_packets: true,
         root: WORLD.ca.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),
@@ -127,6 +134,7 @@ impl Run {
             epochs: vec![START.0; WORLD.members.len()],
             sent: Vec::new(),
             tokens: Vec::new(),
+            packets: Vec::new(),
             saved: Vec::new(),
         };
         run.drain();
@@ -165,6 +173,7 @@ impl Run {
                     assert!(bytes.len() <= FRAME_MAX, "oversized frame: {} B", bytes.len());
                     self.sent.push((to, lane, bytes.to_vec()));
                 }
+                Action::Packet { bytes, .. } => self.packets.push(bytes.to_vec()),
                 Action::Datagram { token, .. } => self.tokens.push(token),
                 Action::Persist { seq, what } => {
                     if let Persist::EpochCeiling(ceiling) = what {
@@ -261,7 +270,6 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         id: owner.id,
         epoch: run.epochs[of],
         leaving: flags & 1 == 1,
-        degraded: flags & 2 == 2,
         rebuttal: flags & 4 == 4,
         mask,
         addrs,
@@ -321,8 +329,21 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let mut signer = FakeSigner(WORLD.members[of].public);
             let mut wills = note.wills(&mut signer).map(|(_, will)| will);
             if let Some(will) = wills.nth(number % 16) {
-                run.handle(Event::Will { bytes: will.bytes() });
+                run.handle(Event::Packet { from: SOURCE, bytes: will.bytes() });
             }
+        }
+        // Turns a recent probe or answer into an arbitrary packet that may have a valid nonce.
+        8 if op >= 64 => {
+            let mut packet = run.packets.pop().unwrap_or_else(|| {
+                [&[BODY_VERSION, BODY_PROBE], &WORLD.params().id.0[..8], &run.member.view().me().0]
+                    .concat()
+            });
+            packet[1] = [BODY_PROBE, BODY_ANSWER][choices.below(2)];
+            packet.truncate(34);
+            let (len, padding) = (choices.below(128), choices.below(256));
+            packet.extend(choices.bytes(len));
+            packet.resize(packet.len() + padding, 0);
+            run.handle(Event::Packet { from: SOURCE, bytes: &packet });
         }
         8 => {
             let (from, len) = (pick_member(choices).id, choices.below(64));

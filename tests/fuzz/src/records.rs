@@ -43,7 +43,6 @@ fn check_note(bytes: &[u8]) {
         id: note.id(),
         epoch: note.epoch(),
         leaving: note.leaving(),
-        degraded: note.degraded(),
         rebuttal: note.is_rebuttal(),
         mask: note.mask(),
         addrs: note.addrs(),
@@ -109,6 +108,7 @@ fn check_saved_view(bytes: &[u8]) {
     let start = |records: &[u8]| {
         let me = &WORLD.members[0];
         let config = Config {
+            has_packets: true,
             root: WORLD.ca.root().clone(),
             addrs: Vec::new(),
             tags: Vec::new(),
@@ -129,7 +129,7 @@ fn check_saved_view(bytes: &[u8]) {
     // Only live and remembered members are saved.
     let known = |member: &Protocol| -> Vec<_> {
         let view = member.view();
-        view.members().filter(|member| !member.state.is_out()).map(|member| member.id).collect()
+        view.members().filter(|member| !member.state.is_gone()).map(|member| member.id).collect()
     };
     let mut saved = Vec::new();
     member.view().snapshot(&mut saved);

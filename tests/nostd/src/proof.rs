@@ -51,7 +51,6 @@ fn notes(signer: &mut P256Signer) -> Proof {
         id: MemberId([1; 32]),
         epoch: 9,
         leaving: false,
-        degraded: false,
         rebuttal: true,
         mask: Mask::all(network.rings),
         addrs: vec![addr],

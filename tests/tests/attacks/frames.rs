@@ -3,9 +3,7 @@
 use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
     Lane,
-    internals::{
-        FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest,
-    },
+    internals::{FRAME_CLOCK_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest},
     limits::{ANNOUNCE_MAX, WALK_MAX, WANT_MAX},
 };
 use ifrit_sim::wire::{self, Bundle};
@@ -92,12 +90,6 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("walk request, root", Lane::Sync, vec![walk_request(0)]),
         kind("walk request, 16 nodes", Lane::Sync, vec![walk_request(1)]),
         kind("walk request, 32 nodes", Lane::Sync, vec![walk_request(2)]),
-        kind("down report request", Lane::Sync, vec![vec![FRAME_DOWN_ASK]]),
-        kind(
-            "down report",
-            Lane::Sync,
-            vec![wire::down(&ids.iter().map(|id| (*id, FIRST_EPOCH)).collect::<Vec<_>>())],
-        ),
         kind("old notes", Lane::Urgent, vec![wire::records(&old.collect::<Vec<_>>())]),
         kind(
             "invalid accusations",

@@ -18,7 +18,8 @@ use std::{
 
 /// 2026-01-01, in milliseconds since the Unix epoch.
 const START: Wall = Wall(1_767_225_600_000);
-/// Epoch of a member's first note. Epochs are timestamps.
+/// Epoch of a member's first note. It is the victim's start time, so the member is listed without a
+/// test (R30).
 pub(crate) const FIRST_EPOCH: u64 = START.0;
 const END: Wall = Wall(START.0 + 365 * 24 * 3600 * 1000);
 
@@ -78,6 +79,7 @@ impl Victim {
             .expect("network parameters are valid");
         let me = peer(&ca, 0);
         let config = Config {
+            has_packets: true,
             root: ca.root().clone(),
             addrs: Vec::new(),
             tags: Vec::new(),
@@ -86,7 +88,7 @@ impl Victim {
             verifier: Arc::new(RingVerifier),
         };
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };
-        let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
+        let now = Now { mono: Mono(0), wall: START };
         let member =
             Protocol::new(config, identity, PersistedState::default(), RngSeed([5; 32]), now)
                 .expect("identity is valid");
@@ -116,7 +118,7 @@ impl Victim {
     }
 
     pub(crate) fn at(&self) -> Now {
-        Now { mono: self.now, wall: START + Duration::from_secs(60) + self.now.since(Mono(0)) }
+        Now { mono: self.now, wall: START + self.now.since(Mono(0)) }
     }
 
     pub(crate) fn handle(&mut self, event: Event<'_>) -> Result<(), Refused> {
@@ -137,6 +139,7 @@ impl Victim {
                 }
                 Action::Notify(notice) => self.notices.push(notice),
                 Action::Datagram { .. }
+                | Action::Packet { .. }
                 | Action::Disconnect { .. }
                 | Action::DialSeed { .. }
                 | Action::Persist { .. } => {}
@@ -249,7 +252,6 @@ fn note(ca: &Authority, of: &mut TestPeer, epoch: u64) -> Note {
         id: of.id,
         epoch,
         leaving: false,
-        degraded: false,
         rebuttal: false,
         mask: Mask::all(params.rings),
         addrs: vec!["10.0.0.1:7000".parse().expect("address is valid")],

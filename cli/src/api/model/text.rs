@@ -50,7 +50,6 @@ pub(crate) fn mark(state: &str) -> char {
     match state {
         "live" => '●',
         "accused" => '◐',
-        "degraded" => '◇',
         "left" => '○',
         _ => '✗',
     }
@@ -60,7 +59,7 @@ pub(crate) fn style_of(state: &str) -> Style {
     match state {
         "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
         "left" | "updated" | "timing-changed" | "values-changed" | "watching" => DIM,
-        "maintenance" | "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
+        "maintenance" | "accused" | "expired" | "slow" | "note-flood" | "lagged"
         | "seeds-unreachable" => WARN,
         _ => BAD,
     }

@@ -186,7 +186,7 @@ fn ring_diagrams(snapshot: &Snapshot) -> Markup {
             p.soft { "Each live member monitors the next live member, clockwise." }
             div.rings { @for ring in &snapshot.rings { figure { (ring.render(&me)) } } }
             p.legend {
-                @for state in ["live", "accused", "down", "degraded", "left"] {
+                @for state in ["live", "accused", "down", "left"] {
                     span.key { span class={ "sign " (state) } { (mark(state)) } (state) }
                 }
             }

@@ -129,7 +129,6 @@ fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
         @match spot.state {
             "live" => circle.dot.live cx=(x) cy=(y) r=(r) {},
             "accused" => circle.dot.accused cx=(x) cy=(y) r=(r) {},
-            "degraded" => path.dot.degraded d=(format!("M{x} {:.1}l{r:.1} {r:.1}l-{r:.1} {r:.1}l-{r:.1} -{r:.1}z", y - r)) {},
             "left" => circle.dot.left cx=(x) cy=(y) r=(r) {},
             _ => path.dot.down d=(format!("M{:.1} {:.1}l{d:.1} {d:.1}m0 -{d:.1}l-{d:.1} {d:.1}", x - r, y - r, d = 2.0 * r)) {},
         }
@@ -164,7 +163,7 @@ mod tests {
 
     #[test]
     fn only_live_members_monitor_and_are_monitored() {
-        let mut ring = ring(&["live", "down", "accused", "live", "degraded"]);
+        let mut ring = ring(&["live", "down", "accused", "live", "left"]);
         assert_eq!(ring.edges(), [(0, 2), (2, 3), (3, 0)]);
         ring.spots[2].enabled = false;
         assert_eq!(ring.edges(), [(2, 3), (3, 0)]);
@@ -186,7 +185,7 @@ mod tests {
 
     #[test]
     fn diagram_includes_every_member_and_arrow() {
-        let ring = ring(&["live", "down", "accused", "live", "degraded"]);
+        let ring = ring(&["live", "down", "accused", "live", "left"]);
         let text = ring.render("").into_string();
         assert_eq!(text.matches("class=\"watches\"").count(), ring.edges().len());
         assert!(

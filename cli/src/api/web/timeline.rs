@@ -23,7 +23,6 @@ fn kind(event: &EventRow) -> Option<&'static str> {
         "accused" | "accused-myself" => Some("accused"),
         "rebutted" | "cleared" | "up" => Some("good"),
         "down" | "revoked" | "expired" => Some("down"),
-        "degraded" => Some("degraded"),
         "left" => Some("left"),
         _ => None,
     }
@@ -71,7 +70,7 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
             }
         }
         p.legend {
-            @for (kind, label) in [("accused", "accused"), ("good", "rebutted, or up again"), ("down", "down"), ("degraded", "degraded"), ("left", "left")] {
+            @for (kind, label) in [("accused", "accused"), ("good", "rebutted, or up again"), ("down", "down"), ("left", "left")] {
                 span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { (mark(kind, 13.0, 7.0)) } (label) }
             }
         }
@@ -110,7 +109,6 @@ fn mark(kind: &str, x: f64, y: f64) -> Markup {
         @match kind {
             "accused" => path.mark.accused d=(format!("M{x} {:.1}l5 9h-10z", y - 5.0)) {},
             "good" => circle.mark.good cx=(x) cy=(y) r="4.5" {},
-            "degraded" => path.mark.degraded d=(format!("M{x} {:.1}l5 5l-5 5l-5 -5z", y - 5.0)) {},
             "left" => circle.mark.left cx=(x) cy=(y) r="4" {},
             _ => path.mark.down d=(format!("M{:.1} {:.1}l9 9m0 -9l-9 9", x - 4.5, y - 4.5)) {},
         }

@@ -67,8 +67,7 @@ fn header(state: &State) -> Vec<Line<'static>> {
     let joined = if state.metric("ifrit_joined") > 0.0 { "joined" } else { "not ready" };
     let uptime = Duration::from_secs_f64(state.metric("ifrit_uptime_seconds").max(0.0));
     let mut counts = vec![Span::raw(format!(" {} members:", state.members.len()))];
-    for name in ["live", "accused", "down", "degraded", "left", "expired", "revoked", "remembered"]
-    {
+    for name in ["live", "accused", "down", "left", "expired", "revoked", "remembered"] {
         let count = state.count(name);
         if count > 0 {
             counts.push(Span::styled(format!("  {} {count} {name}", mark(name)), colour(name)));
@@ -150,8 +149,9 @@ fn colour(kind: &str) -> Style {
         "left" | "updated" | "values-changed" | "watching" => {
             Style::new().add_modifier(Modifier::DIM)
         }
-        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
-        | "seeds-unreachable" => Style::new().fg(Color::Yellow),
+        "accused" | "expired" | "slow" | "note-flood" | "lagged" | "seeds-unreachable" => {
+            Style::new().fg(Color::Yellow)
+        }
         _ => Style::new().fg(Color::Red),
     }
 }

@@ -9,8 +9,8 @@ use std::{
 
 const EVENTS_MAX: usize = 200;
 /// State filters that the `s` key cycles through.
-const FILTERS: [Option<&str>; 6] =
-    [None, Some("live"), Some("accused"), Some("down"), Some("degraded"), Some("left")];
+const FILTERS: [Option<&str>; 5] =
+    [None, Some("live"), Some("accused"), Some("down"), Some("left")];
 
 /// Data received from the agent, plus the scroll position and filter.
 #[derive(Debug, Default)]

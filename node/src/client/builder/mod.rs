@@ -312,8 +312,7 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets how long a degraded member's pings must succeed before it is considered live again
-    /// (R8).
+    /// Sets how long a member that keeps going down must stay healthy before it is listed again (R31).
     pub fn recovery(mut self, recovery: RecoveryPolicy) -> Self {
         self.recovery = recovery;
         self

@@ -131,6 +131,7 @@ fn r14_open_network_rejects_revocations() {
     let (root, pem) = network();
     let [one, two] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
     let config = Config {
+        has_packets: true,
         root: one.root.clone(),
         addrs: Vec::new(),
         tags: Vec::new(),

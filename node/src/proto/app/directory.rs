@@ -24,7 +24,7 @@ pub(crate) trait Directory {
     fn ring_neighbours(&self, ring: u8) -> Vec<MemberId>;
     /// Returns the local member's current epoch.
     fn epoch(&self) -> u64;
-    /// Returns the first live or degraded successor on `ring`.
+    /// Returns the first successor on `ring` that is not skippable.
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 

@@ -36,7 +36,7 @@ use std::{
 use webpki::{EndEntityCert, KeyUsage};
 
 /// ALPN protocol identifier that both sides must support.
-const ALPN: &[u8] = b"ifrit/1";
+const ALPN: &[u8] = b"ifrit/2";
 /// Server name used when any member is acceptable. Member ids are longer, so they cannot collide
 /// with it.
 pub(super) const ANY_MEMBER: &str = "seed";

@@ -31,7 +31,7 @@ fn diverge(note: &mut NoteFields, round: u64, half: bool) {
     note.tags = vec![u8::from(half)];
     match round % 4 {
         1 => note.leaving = half,
-        2 => note.degraded = half,
+        2 => note.rebuttal = half,
         3 if note.mask.count() > 1 => {
             let ring = note.mask.rings().nth(usize::from(half));
             if let Some(ring) = ring {

@@ -1,5 +1,5 @@
 //! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's
-//! crash. The attacker declares itself degraded and keeps accusing the correct members, so that the
+//! crash. The attacker pretends to have left and keeps accusing the correct members, so that the
 //! victim must rebut accusations that skip them. It never validly accuses the victim, and it signs
 //! a note every second to reset the age of all accusations that skip the attacker itself (R4).
 //!
@@ -60,7 +60,7 @@ impl Interceptor for RingStripper {
         if self.round % ROUNDS_PER_NOTE == 1 {
             let note = ctx.note(|note| {
                 note.epoch += 100 * self.round;
-                note.degraded = true;
+                note.leaving = true;
             });
             let bundle = note.map(|note| Bundle::of(ctx.id).note(&note));
             ctx.send_records_to_all(bundle.as_slice(), &[]);

@@ -65,7 +65,6 @@ impl Sybil {
                 id,
                 epoch: ctx.now.wall.0,
                 leaving: false,
-                degraded: false,
                 rebuttal: true,
                 mask: Mask::all(ctx.params.rings),
                 addrs: Vec::new(),

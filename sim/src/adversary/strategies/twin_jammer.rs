@@ -1,5 +1,5 @@
 //! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three
-//! notes with the same epoch, of which the first (lowest hash) declares it degraded and the other
+//! notes with the same epoch, of which the first (lowest hash) declares it departed and the other
 //! two declare it live. It sends the second note to all members, and later the first to all but the
 //! victim. The colluder with the highest id keeps replaying the third note to the victim.
 //!
@@ -86,7 +86,7 @@ impl TwinJammer {
             let sign = |index: u8| {
                 ctx.note(|note| {
                     note.epoch += 100;
-                    note.degraded = index == 0;
+                    note.leaving = index == 0;
                     note.tags = vec![index, salt];
                 })
             };

@@ -1,8 +1,8 @@
 //! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears
-//! degraded to every member except the victim, and the farther attacker sends an accusation that
+//! departed to every member except the victim, and the farther attacker sends an accusation that
 //! skips the nearer attacker.
 //!
-//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1),
+//! *Goal*: make the accusation valid in every view in which the nearer attacker has left (R1),
 //! while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the
 //! two sides from converging: each accepts one note per member every Δ/2, the one with the highest
 //! epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 pub(super) const STRATEGY: Strategy = Strategy { name: "two-faced", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("leaves", "false", "whether to set the leaving flag instead of the degraded flag"),
+    ("leaves", "false", "no effect: the leaving flag is always used"),
     (
         "ahead",
         "\"0s\"",
@@ -37,7 +37,6 @@ const PARAMS: &[Param] = &[
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(TwoFaced {
-        leaves: input.flag(PARAMS, "leaves")?,
         ahead: input.duration(PARAMS, "ahead")?,
         victims: input.number(PARAMS, "victims")? as usize,
         camp: input.flag(PARAMS, "camp")?,
@@ -52,7 +51,6 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
 
 #[derive(Debug)]
 struct TwoFaced {
-    leaves: bool,
     ahead: Duration,
     victims: usize,
     camp: bool,
@@ -115,12 +113,11 @@ impl TwoFaced {
         let is_inactive = !live && (self.round > 2 || !self.ahead.is_zero());
         let ahead = if live { self.ahead } else { Duration::ZERO };
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
-        let (now, next, leaves) = (ctx.now.wall, &mut self.epoch, self.leaves);
+        let (now, next) = (ctx.now.wall, &mut self.epoch);
         let note = ctx.note(|note| {
             *next = note.epoch.max(*next + 1);
             note.epoch = *next;
-            note.degraded = is_inactive && !leaves;
-            note.leaving = is_inactive && leaves;
+            note.leaving = is_inactive;
             if !ahead.is_zero() {
                 note.epoch = (now + max_clock_skew + ahead).0;
             }

@@ -282,7 +282,6 @@ impl<'a> Runner<'a> {
             Notification::Up { .. } | Notification::Rebutted { .. } => true,
             Notification::Down { .. }
             | Notification::Died { .. }
-            | Notification::Degraded { .. }
             | Notification::Left { .. }
             | Notification::Expired { .. }
             | Notification::Revoked { .. } => false,

@@ -266,7 +266,7 @@ impl Transcript {
                 )
             }
             Notification::Cleared { member } => format!("{} is no longer accused", name(member)),
-            Notification::Degraded { member } => format!("{} is degraded", name(member)),
+            Notification::Unreachable { member } => format!("{} is unreachable", name(member)),
             Notification::Died { member, cause } => format!("{} is down: {cause}", name(member)),
             Notification::Left { member } => format!("{} has left", name(member)),
             Notification::Expired { member } => format!("{}'s lease has expired", name(member)),

@@ -93,7 +93,7 @@ pub(crate) trait Validator {
     fn verifies(&self, message: &BroadcastMessage) -> bool;
     /// Returns `true` if the message is too old to deliver or its timestamp is in the future.
     fn is_untimely(&self, message: &BroadcastMessage) -> bool;
-    /// Returns the first live or degraded successor on `ring`.
+    /// Returns the first successor on `ring` that is not skippable.
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 

@@ -1,0 +1,189 @@
+//! Probes and their answers (R27). WIRE.md specifies the format.
+//!
+//! One signature answers a whole batch of probes: it covers the root of a Merkle tree over their
+//! nonces, and each answer carries the path from its nonce to that root.
+
+use crate::{
+    codes::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, HASH_ANSWER_LEAF, HASH_ANSWER_NODE},
+    crypto::{ShortHash, Signed, Signer, hash},
+    id::{IdPrefix, MemberId},
+    limits::ANSWER_BATCH_MAX,
+    params::NetworkParams,
+    read::Reader,
+};
+use alloc::vec::Vec;
+
+/// A random challenge, long enough that answers cannot be collected in advance.
+pub(crate) type Nonce = [u8; 16];
+
+const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
+
+/// Size of the largest answer: header, id, nonce, run, values, index, signature and path. Probes
+/// are padded to this size, so that they cannot be used for amplification.
+const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MAX;
+
+/// A parsed probe or answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Packet<'a> {
+    Probe { target: IdPrefix, nonce: Nonce },
+    Answer(Answer<'a>),
+}
+
+/// What a member says about itself in an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Statement {
+    pub(crate) run: u64,
+    /// Sequence number of the member's current value set, or 0 if it has none.
+    pub(crate) values: u64,
+}
+
+/// An answer whose signature has not been verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Answer<'a> {
+    pub(crate) member: IdPrefix,
+    pub(crate) nonce: Nonce,
+    pub(crate) statement: Statement,
+    index: u8,
+    signature: &'a [u8],
+    path: &'a [[u8; 16]],
+}
+
+impl<'a> Packet<'a> {
+    /// Returns `None` unless `bytes` are a well-formed probe or answer of this network.
+    pub(crate) fn parse(bytes: &'a [u8], network: &NetworkParams) -> Option<Self> {
+        let mut reader = Reader::new(bytes);
+        let [version, domain] = reader.array()?;
+        if version != BODY_VERSION || reader.array()? != network.id.prefix() {
+            return None;
+        }
+        let (member, nonce) = (reader.array()?, reader.array()?);
+        match domain {
+            BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe { target: member, nonce }),
+            BODY_ANSWER if bytes.len() <= PROBE_LEN => {
+                let statement = Statement { run: reader.u64()?, values: reader.u64()? };
+                let (index, signature) = (reader.u8()?, reader.take(Signed::SIGNATURE)?);
+                let (path, []) = reader.rest().as_chunks() else { return None };
+                Some(Self::Answer(Answer { member, nonce, statement, index, signature, path }))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Answer<'_> {
+    /// Reconstructs what `member` must have signed if this answer is genuine.
+    pub(crate) fn signed(&self, member: &MemberId, network: &NetworkParams) -> Option<Signed> {
+        let root = self.path.iter().enumerate().fold(leaf(&self.nonce), |own, (level, sibling)| {
+            if self.index >> level & 1 == 0 { node(&own, sibling) } else { node(sibling, &own) }
+        });
+        let body = self.statement.body(member, &root, network);
+        Signed::from_bytes(&[&body, self.signature].concat())
+    }
+}
+
+impl Statement {
+    fn body(self, member: &MemberId, root: &[u8; 16], network: &NetworkParams) -> Vec<u8> {
+        [&header(BODY_ANSWER, network)[..], &member.0, &self.encode(), root].concat()
+    }
+
+    fn encode(self) -> [u8; 16] {
+        (u128::from(self.run) << 64 | u128::from(self.values)).to_be_bytes()
+    }
+
+    /// Returns one answer for each of up to [`ANSWER_BATCH_MAX`] nonces, using a single signature.
+    pub(crate) fn answer(
+        self,
+        me: &MemberId,
+        nonces: &[Nonce],
+        network: &NetworkParams,
+        signer: &mut dyn Signer,
+    ) -> Vec<Vec<u8>> {
+        let mut level: Vec<[u8; 16]> = nonces.iter().map(leaf).collect();
+        level.resize(nonces.len().next_power_of_two(), [0; 16]);
+        let mut levels = Vec::new();
+        while level.len() > 1 {
+            let parents = level.chunks(2).map(|pair| node(&pair[0], &pair[1])).collect();
+            levels.push(core::mem::replace(&mut level, parents));
+        }
+        let signature = signer.sign(&self.body(me, &level[0], network));
+        let answer = |(index, nonce): (usize, &Nonce)| {
+            let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
+            out.extend(self.encode());
+            out.push(index as u8);
+            out.extend(signature.0);
+            out.extend(levels.iter().zip(0..).flat_map(|(level, depth)| level[index >> depth ^ 1]));
+            out
+        };
+        nonces.iter().enumerate().map(answer).collect()
+    }
+}
+
+/// Encodes a probe.
+pub(crate) fn probe(target: &MemberId, nonce: &Nonce, network: &NetworkParams) -> Vec<u8> {
+    let mut out = Vec::with_capacity(PROBE_LEN);
+    out.extend(header(BODY_PROBE, network).iter().chain(&target.prefix()).chain(nonce));
+    out.resize(PROBE_LEN, 0);
+    out
+}
+
+fn header(domain: u8, network: &NetworkParams) -> [u8; 10] {
+    let [a, b, c, d, e, f, g, h] = network.id.prefix();
+    [BODY_VERSION, domain, a, b, c, d, e, f, g, h]
+}
+
+fn leaf(nonce: &Nonce) -> [u8; 16] {
+    ShortHash::from(hash(HASH_ANSWER_LEAF, &[nonce])).0
+}
+
+fn node(left: &[u8; 16], right: &[u8; 16]) -> [u8; 16] {
+    ShortHash::from(hash(HASH_ANSWER_NODE, &[left, right])).0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        crypto::{P256Signer, P256Verifier},
+        membership::fixture::{RINGS, id, network},
+    };
+
+    const STATEMENT: Statement = Statement { run: 5, values: 6 };
+
+    fn answers(count: usize) -> Vec<Vec<u8>> {
+        let nonces: Vec<Nonce> = (0..count).map(|at| [at as u8; 16]).collect();
+        STATEMENT.answer(&id(1), &nonces, &network(RINGS), &mut signer())
+    }
+
+    fn signer() -> P256Signer {
+        P256Signer::from_scalar(&[7; 32]).expect("valid scalar")
+    }
+
+    fn verifies(bytes: &[u8], member: u8) -> bool {
+        let network = network(RINGS);
+        let Some(Packet::Answer(answer)) = Packet::parse(bytes, &network) else { return false };
+        let signed = answer.signed(&id(member), &network).expect("signature is present");
+        signed.verify(&P256Verifier, &signer().public_key())
+    }
+
+    #[test]
+    fn r27_answers_verify_and_are_no_larger_than_probes() {
+        let probe = probe(&id(1), &[0; 16], &network(RINGS));
+        for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
+            for answer in answers(count) {
+                assert!(verifies(&answer, 1) && answer.len() <= probe.len());
+            }
+        }
+        assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
+    }
+
+    #[test]
+    fn r27_answer_is_bound_to_its_member_nonce_run_and_values() {
+        let answer = answers(3).swap_remove(2);
+        assert!(!verifies(&answer, 2));
+        for at in 18..answer.len() {
+            let mut forged = answer.clone();
+            forged[at] ^= 1;
+            assert!(!verifies(&forged, 1), "byte {at} is not covered");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The timing of one test (R28).
+//!
+//! A test is two *volleys* of [`VOLLEY`] rounds of probes. Each round of the second volley follows
+//! its counterpart in the first by at least the patience, so a single tolerated pause covers at
+//! most one of the two.
+
+use crate::{limits::VOLLEY, params::Params, time::Mono};
+use alloc::vec::Vec;
+
+#[derive(Clone, Debug)]
+pub(super) struct Schedule {
+    /// The time at which each round was actually sent.
+    sent: Vec<Mono>,
+    next: Mono,
+    has_repeated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Send,
+    Failed,
+}
+
+impl Schedule {
+    pub(super) fn new(start: Mono) -> Self {
+        Self { sent: Vec::new(), next: start, has_repeated: false }
+    }
+
+    pub(super) fn next(&self) -> Mono {
+        self.next
+    }
+
+    /// Returns `true` while the test waits for its second volley.
+    pub(super) fn is_between_volleys(&self) -> bool {
+        self.sent.len() == VOLLEY
+    }
+
+    /// Returns the step that is due, if any.
+    pub(super) fn poll(&mut self, params: &Params, now: Mono) -> Option<Step> {
+        if now < self.next {
+            return None;
+        }
+        if self.sent.len() == 2 * VOLLEY {
+            // A stalled observer may have lost the answers to a full socket buffer.
+            let is_late = now.since(self.next) > params.ping_timeout;
+            if !is_late || core::mem::replace(&mut self.has_repeated, true) {
+                return Some(Step::Failed);
+            }
+            self.sent.truncate(VOLLEY);
+        }
+        self.sent.push(now);
+        // Rounds of concurrent tests share their wake-ups.
+        let spacing = params.probe_spacing.as_nanos() as u64;
+        let tick = |after: Mono| Mono((after.0 / spacing + 1).saturating_mul(spacing));
+        self.next = match self.sent.len().checked_sub(VOLLEY) {
+            None => tick(now),
+            Some(VOLLEY) => now + params.ping_timeout,
+            Some(counterpart) => {
+                planted!(OneVolley => self.next = tick(now));
+                planted!(OneVolley => return Some(Step::Send));
+                // This is the patience, or the longer one while it is being changed (R14).
+                let pause = params.rebuttal_timeout - params.push_time;
+                tick(now).max(self.sent[counterpart] + pause)
+            }
+        };
+        Some(Step::Send)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::fixture::{RINGS, network};
+    use core::time::Duration;
+
+    /// Runs a test whose observer stalls for `stall` before step `stalled`. Returns the time of each
+    /// round and of the failure.
+    fn run(params: &Params, stalled: usize, stall: Duration) -> (Vec<Mono>, Mono) {
+        let (mut schedule, mut sent) = (Schedule::new(Mono(3_000_000)), Vec::new());
+        loop {
+            let now = schedule.next() + if sent.len() == stalled { stall } else { Duration::ZERO };
+            match schedule.poll(params, now).expect("a step is due") {
+                Step::Send => sent.push(now),
+                Step::Failed => return (sent, now),
+            }
+        }
+    }
+
+    /// Any `VOLLEY` rounds suffice, whichever of them are lost, so losses need no enumeration.
+    #[test]
+    fn r28_a_volley_escapes_every_pause_at_every_stall() {
+        let params = Params::derive(&network(RINGS));
+        for stalled in 0..=2 * VOLLEY {
+            for stall in [0, 1, 9, 10, 149, 151, 1000, 1999, 2000, 5000] {
+                let (sent, failed) = run(&params, stalled, Duration::from_millis(stall));
+                for start in (0..failed.0).step_by(1_000_000).map(Mono) {
+                    let pause = start..start + params.patience;
+                    let answered_in_time = |at: &&Mono| **at + params.ping_timeout <= failed;
+                    let rounds = sent.iter().filter(answered_in_time);
+                    let escaped = rounds.filter(|at| !pause.contains(at)).count();
+                    assert!(escaped >= VOLLEY, "{pause:?}, stall of {stall} ms at {stalled}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn r28_late_observer_repeats_the_second_volley() {
+        let params = Params::derive(&network(RINGS));
+        let (sent, failed) = run(&params, 0, Duration::ZERO);
+        assert_eq!(sent.len(), 2 * VOLLEY);
+        assert!(failed <= sent[0] + params.test_duration());
+        assert_eq!(run(&params, 2 * VOLLEY, params.patience).0.len(), 3 * VOLLEY);
+    }
+}

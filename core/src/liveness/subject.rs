@@ -1,0 +1,299 @@
+//! What the observer concludes about one member, and when it tests that member (R29 to R31).
+
+use super::{
+    Context, Shared,
+    damping::Damping,
+    prober::{Failed, Matched, Prober},
+};
+use crate::{
+    api::action::Notification,
+    limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, RETURN_ANSWERS},
+    membership::Ix,
+    records::note::Note,
+    time::Mono,
+};
+use core::time::Duration;
+
+/// The observer's conclusion. Only [`Verdict::Up`] is listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The member has given no sign of life, or has left.
+    Unconfirmed,
+    Up,
+    /// The member was accused and has failed a test.
+    Down,
+    /// The member was down and has answered. It is up at this time unless it fails a test (R31).
+    Probation(Mono),
+}
+
+#[derive(Debug)]
+pub(super) struct Subject {
+    verdict: Verdict,
+    /// Time at which the member was last listed or unlisted.
+    since: Mono,
+    prober: Prober,
+    /// Time at which the next test is due.
+    test_at: Option<Mono>,
+    /// Delay before the next test of a member that is neither listed nor accused.
+    backoff: Duration,
+    /// Time at which a member that never answers may be listed on the strength of its note (R30).
+    stands_at: Option<Mono>,
+    damping: Damping,
+    /// Whether the application was last told that the member is accused.
+    is_accused: bool,
+    /// Whether the member has restarted since it was last listed.
+    has_restarted: bool,
+    /// Whether the member has been skippable while it was unconfirmed.
+    was_skippable: bool,
+}
+
+impl Subject {
+    pub(super) fn new(verdict: Verdict, since: Mono) -> Self {
+        Self {
+            verdict,
+            since,
+            prober: Prober::default(),
+            test_at: None,
+            backoff: DIAL_BACKOFF_MIN,
+            stands_at: None,
+            damping: Damping::default(),
+            is_accused: false,
+            has_restarted: false,
+            was_skippable: false,
+        }
+    }
+
+    pub(super) fn verdict(&self) -> (Verdict, Mono) {
+        (self.verdict, self.since)
+    }
+
+    pub(super) fn prober(&mut self) -> &mut Prober {
+        &mut self.prober
+    }
+
+    /// Returns the time at which [`Subject::poll`] is due.
+    pub(super) fn next(&self) -> Option<Mono> {
+        let probation =
+            if let Verdict::Probation(until) = self.verdict { Some(until) } else { None };
+        let idle = || [self.test_at, self.stands_at, probation].into_iter().flatten().min();
+        self.prober.next().or_else(idle)
+    }
+
+    /// Returns `true` if the member is up, and nothing else about it needs to be remembered.
+    pub(super) fn is_default(&self, now: Mono) -> bool {
+        self.verdict == Verdict::Up
+            && !self.is_accused
+            && self.test_at.is_none()
+            && self.prober.is_idle(now)
+            && !self.damping.is_remembered(now)
+    }
+
+    /// Returns `true` if the member is tested because of accusations, rather than to find it alive.
+    fn is_presumed_alive(&self) -> bool {
+        matches!(self.verdict, Verdict::Up | Verdict::Probation(_))
+    }
+
+    /// Handles a note that replaces `previous`, or the member's first note.
+    pub(super) fn on_note(
+        &mut self,
+        ix: Ix,
+        previous: Option<&Note>,
+        shared: &mut Shared,
+        ctx: &Context<'_>,
+    ) {
+        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let (member, epoch) = (note.id(), note.epoch());
+        let is_newer = previous.is_none_or(|previous| previous.epoch() < epoch);
+        let has_restarted = previous.is_some_and(|previous| previous.run() != note.run());
+        let was_running = previous.is_some_and(|previous| !previous.leaving());
+        if is_newer || note.leaving() {
+            self.prober.cancel();
+            self.test_at = None;
+        }
+        if note.leaving() {
+            if was_running || previous.is_none() {
+                let died = |cause| Notification::Died { member, cause };
+                shared.notify(note.cause().map_or(Notification::Left { member }, died));
+            }
+            *self = Self {
+                prober: core::mem::take(&mut self.prober),
+                ..Self::new(Verdict::Unconfirmed, now)
+            };
+            return;
+        }
+        if self.verdict == Verdict::Up {
+            if is_newer && core::mem::take(&mut self.is_accused) {
+                shared.notify(Notification::Rebutted { member, epoch });
+            }
+            if has_restarted {
+                self.damping = Damping::default();
+                shared.notify(Notification::Restarted { member });
+            }
+            if previous.is_some_and(|old| old.addrs() != note.addrs() || old.tags() != note.tags())
+            {
+                shared.notify(Notification::Updated { member, epoch });
+            }
+            return;
+        }
+        if has_restarted {
+            self.has_restarted |= self.verdict != Verdict::Unconfirmed || !was_running;
+            self.damping = Damping::default();
+            if let Verdict::Probation(_) = self.verdict {
+                self.verdict = Verdict::Down;
+            }
+        }
+        if !was_running && shared.is_young(ix, ctx) {
+            self.list(note, shared, now);
+        } else if (is_newer || !was_running) && !self.is_presumed_alive() {
+            self.test_at = Some(now);
+            self.backoff = DIAL_BACKOFF_MIN;
+            self.stands_at.get_or_insert(now + ctx.members.params().detection);
+        }
+    }
+
+    /// Tests an unlisted member at once, because it has been heard from over a link.
+    pub(super) fn on_contact(&mut self, now: Mono) {
+        if !self.is_presumed_alive() && self.prober.is_quiet() {
+            self.prober.cancel();
+            self.test_at = Some(now);
+        }
+    }
+
+    /// Schedules the test that the member's accusations call for, and reports changes to them.
+    pub(super) fn review(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+        let (members, now) = (ctx.members, ctx.now.mono);
+        if members.peer(ix).note.leaving() {
+            return;
+        }
+        let has_evidence = members.evidence(ix, now).is_some();
+        let delay = if self.is_presumed_alive() {
+            has_evidence.then_some(members.params().push_time)
+        } else if members.is_live(ix) {
+            if self.verdict == Verdict::Unconfirmed {
+                self.stands_at.get_or_insert(now + members.params().detection);
+            }
+            (!has_evidence).then_some(self.backoff)
+        } else {
+            // Healing samples the skippable members.
+            self.stands_at = None;
+            if self.verdict == Verdict::Unconfirmed
+                && !core::mem::replace(&mut self.was_skippable, true)
+            {
+                shared.last_discovery = now;
+            }
+            None
+        };
+        if self.test_at.is_none() && self.prober.next().is_none() {
+            self.test_at = delay.map(|delay| now + delay);
+        }
+        if self.verdict == Verdict::Up && self.is_accused != members.is_suspected(ix) {
+            self.is_accused = !self.is_accused;
+            shared.notify(match members.evidence(ix, now).filter(|_| self.is_accused) {
+                Some(accusation) => Notification::Accused { accusation: accusation.clone() },
+                None => Notification::Cleared { member: members.id(ix) },
+            });
+        }
+    }
+
+    /// Performs the step that is due.
+    pub(super) fn poll(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        let (members, now) = (ctx.members, ctx.now.mono);
+        let note = &members.peer(ix).note;
+        if self.prober.next().is_some() {
+            if let Some(failed) = self.prober.poll(note, ctx) {
+                self.on_failed(failed, shared, ctx);
+                self.review(ix, shared, ctx);
+            }
+        } else if self.test_at.take_if(|at| *at <= now).is_some() {
+            self.start_test(ix, shared, ctx);
+        } else if self.stands_at.take_if(|at| *at <= now).is_some() {
+            if shared.is_standing(ix, ctx) && !self.prober.is_validated(note) {
+                shared.notify(Notification::Unreachable { member: note.id() });
+                self.on_alive(ix, shared, ctx);
+            } else {
+                self.stands_at = Some(now + members.params().rebuttal_timeout);
+            }
+        } else {
+            self.list(note, shared, now); // the probation has ended
+            self.review(ix, shared, ctx);
+        }
+    }
+
+    fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let accusation = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
+        if note.leaving() || self.is_presumed_alive() && accusation.is_none() {
+            return;
+        }
+        let ready = self.prober.ready_at(accusation.is_some(), note, ctx);
+        if ready > now {
+            mark!(R28Postponed);
+            self.test_at = Some(ready);
+            return;
+        }
+        self.prober.start(accusation.cloned(), note, shared.reserve_start(now));
+    }
+
+    /// **Reports a member down** (R29), if the test was caused by an accusation.
+    fn on_failed(&mut self, Failed(accusation): Failed, shared: &mut Shared, ctx: &Context<'_>) {
+        let Some(accusation) = accusation else {
+            self.test_at = None;
+            self.backoff = (self.backoff * 2).min(DIAL_BACKOFF_MAX);
+            return;
+        };
+        if core::mem::replace(&mut self.verdict, Verdict::Down) == Verdict::Up {
+            mark!(R29Down);
+            (self.since, self.is_accused) = (ctx.now.mono, false);
+            self.damping.on_down(&shared.recovery, self.since);
+            shared.on_down(accusation.accused, ctx);
+            shared.notify(Notification::Down { accusation });
+        }
+    }
+
+    /// Handles a verified answer.
+    pub(super) fn on_answer(
+        &mut self,
+        ix: Ix,
+        probe: Matched,
+        shared: &mut Shared,
+        ctx: &Context<'_>,
+    ) {
+        let is_returning = self.verdict == Verdict::Down && !self.has_restarted;
+        if self.prober.on_answer(probe, if is_returning { RETURN_ANSWERS } else { 1 }) {
+            mark!(R28Passed);
+            self.on_alive(ix, shared, ctx);
+        }
+    }
+
+    fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+        let (members, now) = (ctx.members, ctx.now.mono);
+        if self.verdict == Verdict::Down && shared.was_outage(self.since, ctx) {
+            self.damping = Damping::default();
+            self.verdict = Verdict::Unconfirmed;
+        }
+        match (self.verdict, self.damping.probation()) {
+            (Verdict::Unconfirmed, _) | (Verdict::Down, Duration::ZERO) => {
+                self.list(&members.peer(ix).note, shared, now)
+            }
+            (Verdict::Down, probation) => self.verdict = Verdict::Probation(now + probation),
+            (Verdict::Up | Verdict::Probation(_), _) => {}
+        }
+        self.stands_at = None;
+        self.test_at = members.evidence(ix, now).map(|_| now + members.params().ping_interval());
+        self.review(ix, shared, ctx);
+    }
+
+    /// **Reports a member up** (R30).
+    fn list(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
+        let member = note.id();
+        if self.verdict != Verdict::Unconfirmed && !self.has_restarted {
+            self.damping.on_returned(now);
+        }
+        shared.on_up(member, self.since);
+        (self.verdict, self.since, self.stands_at) = (Verdict::Up, now, None);
+        shared.notify(Notification::Up { member, epoch: note.epoch() });
+        if core::mem::take(&mut self.has_restarted) {
+            shared.notify(Notification::Restarted { member });
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Routes probes, answers and changed records to [`liveness`](crate::liveness), and its verdicts to
+//! the application.
+
+use super::Protocol;
+use crate::{
+    api::action::{Notification, Unreported},
+    id::MemberId,
+    liveness::{
+        Context, Liveness, Path,
+        packet::{Packet, Statement},
+    },
+    params::NetworkParams,
+    time::{Mono, Now},
+    trust::Trust,
+};
+use alloc::vec::Vec;
+
+impl Protocol {
+    /// Calls `call` with the liveness component and its context, and reports the resulting changes.
+    fn with_liveness<T>(
+        &mut self,
+        call: impl FnOnce(&mut Liveness, &mut Trust, &mut Context<'_>) -> T,
+    ) -> T {
+        let (network, has_packets): (NetworkParams, _) = (*self.trust.network(), self.has_packets);
+        let Self { liveness, trust, membership: members, dialer, out, rng, now, .. } = self;
+        let mut ctx =
+            Context { members, network: &network, has_packets, dialer, out, rng, now: *now };
+        let result = call(liveness, trust, &mut ctx);
+        let notifications = self.liveness.take_notifications();
+        self.publish(notifications);
+        result
+    }
+
+    /// Handles a probe or an answer (R27). Returns `true` if a turn must follow.
+    pub(super) fn on_packet(&mut self, from: Path, packet: &Packet<'_>, now: Now) -> bool {
+        let answer = match packet {
+            Packet::Probe { target, nonce } => {
+                let deadline = self.responder.next();
+                if *target == self.me.prefix() {
+                    self.responder.on_probe(from, *nonce);
+                    self.answer_probes(now.mono);
+                }
+                return self.responder.next() != deadline;
+            }
+            Packet::Answer(answer) => answer,
+        };
+        let answered =
+            self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx));
+        let Some((member, has_used_addr)) = answered else { return false };
+        let has_addrs =
+            self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
+        if self.has_packets && has_addrs && !has_used_addr {
+            self.outcomes.on_action(Unreported::Packet, now.mono);
+        }
+        self.values.expect(member, answer.statement.values);
+        if !self.bootstrap.has_joined() {
+            self.bootstrap.wake(now.mono);
+        }
+        true
+    }
+
+    pub(super) fn answer_probes(&mut self, now: Mono) {
+        let Some((paths, nonces)) = self.responder.poll(now) else { return };
+        self.counters.signed += 1;
+        self.counters.answer_batches += 1;
+        let statement = Statement { run: self.own.run(), values: self.values.number(&self.me) };
+        let answers = statement.answer(&self.me, &nonces, self.trust.network(), &mut *self.signer);
+        for (path, answer) in paths.into_iter().zip(answers) {
+            path.send(answer, &mut self.out);
+        }
+    }
+
+    /// Passes on the changes to the records. While the view is being synced they accumulate, so that
+    /// each member is judged together with the accusations against it.
+    pub(super) fn review_members(&mut self) {
+        let me = self.me;
+        let mut notifications = self.membership.take_notifications();
+        for notification in &notifications {
+            if let Notification::Expired { member } | Notification::Revoked { member } =
+                notification
+            {
+                self.liveness.remove(member);
+            }
+        }
+        let is_listed = |id: &MemberId| *id != me && !self.liveness.unlisted().contains(id);
+        notifications
+            .retain(|it| !matches!(it, Notification::Updated { member, .. } if !is_listed(member)));
+        self.publish(notifications);
+        if self.bootstrap.is_syncing() && !self.has_view {
+            return;
+        }
+        self.membership.add_newcomers(self.now.mono);
+        let mut changed = self.membership.take_unreviewed();
+        changed.remove(&self.my_ix);
+        if !changed.is_empty() {
+            self.with_liveness(|liveness, _, ctx| {
+                for (ix, previous) in changed {
+                    liveness.on_changed(ix, previous.as_deref(), ctx);
+                }
+            });
+        }
+    }
+
+    /// Runs the tests that are due (R28).
+    pub(super) fn poll_liveness(&mut self) {
+        if self.next_test().is_some_and(|at| at <= self.now.mono) {
+            self.with_liveness(|liveness, _, ctx| liveness.poll(ctx));
+        }
+    }
+
+    pub(super) fn next_test(&self) -> Option<Mono> {
+        self.liveness.next().filter(|_| !self.own.is_leaving())
+    }
+
+    /// Notifies the application. Before the join, it learns nothing about the state of other members.
+    pub(super) fn publish(&mut self, notifications: Vec<Notification>) {
+        self.invalidate_values(&notifications);
+        self.fail_messages(&notifications);
+        for notification in notifications {
+            let is_about_records = matches!(
+                notification,
+                Notification::Revoked { .. }
+                    | Notification::Equivocation { .. }
+                    | Notification::AccusedMyself { .. }
+            );
+            if self.has_view || is_about_records {
+                self.out.notify(notification);
+            }
+        }
+    }
+}

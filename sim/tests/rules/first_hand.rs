@@ -1,0 +1,229 @@
+//! R27 to R32: only an observer's own probes decide what its application sees.
+
+use super::{converged, s};
+use ifrit_core::{Command, MemberId, Mono, Notification, Unreported, limits::VOLLEY, view::State};
+use ifrit_sim::{
+    Setup, World,
+    world::{AdversaryCtx, Interceptor, Message},
+};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+
+/// Cuts an otherwise correct member off from gossip: it learns of no accusation, and none of its
+/// rebuttals gets out.
+#[derive(Debug)]
+struct NoGossip;
+
+impl Interceptor for NoGossip {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(..))
+    }
+
+    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(..))
+    }
+}
+
+/// Returns every member that any member, correct or not, has reported down.
+fn reported_down(world: &World) -> BTreeSet<usize> {
+    let downs = world.observations().iter().filter_map(|seen| match &seen.notice {
+        Notification::Down { accusation } => Some(world.index(&accusation.accused)),
+        _ => None,
+    });
+    downs.collect()
+}
+
+/// Has the closest predecessor on every ring accuse `victim`.
+fn accuse(world: &mut World, victim: usize) {
+    for ring in 0..world.params().rings {
+        world.accuse_to_all(world.along(ring, victim, -1), victim, ring);
+    }
+}
+
+/// The paused members also lose whatever is sent to them, as with a full socket buffer.
+#[test]
+fn r29_no_correct_member_goes_down_without_gossip_under_pauses_and_loss() {
+    let (victims, crashed) = ([0, 1, 2, 3], 4);
+    for offset in (0..2600).step_by(40) {
+        let mut world = converged(16, 7, offset);
+        world.run_for(s(3));
+        world.net.conditions.loss_ppm = 200_000;
+        for victim in victims {
+            world.corrupt(victim, Box::new(NoGossip));
+            accuse(&mut world, victim);
+        }
+        world.crash(crashed);
+        world.run_for(Duration::from_millis(offset));
+        let patience = world.params().patience;
+        for victim in victims {
+            world.pause(victim, patience);
+            world.net.conditions.member_loss_ppm[victim] = 1_000_000;
+        }
+        world.run_for(patience);
+        world.net.conditions.member_loss_ppm.fill(0);
+        world.run_for(world.params().detection);
+        assert_eq!(reported_down(&world), [crashed].into(), "pause at {offset} ms");
+        assert!(world.all_see(crashed, State::Down), "pause at {offset} ms");
+        let is_skippable = |victim| world.member(5).view().is_skippable(&world.id(victim));
+        assert!(victims.into_iter().any(is_skippable), "gossip should have failed");
+    }
+}
+
+#[test]
+fn r29_member_that_stays_accused_is_reported_down_when_it_crashes() {
+    let mut world = converged(20, 7, 1);
+    world.corrupt(0, Box::new(NoGossip));
+    accuse(&mut world, 0);
+    world.run_for(s(30));
+    assert!(world.all_see(0, State::Accused));
+    world.crash(0);
+    let is_down = |world: &World| world.all_see(0, State::Down);
+    assert!(world.run_until_condition(world.params().detection, is_down).is_some());
+}
+
+fn newcomer_among_dead(live: usize, all: usize) {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+    for node in live..all {
+        world.crash(node);
+    }
+    world.converge_within(s(3600));
+    world.set_seeds(all, vec![0]);
+    let since = world.now();
+    world.start(all);
+    world.run_until_condition(s(10), |world| world.member(all).view().joined()).unwrap();
+    assert_eq!(world.live_view(all), (0..live).chain([all]).collect());
+    assert!(world.now().since(since) < s(5));
+    world.run_for(world.params().detection * 3);
+    let is_up = |notice: &Notification| matches!(notice, Notification::Up { .. });
+    let seen = world.observations_since(since).iter();
+    assert_eq!(seen.filter(|seen| seen.observer == all && is_up(&seen.notice)).count(), live);
+    assert!(world.has_converged(), "{}", world.explain());
+}
+
+#[test]
+fn r30_newcomer_lists_exactly_the_live_members() {
+    newcomer_among_dead(10, 120);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn r30_newcomer_lists_exactly_the_live_members_among_1000_dead() {
+    newcomer_among_dead(30, 1030);
+}
+
+#[test]
+fn r30_members_that_cannot_reach_each_other_stay_live() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
+    for other in [3, 4, 5] {
+        world.net.conditions.cut(20, other);
+        world.net.conditions.cut(other, 20);
+    }
+    world.set_seeds(20, vec![0, 1, 2]);
+    world.start(20);
+    world.run_for(world.params().detection * 2);
+    assert!((0..=20).all(|node| world.live_view(node).len() == 21), "{}", world.explain());
+    assert_eq!(reported_down(&world), [].into());
+
+    // A note that has already been accused in vain does not bring its owner back.
+    world.crash(3);
+    world.run_for(world.params().detection * 4);
+    assert!(world.all_see(3, State::Down));
+    world.restart(3);
+    world.run_for(world.params().detection * 2);
+    assert!(world.sees_live(20, 3));
+}
+
+/// Answers no probe, and optionally replays the first answer that it ever signed.
+#[derive(Debug, Default)]
+struct Replayer(Option<Vec<u8>>);
+
+impl Interceptor for Replayer {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, _: Message<'_>) -> bool {
+        false
+    }
+
+    fn on_send_packet(&mut self, ctx: &mut AdversaryCtx<'_>, to: SocketAddr, bytes: &[u8]) -> bool {
+        ctx.send_packet(to, self.0.get_or_insert_with(|| bytes.to_vec()).clone());
+        false
+    }
+}
+
+#[test]
+fn r27_replayed_answer_passes_no_later_test() {
+    let mut world = converged(12, 7, 1);
+    world.corrupt(0, Box::new(Replayer::default()));
+    accuse(&mut world, 0);
+    world.run_for(world.params().detection);
+    assert!(world.all_see(0, State::Down), "{}", world.explain());
+}
+
+/// Returns the bytes per second that a host receives because a member advertises it, while that
+/// member signs a note per second and is accused after each.
+fn reflected(members: usize, rings: u8) -> u64 {
+    let mut world = converged(members, rings, 1);
+    let (attacker, victim) = (0, SocketAddr::from(([192, 0, 2, 1], 53)));
+    world.mark_byzantine(attacker);
+    let (interval, start) = (world.params().ping_interval(), world.now());
+    while world.now() < start + interval * 4 {
+        world.command(attacker, Command::SetAddrs(vec![victim])).unwrap();
+        world.run_for(s(1) / 2);
+        accuse(&mut world, attacker);
+        world.run_for(s(1) / 2);
+    }
+    let (bytes, elapsed) = (world.packet_bytes_to(victim), world.now().since(start));
+    // One test for each observer and interval, and the one at the start. A probe has 211 bytes.
+    let tests = members as f64 * (elapsed.as_secs_f64() / interval.as_secs_f64() + 1.0);
+    assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 211) as f64, "{bytes} bytes");
+    bytes / elapsed.as_secs()
+}
+
+#[test]
+fn r28_advertised_third_host_gets_one_test_per_observer_and_interval() {
+    reflected(40, 35);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn r28_advertised_third_host_among_1000_members() {
+    println!("{} B/s", reflected(1000, 35));
+}
+
+#[test]
+fn r27_transport_without_packets_joins_and_detects_crashes() {
+    let setup = Setup { has_packets: false, newcomers: 1, ..Setup::new(30, 1).rings(3) };
+    let mut world = World::converged(setup);
+    world.start(30);
+    world.converge_within(s(5));
+    world.corrupt(0, Box::new(NoGossip));
+    accuse(&mut world, 0);
+    world.crash(1);
+    world.run_for(world.params().detection * 2);
+    assert_eq!(reported_down(&world), [1].into());
+    assert!(world.all_see(1, State::Down));
+    let sent = |node| world.packet_bytes_to(world.sees(2, node).unwrap().addrs[0]);
+    assert_eq!((0..=30).map(sent).sum::<u64>(), 0);
+}
+
+/// An event loop that has not been taught about packets.
+#[derive(Debug)]
+struct IgnoresPackets;
+
+impl Interceptor for IgnoresPackets {
+    fn on_send_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, _: &[u8]) -> bool {
+        false
+    }
+}
+
+#[test]
+fn r27_loop_that_ignores_packets_is_told() {
+    for ignores in [false, true] {
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(3, 1).rings(3) });
+        if ignores {
+            world.corrupt(3, Box::new(IgnoresPackets));
+        }
+        world.start(3);
+        world.run_for(s(20));
+        let mut seen = world.observations_since(Mono(0)).iter();
+        let is_told = seen.any(|seen| seen.notice == Notification::Unreported(Unreported::Packet));
+        assert_eq!(is_told, ignores);
+    }
+}

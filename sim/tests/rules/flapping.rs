@@ -1,0 +1,162 @@
+//! R31: observers damp a member with poor connectivity. Other members cannot make them do so.
+
+use super::{converged, s};
+use ifrit_core::{MemberId, Mono, Notification, view::State};
+use ifrit_sim::{
+    World,
+    world::{AdversaryCtx, Interceptor, Message},
+};
+
+/// Returns the maximum number of state changes of `subject` in any view.
+fn changes(world: &World, subject: usize, since: Mono) -> usize {
+    let id = world.id(subject);
+    let mut max_count = 0;
+    for observer in world.correct().into_iter().filter(|node| *node != subject) {
+        let (mut live, mut count) = (true, 0);
+        for seen in world.observations_since(since).iter().filter(|seen| seen.observer == observer)
+        {
+            let is_live = match &seen.notice {
+                Notification::Up { member, .. } if *member == id => true,
+                Notification::Down { accusation } if accusation.accused == id => false,
+                _ => continue,
+            };
+            count += usize::from(is_live != live);
+            live = is_live;
+        }
+        max_count = max_count.max(count);
+    }
+    max_count
+}
+
+/// Returns the removals in which both observer and subject are healthy.
+fn healthy_removals(world: &World, since: Mono, unhealthy: &[usize]) -> Vec<(Mono, usize, usize)> {
+    let healthy = |node: &usize| !unhealthy.contains(node);
+    world.removals(since).into_iter().filter(|(_, by, of)| healthy(by) && healthy(of)).collect()
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn r31_lossy_member_goes_down_and_returns_once() {
+    for (members, seed) in [(20, 1), (50, 2), (100, 3)] {
+        let mut world = converged(members, 23, seed);
+        let start = world.now();
+        world.net.conditions.member_loss_ppm[7] = 800_000;
+        world.run_for(s(300));
+        world.net.conditions.member_loss_ppm[7] = 0;
+        world.run_for(s(60));
+        assert_eq!(healthy_removals(&world, start, &[7]), [], "{members} members");
+        assert!(world.all_see(7, State::Live), "{}", world.explain());
+        assert_eq!(changes(&world, 7, start), 2, "{members} members");
+    }
+}
+
+#[test]
+fn r31_flapping_is_damped_and_recovers_within_a_minute() {
+    for (members, is_one_way) in
+        [3, 4, 5, 9, 24].into_iter().flat_map(|members| [(members, false), (members, true)])
+    {
+        let mut world = converged(members, 23, members as u64);
+        let start = world.now();
+        for _ in 0..4 {
+            if is_one_way {
+                world.partition(&[vec![1]], true);
+            } else {
+                world.net.conditions.member_loss_ppm[1] = 800_000;
+            }
+            world.run_for(s(20));
+            world.heal();
+            world.run_for(s(20));
+        }
+        world.net.conditions.member_loss_ppm[1] = 0;
+        let is_live = |world: &World| world.all_see(1, State::Live);
+        let case = format!("{members} members, one-way: {is_one_way}");
+        assert!(world.run_until_condition(s(60), is_live).is_some(), "{case}");
+        assert!(changes(&world, 1, start) <= 4, "{case}: {}", changes(&world, 1, start));
+    }
+}
+
+#[test]
+fn r31_repeated_network_outages_damp_no_members() {
+    for members in [2, 3, 5, 9] {
+        let mut world = converged(members, 23, 1);
+        for _ in 0..3 {
+            world.net.conditions.loss_ppm = 1_000_000;
+            world.run_for(s(15));
+            world.net.conditions.loss_ppm = 0;
+            world.converge_within(s(20));
+        }
+    }
+}
+
+#[test]
+fn r31_accusations_alone_damp_no_members() {
+    let mut world = converged(20, 7, 4);
+    let attackers: Vec<_> = (0..5).map(|ring| (ring, world.along(ring, 3, -1))).collect();
+    // With more than t accusers the victim must rebut forever (R17).
+    for _ in 0..60 {
+        for (ring, attacker) in &attackers {
+            world.mark_byzantine(*attacker);
+            world.accuse_to_all(*attacker, 3, *ring);
+        }
+        world.run_for(s(1));
+    }
+    assert_eq!(changes(&world, 3, Mono(0)), 0);
+    world.converge_within(s(10));
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn r31_restart_and_heal_damp_no_members() {
+    let halves = |n: usize| vec![(0..n / 2).collect::<Vec<_>>()];
+    let cases = [
+        (2, 3, halves(2)),
+        (3, 3, vec![vec![0]]),
+        (4, 3, halves(4)),
+        (20, 9, halves(20)),
+        (20, 9, vec![vec![0, 1, 2]]),
+        (20, 9, vec![vec![5]]),
+    ];
+    for (seed, (members, rings, groups)) in (1..).zip(cases) {
+        for (oneway, cut) in [(false, 5), (false, 40), (true, 5), (true, 40)] {
+            let mut world = converged(members, rings, seed);
+            world.partition(&groups, oneway);
+            world.run_for(s(cut));
+            world.heal();
+            world.run_for(s(25));
+            assert!(world.has_converged(), "{groups:?} {oneway} {cut}: {}", world.explain());
+        }
+    }
+    let mut world = converged(20, 9, 9);
+    for _ in 0..3 {
+        world.crash(4);
+        world.run_for(s(8));
+        assert!(world.all_see(4, State::Down));
+        world.restart(4);
+        world.run_for(s(8));
+        assert!(world.all_see(4, State::Live));
+    }
+}
+
+/// Drops all pings and pongs to the given member.
+#[derive(Debug)]
+struct MuteTo(MemberId);
+
+impl Interceptor for MuteTo {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        to != self.0 || matches!(message, Message::Frame(..))
+    }
+}
+
+#[test]
+fn r31_selectively_mute_attackers_do_not_block_recovery() {
+    let mut world = converged(40, 23, 5);
+    let (unhealthy, id) = (7, world.id(7));
+    world.net.conditions.member_loss_ppm[unhealthy] = 800_000;
+    world.run_for(s(60));
+    for ring in 0..6 {
+        world.corrupt(world.along(ring, unhealthy, 1), Box::new(MuteTo(id)));
+    }
+    world.net.conditions.member_loss_ppm[unhealthy] = 0;
+    world.run_for(s(60));
+    assert!(world.all_see(unhealthy, State::Live), "{}", world.explain());
+}
