@@ -83,10 +83,6 @@ pub const VERIFIES_PER_EVENT: u32 = 64;
 /// can be invalidated at the same time. One accusation per ring would account for most of the
 /// records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
-/// Outage threshold (R6): if more than one in this many members has just gone down, no further
-/// accusations are made against them. A quarter of the network is unlikely to crash at once, so the
-/// local member is probably partitioned.
-pub const OUTAGE_SHARE: usize = 4;
 /// Maximum number of signatures created per event; the rest are deferred. One is reserved for the
 /// local note, so a rebuttal is never delayed.
 pub const SIGNS_PER_EVENT: u32 = 16;

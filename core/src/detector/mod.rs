@@ -92,9 +92,6 @@ pub(crate) struct Detector {
     schedule: Schedule,
     /// Accusations that this member has yet to sign (R6).
     pending_accusations: Vec<(Ix, u8)>,
-    /// Whether so many members are down that this member makes no further accusations against them
-    /// (R6).
-    is_outage: bool,
     missed: u64,
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
@@ -164,7 +161,6 @@ impl Detector {
             visited: Vec::new(),
             schedule: Schedule::new(is_reachable, now),
             pending_accusations: Vec::new(),
-            is_outage: false,
             missed: 0,
             has_acks: false,
             backoff: Backoff::default(),
@@ -188,16 +184,11 @@ impl Detector {
     }
 
     /// Handles membership changes, recomputing the monitored members if any change affects them.
-    ///
-    /// R6: while many members are down, this member is probably partitioned itself, so it drops its
-    /// pending accusations. They are all recomputed when the outage ends.
     pub(crate) fn on_changes(&mut self, changes: &Touched, members: &Membership, now: Now) {
         let suspects = members.suspects().len();
         self.has_many_suspects =
             suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.live();
-        let is_outage = members.is_outage();
-        let is_over = core::mem::replace(&mut self.is_outage, is_outage) && !is_outage;
-        if is_over || changes.any_of(&self.visited) {
+        if changes.any_of(&self.visited) {
             let survey = Survey::new(members, &self.me);
             self.neighbours = survey.neighbours.iter().map(|ix| members.id(*ix)).collect();
             self.successors = survey.successors.iter().map(|ix| members.id(*ix)).collect();
@@ -209,9 +200,6 @@ impl Detector {
             self.predecessors = survey.predecessors;
         } else {
             debug_assert!(self.is_current(members), "untracked change invalidated the survey");
-        }
-        if is_outage {
-            self.pending_accusations.clear();
         }
     }
 

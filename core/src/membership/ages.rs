@@ -202,7 +202,7 @@ impl Membership {
     }
 
     /// Ends the transition period after a patience change, once it has elapsed.
-    pub(super) fn settle_timing(&mut self, now: Mono) {
+    pub(crate) fn settle_timing(&mut self, now: Mono) {
         if let Some((_, params)) = self.pending_params.take_if(|(at, _)| *at <= now) {
             self.params = params;
             self.update_all_timers();

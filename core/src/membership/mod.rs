@@ -35,7 +35,7 @@ use crate::{
     codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
     id::{IdPrefix, MemberId},
-    limits::{BULK, NEWCOMER_TIME, OUTAGE_SHARE},
+    limits::NEWCOMER_TIME,
     merkle::{
         Trie,
         walk::{self, Differences, WalkRequest, WalkResponse},
@@ -82,8 +82,6 @@ pub(crate) struct Membership {
     suspects: BTreeSet<Ix>,
     /// Members that are down, with the time at which they were marked down.
     downs: BTreeMap<Ix, Mono>,
-    /// Members marked down within the last detection bound, ordered by time.
-    recent_downs: BTreeSet<(Mono, Ix)>,
     /// Time at which each member was last accused or not live (R3).
     doubts: BTreeMap<Ix, Mono>,
     /// Expiry time of each member's lease or certificate.
@@ -141,7 +139,6 @@ impl Membership {
             spanned: Mask::default(),
             suspects: BTreeSet::new(),
             downs: BTreeMap::new(),
-            recent_downs: BTreeSet::new(),
             doubts: BTreeMap::new(),
             expiries: Sorted::default(),
             timers: BTreeSet::new(),
@@ -257,32 +254,6 @@ impl Membership {
 
     pub(crate) fn down(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
         self.downs.keys().copied()
-    }
-
-    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have
-    /// just gone down, which suggests that the local member is partitioned (R6). A single
-    /// accusation then keeps each of them down, since further ones would be wasted once
-    /// connectivity returns.
-    pub(crate) fn is_outage(&self) -> bool {
-        let recent = self.recent_downs.len();
-        recent > BULK && recent * OUTAGE_SHARE > self.live + recent
-    }
-
-    /// Stops counting members towards an outage once they have been down for longer than the
-    /// detection bound (R6).
-    pub(crate) fn sweep(&mut self, now: Mono) {
-        let was_outage = self.is_outage();
-        self.recent_downs = self.recent_downs.split_off(&(now - self.params.detection, 0));
-        if was_outage && !self.is_outage() {
-            self.mark_self_changed();
-        }
-        self.settle_timing(now);
-    }
-
-    fn remove_down(&mut self, ix: Ix) {
-        if let Some(since) = self.downs.remove(&ix) {
-            self.recent_downs.remove(&(since, ix));
-        }
     }
 
     /// Returns `true` if the note is the will of a member that has not already left (R25).
@@ -554,9 +525,8 @@ impl Membership {
         self.mark_changed(ix);
         if status == Status::Down {
             self.downs.insert(ix, now);
-            self.recent_downs.insert((now, ix));
         } else {
-            self.remove_down(ix);
+            self.downs.remove(&ix);
             let peer = &mut self.roster[ix];
             peer.declared = status;
             peer.since = now;

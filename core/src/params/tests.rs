@@ -1,4 +1,3 @@
-
 use super::*;
 
 /// Returns the default spec with ε = 10⁻³, for which the expected values below were derived.

@@ -552,7 +552,7 @@ impl Protocol {
             return;
         }
         self.next_sweep = now.mono + self.membership.delta() * 4;
-        self.membership.sweep(now.mono);
+        self.membership.settle_timing(now.mono);
         self.dialer.sweep(now.mono);
         self.out.quota().sweep(now.mono);
         self.work.sweep(self.links.len(), now.mono);
