@@ -276,9 +276,6 @@ pub const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
-/// Inverse of the maximum fraction of time for which accusation ages may be paused after partitions
-/// (R4): one quarter. Without this limit, flapping members could keep crashed members alive.
-pub const FREEZE_SHARE: u32 = 4;
 /// Maximum interval between attempts to reach a member that is down: half the time allowed for
 /// healing. An unanswered dial costs six padded packets, or 7.4 kB.
 pub const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);

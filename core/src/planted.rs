@@ -165,7 +165,6 @@ mod on {
             R4Down: "R4: a timer fires and a member becomes skippable",
             R4Saved: "R4: a received record cancels a timer that was about to fire",
             R4Late: "R4: the local event loop was stalled",
-            R4Freeze: "R4: accusation ageing is paused while a partition heals",
             R5Miss: "R5: a ping is missed",
             R5Accuse: "R5: an unresponsive member is accused",
             R5AckedOnly: "R5: a ping is acknowledged before any pong arrives",

@@ -3,7 +3,7 @@
 
 use crate::{
     id::MemberId,
-    limits::{FREEZE_SHARE, HEAL_DELTAS, HEAL_DIALERS, HEAL_WAIT_MAX},
+    limits::{HEAL_DELTAS, HEAL_DIALERS, HEAL_WAIT_MAX},
     links::Outbox,
     membership::Membership,
     seed::Rng,
@@ -19,12 +19,6 @@ pub(crate) struct Heal {
     backoff: Duration,
     /// Time of the next ping to a down member that still has a link.
     next_ping: Mono,
-    /// R4: the peer whose sync is in progress while accusation ageing is paused, and the deadline
-    /// for that pause.
-    comparing: Option<(MemberId, Mono)>,
-    paused_since: Mono,
-    /// Earliest time at which ageing may be paused again.
-    no_pause_before: Mono,
 }
 
 /// The members to dial and ping now.
@@ -36,14 +30,7 @@ pub(crate) struct Attempts {
 
 impl Heal {
     pub(crate) fn new(now: Mono) -> Self {
-        Self {
-            next_dial: now,
-            backoff: Duration::ZERO,
-            next_ping: now,
-            comparing: None,
-            paused_since: now,
-            no_pause_before: now,
-        }
+        Self { next_dial: now, backoff: Duration::ZERO, next_ping: now }
     }
 
     /// Starts healing once this member has joined.
@@ -129,37 +116,6 @@ impl Heal {
         let mut others = linked_down_members(members, out);
         others.retain(|id| id != from);
         others
-    }
-
-    /// R4: pauses the ageing of all accusations while syncing with `member`, which was down.
-    /// Returns `false` and does nothing if another pause is in progress or ended recently. Each
-    /// pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
-    pub(crate) fn pause(&mut self, member: MemberId, delta: Duration, now: Mono) -> bool {
-        if self.comparing.is_some() || self.no_pause_before > now {
-            return false;
-        }
-        mark!(R4Freeze);
-        self.comparing = Some((member, now + delta * 4));
-        self.paused_since = now;
-        true
-    }
-
-    pub(crate) fn is_comparing_with(&self, member: &MemberId) -> bool {
-        self.comparing.is_some_and(|(other, _)| other == *member)
-    }
-
-    /// Returns the deadline of the current pause, if any.
-    pub(crate) fn paused_until(&self) -> Option<Mono> {
-        self.comparing.map(|(_, until)| until)
-    }
-
-    /// Ends the pause. Returns `true` if ageing was paused.
-    pub(crate) fn resume(&mut self, now: Mono) -> bool {
-        let was_paused = self.comparing.take().is_some();
-        if was_paused {
-            self.no_pause_before = now + now.since(self.paused_since) * (FREEZE_SHARE - 1);
-        }
-        was_paused
     }
 }
 

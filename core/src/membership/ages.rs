@@ -209,11 +209,6 @@ impl Membership {
         }
     }
 
-    /// Pauses the ageing of all accusations (R4).
-    pub(crate) fn pause_ages(&mut self, now: Mono) {
-        self.paused_since.get_or_insert(now);
-    }
-
     /// Resumes the ageing of all accusations, excluding the time spent paused.
     pub(crate) fn resume_ages(&mut self, now: Mono) {
         if let Some(from) = self.paused_since.take() {

@@ -75,17 +75,12 @@ impl Membership {
     /// Keeps an unsupported member down for the detection bound plus 2Δ, so that its new monitors
     /// can accuse it again (R6).
     ///
-    /// If the member may have returned together with other members, its monitors ping it first. If
-    /// a partition also healed within the last 4Δ, the quarantine lasts only 4Δ, the time needed to
-    /// sync views. A member that was partitioned on its own sees almost all other members as down,
-    /// and most of them never find out.
+    /// If the member may have returned together with other members, its monitors ping it first.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
-        let (short, long) = (self.params.delta * 4, self.params.detection + self.params.delta * 2);
         // The members on the far side of a partition go down within a few rounds of accusations.
         let is_related = |down: Mono| down <= self.status_since(ix) + self.params.detection * 2;
         let may_have_returned = self.recently_returned(now).is_some_and(is_related);
-        let duration =
-            if may_have_returned && self.has_reconnected(short, now) { short } else { long };
+        let duration = self.params.detection + self.params.delta * 2;
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
             suspicion.rank = Some(UNSUPPORTED);
             if suspicion.quarantined_until.is_none() {

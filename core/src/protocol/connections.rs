@@ -58,10 +58,7 @@ impl Protocol {
             self.membership.on_reconnected(now.mono);
             self.heal.on_link_up(self.membership.params().heal_period);
         }
-        if dialed && was_down {
-            self.sync_after_heal(member, now.mono);
-        }
-        if dialed && self.bootstrap.is_known(&member) {
+        if dialed && (was_down || self.bootstrap.is_known(&member)) {
             self.start_sync(member, now.mono);
         }
         if !self.bootstrap.has_joined() {

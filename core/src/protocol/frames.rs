@@ -161,7 +161,7 @@ impl Protocol {
             return;
         }
         self.on_connectivity_restored(member, now);
-        self.sync_after_heal(member, now);
+        self.start_sync(member, now);
     }
 
     /// Handles a sign of life from a connected member that is down in the local view. Other down
@@ -362,9 +362,6 @@ impl Protocol {
                 self.out.send(from, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode())
             }
             Some(SyncStep::Done) => {
-                if self.heal.is_comparing_with(&from) {
-                    self.resume_ages(now);
-                }
                 self.bootstrap.wake(now);
             }
             None => {}

@@ -4,7 +4,6 @@ use super::Protocol;
 use crate::{
     api::action::{DisconnectReason, Notification},
     bootstrap::{ContactStep, Exchange, Phase},
-    id::MemberId,
     time::Mono,
 };
 
@@ -29,18 +28,15 @@ impl Protocol {
         if self.own.is_leaving() {
             return self.bootstrap.sleep(None);
         }
-        if self.heal.paused_until().is_some_and(|until| until <= now) {
-            self.resume_ages(now);
-        }
-        let mut next = [self.heal.paused_until(), None, None, None];
+        let mut next = [None; 3];
         if !self.bootstrap.has_joined() {
-            next[1] = self.join(now);
+            next[0] = self.join(now);
         } else if self.bootstrap.is_unconfirmed() {
-            next[1] = self.confirm(now);
+            next[0] = self.confirm(now);
         }
-        next[2] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
+        next[1] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
         if self.bootstrap.has_joined() {
-            next[3] = self.reach_down(now);
+            next[2] = self.reach_down(now);
         }
         self.bootstrap.sleep(next.into_iter().flatten().min());
     }
@@ -141,23 +137,5 @@ impl Protocol {
             self.ping(member, now);
         }
         next
-    }
-
-    /// Syncs with a member that was down and is responding again. Accusation ageing is paused
-    /// during the sync (R4).
-    pub(super) fn sync_after_heal(&mut self, member: MemberId, now: Mono) {
-        if self.bootstrap.has_joined() && self.heal.pause(member, self.membership.delta(), now) {
-            self.membership.pause_ages(now);
-            if let Some(until) = self.heal.paused_until() {
-                self.bootstrap.wake_by(until);
-            }
-        }
-        self.start_sync(member, now);
-    }
-
-    pub(super) fn resume_ages(&mut self, now: Mono) {
-        if self.heal.resume(now) {
-            self.membership.resume_ages(now);
-        }
     }
 }
