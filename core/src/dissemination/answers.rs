@@ -17,14 +17,13 @@ use alloc::vec::Vec;
 pub(crate) fn respond(
     to: MemberId,
     wants: &[Want],
-    purpose: Purpose,
     members: &Membership,
     out: &mut Outbox,
     now: Mono,
 ) -> bool {
     let (mut wants, mut unchanged) = (wants.iter(), Vec::new());
     loop {
-        let capacity = out.quota().remaining(&to, purpose, now).min(PAGE as u64) as usize;
+        let capacity = out.quota().remaining(&to, Purpose::Other, now).min(PAGE as u64) as usize;
         let page = frames::next_page(members, &mut wants, capacity, &mut unchanged, now);
         if page.bundles.is_empty() {
             break;

@@ -38,7 +38,7 @@ impl Protocol {
             Ok(Frame::Records(bundles)) => self.on_records(from, bundles, now.mono),
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
-            Ok(Frame::Want(wants)) => self.on_want(from, lane, &wants, now.mono),
+            Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
             Ok(Frame::Ask(ask)) => self.on_sync_request(from, &ask, now.mono),
             Ok(Frame::Tell(tell)) => self.on_sync_response(from, &tell, now.mono),
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
@@ -235,9 +235,8 @@ impl Protocol {
         }
     }
 
-    fn on_want(&mut self, from: MemberId, lane: Lane, wants: &[Want], now: Mono) {
-        let purpose = if lane == Lane::Urgent { Purpose::Urgent } else { Purpose::Other };
-        if !answers::respond(from, wants, purpose, &self.membership, &mut self.out, now) {
+    fn on_want(&mut self, from: MemberId, wants: &[Want], now: Mono) {
+        if !answers::respond(from, wants, &self.membership, &mut self.out, now) {
             self.reply_busy(from, now);
         }
     }
