@@ -218,3 +218,44 @@ fn member_with_distinct_predecessors(world: &World) -> usize {
     };
     (0..MEMBERS).find(different).unwrap()
 }
+
+#[test]
+fn isolator() {
+    let mut world = run_attack("isolator", "", s(20));
+    assert!(stats(&world).withheld > 0 && stats(&world).effects > 0);
+    assert_crash_detected(&mut world, 2);
+}
+
+/// The member with the highest index joins with a back-dated note.
+#[test]
+fn lease_straddler() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(MEMBERS, 1).rings(3) });
+    corrupt(&mut world, "lease-straddler", &[4, 11, MEMBERS], "depth = 4");
+    world.skew(1, 5_000);
+    world.start(MEMBERS);
+    world.run_for(s(15));
+    assert!(stats(&world).sent > 10);
+    assert!(world.sees(1, MEMBERS).is_none(), "the lease should have expired at the observer");
+    assert_unharmed(&world);
+}
+
+#[test]
+fn presumer() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(MEMBERS, 1).rings(7) });
+    corrupt(&mut world, "presumer", &[4, 7, 11], "");
+    world.set_seeds(MEMBERS, vec![4, 0, 1]);
+    world.start(MEMBERS);
+    world.run_for(s(8));
+    assert!(stats(&world).sent > 100, "attackers should delay the join and accuse");
+    assert_unharmed(&world);
+}
+
+#[test]
+fn push_spender() {
+    let mut world = World::converged(Setup::new(30, 1).rings(3));
+    let attackers = [world.along(0, 2, -2), world.along(0, 2, -1)];
+    corrupt(&mut world, "push-spender", &attackers, "stall = true");
+    world.run_for(s(10));
+    assert!(count_notifications(&world, |it| matches!(it, Notification::Accused { .. })) > 0);
+    assert_unharmed(&world);
+}
