@@ -1,24 +1,111 @@
-//! Members agree on values (R18 to R23): two members that store the same version of a correct
-//! owner's value set have the same values. Each second, 4 pairs of members with consecutive indices
-//! are compared for 32 owners. After the last disturbance, every correct member has the values
-//! published by every other correct member.
+//! Members agree on values (R18 to R23, R33), also while Byzantine members attack:
 //!
-//! Runs in which Byzantine members are still running are skipped, because they may change their own
-//! values or withhold other members' values until the end.
+//! - Two members that store the same version of a correct owner's set have the same values. Each
+//!   second, 4 pairs of members with consecutive indices are compared for 32 owners.
+//! - A set that a correct owner has signed reaches a reader within h(I + 4Δ), where I is the ping
+//!   interval and h the length of the shortest path of correct monitors from the reader to the
+//!   owner. Each second, all readers are checked for 32 owners.
+//! - A member has all values, and knows it, one detection bound after it has joined.
+//! - In a run that ends calmly and without attackers, every correct member has the latest values of
+//!   every other.
 
 use super::{
     Findings, Invariant,
     lost::{Components, is_lost},
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{MemberId, view::View};
+use core::time::Duration;
+use ifrit_core::{MemberId, Mono, view::View};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PAIRS_PER_SECOND: usize = 4;
-/// Number of owners checked per pair.
+/// Number of owners checked per pair, and per second.
 const OWNERS: usize = 32;
 
 #[derive(Debug, Default)]
-pub(super) struct ValuesEqual;
+pub(super) struct ValuesEqual {
+    /// Per owner, the numbers of its sets in ascending order, each with the time it was first seen.
+    signed: BTreeMap<usize, Vec<(u64, Mono)>>,
+    /// Members already reported, so that each is reported only once.
+    reported: BTreeSet<usize>,
+}
+
+impl ValuesEqual {
+    fn check_delay(&mut self, snapshot: &Snapshot<'_>, owner: usize, findings: &mut Findings) {
+        let (now, id) = (snapshot.now(), snapshot.world.id(owner));
+        let Some(own) = snapshot.correct_view(owner) else { return };
+        let latest = own.values_number(&id);
+        if latest == 0 {
+            return;
+        }
+        let signed = self.signed.entry(owner).or_default();
+        if signed.last().is_none_or(|(last, _)| *last < latest) {
+            signed.push((latest, now));
+        }
+        let per_hop = snapshot.params.ping_interval() + snapshot.params.delta * 4;
+        let is_steady = |reader, since| {
+            snapshot.truth.is_steady(owner, since)
+                && snapshot.truth.is_steady(reader, since)
+                && snapshot.truth.connected(reader, owner)
+        };
+        let mut hops = None;
+        for reader in 0..snapshot.world.len() {
+            let Some(view) = snapshot.correct_view(reader) else { continue };
+            // A stored set can still be hidden from the application (R24).
+            let stored = view.values_number(&id);
+            let is_hidden =
+                stored == latest && own.values_delay().is_zero() && !are_equal(&own, &view, &id);
+            let missing = signed.iter().find(|(number, _)| *number > stored - u64::from(is_hidden));
+            let Some(age) = missing.map(|(_, at)| now.since(*at)) else { continue };
+            if age <= per_hop || !is_steady(reader, now - per_hop) {
+                continue;
+            }
+            let hops = hops.get_or_insert_with(|| hops_to(snapshot, owner, now - per_hop));
+            let Some(bound) = hops[reader].map(|hops| per_hop * hops) else { continue };
+            if age > bound && is_steady(reader, now - bound) && self.reported.insert(owner) {
+                let detail = format!("{reader} is missing values signed more than {bound:?} ago");
+                findings.violation(Some(owner), detail);
+            }
+        }
+    }
+
+    fn check_completeness(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        // The extra second covers the timer's own delay.
+        let bound = snapshot.params.detection + Duration::from_secs(1);
+        for member in 0..snapshot.world.len() {
+            if snapshot.view(member).is_some_and(|view| !view.has_all_values())
+                && snapshot.now() > Mono(0) + bound
+                && snapshot.truth.is_steady(member, snapshot.now() - bound)
+                && self.reported.insert(member)
+            {
+                let detail = format!("{member} does not have all values {bound:?} after it joined");
+                findings.violation(Some(member), detail);
+            }
+        }
+    }
+}
+
+/// Returns, per member, the length of its shortest path to `owner` along correct monitors that have
+/// been steady since `since`.
+fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32>> {
+    let (world, truth) = (snapshot.world, snapshot.truth);
+    let mut monitors = vec![Vec::new(); world.len()];
+    let is_relay =
+        |member: &usize| truth.is_steady(*member, since) && truth.connected(*member, owner);
+    for monitor in (0..world.len()).filter(is_relay) {
+        for monitored in world.member(monitor).view().monitored() {
+            monitors[world.index(&monitored.id)].push(monitor);
+        }
+    }
+    let (mut hops, mut queue) = (vec![None; world.len()], VecDeque::from([(owner, 0)]));
+    while let Some((member, distance)) = queue.pop_front() {
+        if hops[member].is_none() {
+            hops[member] = Some(distance);
+            queue.extend(monitors[member].iter().map(|monitor| (*monitor, distance + 1)));
+        }
+    }
+    hops
+}
 
 impl Invariant for ValuesEqual {
     fn name(&self) -> &'static str {
@@ -26,6 +113,10 @@ impl Invariant for ValuesEqual {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        for owner in snapshot.round_robin(OWNERS) {
+            self.check_delay(snapshot, owner, findings);
+        }
+        self.check_completeness(snapshot, findings);
         for one in snapshot.round_robin(PAIRS_PER_SECOND) {
             let other = (one + 1) % snapshot.world.len();
             let (Some(a), Some(b)) = (snapshot.correct_view(one), snapshot.correct_view(other))

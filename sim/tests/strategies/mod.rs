@@ -7,6 +7,7 @@ mod floods;
 mod others;
 mod own_words;
 mod silent;
+mod values;
 
 use ifrit_core::{Mono, Notification, view::Counters};
 use ifrit_sim::{Setup, World, adversary, world::AdversaryStats};

@@ -25,6 +25,7 @@ fn every_strategy_has_matching_test() {
         include_str!("floods.rs"),
         include_str!("own_words.rs"),
         include_str!("silent.rs"),
+        include_str!("values.rs"),
         include_str!("others.rs"),
     ]
     .concat();

@@ -229,6 +229,7 @@ impl Runner<'_> {
             return; // The member's persisted state shows that it is revoked.
         }
         truth.facts[member].started = Some(now);
+        truth.facts[member].joined = None;
         truth.facts[member].crashed = None;
         self.stats.on_start(member, views, now);
         views.clear(member, now);

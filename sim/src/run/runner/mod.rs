@@ -165,6 +165,7 @@ impl<'a> Runner<'a> {
             state.world.take_observations();
             for member in 0..self.scenario.members {
                 state.adopt_view(member);
+                state.truth.facts[member].joined = Some(self.origin);
             }
         }
         for member in 0..self.scenario.members {
@@ -294,6 +295,7 @@ impl<'a> Runner<'a> {
                 return self.messages.resume(&mut self.state.world, pair);
             }
             Notification::Joined { .. } => {
+                self.state.truth.facts[observed.observer].joined.get_or_insert(observed.at);
                 return self.stats.on_join(observed.observer, observed.at);
             }
             _ => return,

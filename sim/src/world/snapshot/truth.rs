@@ -13,6 +13,8 @@ pub struct MemberFacts {
     pub correct: bool,
     /// Time at which the member's process last started.
     pub started: Option<Mono>,
+    /// Time at which the member first joined after that start.
+    pub joined: Option<Mono>,
     /// The member's first epoch since its last start, or 0 if it has never restarted.
     pub first_epoch: u64,
     /// Epoch of the member's latest note at the time of its last crash.
@@ -137,6 +139,7 @@ impl GroundTruth {
         let fact = |member| MemberFacts {
             correct: true,
             started: (member < running).then_some(now),
+            joined: None,
             first_epoch: 0,
             last_epoch: 0,
             crashed: None,
@@ -183,6 +186,11 @@ impl GroundTruth {
     /// Returns `true` if `member` is correct, running and not disturbed.
     pub fn is_healthy(&self, member: usize, now: Mono) -> bool {
         self.facts[member].is_present() && !self.is_disturbed(member, now)
+    }
+
+    /// Returns `true` if `member` has been healthy and joined ever since `since`.
+    pub fn is_steady(&self, member: usize, since: Mono) -> bool {
+        self.is_healthy(member, since) && self.facts[member].joined.is_some_and(|at| at <= since)
     }
 
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
