@@ -1,11 +1,13 @@
-//! A member that crashed, left or was revoked is not live in any correct view once the detection
-//! bound has elapsed, and does not reappear (R5, R6, R14). During a partition, a revocation only
-//! applies on the sides that have the revocation list.
+//! Completeness (R17): a crashed member is down in every correct view within the detection bound,
+//! and does not reappear (R5, R6). This assumes that on some enabled ring, its closest predecessor
+//! that cannot be skipped is correct, and that throughout the bound this monitor and the observer
+//! were running and could [talk](crate::world::History::could_talk).
 //!
-//! The bound assumes one continuously healthy monitor. If all monitors also crashed, stalled or
-//! were replaced by newcomers, their replacements start from scratch and the timer is reset.
-//! Byzantine monitors on all enabled rings do not excuse a violation, unless there are more
-//! Byzantine members than the cluster tolerates.
+//! The rings must provide such a monitor: Byzantine monitors on all enabled rings are no excuse,
+//! unless there are more Byzantine members than the cluster tolerates.
+//!
+//! A member that left or was revoked needs no monitor. During a partition, a revocation only
+//! applies on the sides that have the revocation list (R14).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, Snapshot};
@@ -23,72 +25,72 @@ impl Invariant for CrashedOut {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let mut gone = vec![0u64; snapshot.world.len().div_ceil(64)];
-        for (subject, _) in
-            snapshot.truth.facts.iter().enumerate().filter(|(_, fact)| is_gone(fact))
-        {
-            gone[subject / 64] |= 1 << (subject % 64);
-        }
-        if gone.iter().all(|word| *word == 0) {
-            // No member is currently gone. Reset the timers in case one departs again.
-            self.overdue = Overdue::default();
-            return;
-        }
-        let present = |_, word: usize, row: u64| gone[word] & row;
-        let can_learn = |observer, subject| snapshot.truth.can_detect_departure(observer, subject);
-        for (observer, subject) in
-            self.overdue.update(snapshot, snapshot.bound(), present, can_learn)
-        {
-            let has_crashed = snapshot.truth.facts[subject].crashed.is_some();
-            if has_crashed
-                && !is_monitored(self.ring_order.fill(snapshot), snapshot, observer, subject)
-            {
-                self.overdue.reset(observer, subject);
-                continue;
-            }
+        let truth = snapshot.truth;
+        let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
+        // A member that leaves unheard is detected like a crash, once its process has exited.
+        let bound = |subject| match has_crashed(subject) {
+            true => snapshot.params.detection,
+            false => snapshot.bound(),
+        };
+        let is_overdue = |observer, subject, listed_for| {
+            let since = snapshot.now() - bound(subject);
+            listed_for > bound(subject)
+                && truth.is_awake(observer, since)
+                && (!has_crashed(subject)
+                    || is_monitored(
+                        self.ring_order.fill(snapshot),
+                        snapshot,
+                        observer,
+                        subject,
+                        since,
+                    ))
+        };
+        let gone = snapshot.bits(|fact| fact.started.is_some() && !is_member(fact));
+        let listed = |word: usize, row: u64| gone[word] & row;
+        let can_learn = |observer, subject| truth.can_detect_departure(observer, subject);
+        for (observer, subject) in self.overdue.update(snapshot, listed, can_learn, is_overdue) {
             let detail = format!(
                 "{observer} still considers {subject} live more than {:?} after it departed",
-                snapshot.bound()
+                bound(subject)
             );
             findings.violation(Some(subject), detail);
         }
     }
 }
 
-fn is_gone(fact: &MemberFacts) -> bool {
-    fact.started.is_some() && (fact.crashed.is_some() || fact.left.is_some())
+fn is_member(fact: &MemberFacts) -> bool {
+    fact.is_running() && fact.left.is_none()
 }
 
-/// Returns `true` if a healthy member has monitored `subject` for the whole detection bound on a
-/// ring that is enabled in the observer's view, or if the protocol should have guaranteed such a
-/// monitor.
+/// Returns `true` if `subject` has had a monitor that could inform `observer` ever since `since`,
+/// or if the rings should have guaranteed one.
 fn is_monitored(
     order: &RingOrder,
     snapshot: &Snapshot<'_>,
     observer: usize,
     subject: usize,
+    since: Mono,
 ) -> bool {
-    let (facts, now) = (&snapshot.truth.facts, snapshot.now());
-    let is_recent = |at: Mono| now.since(at) <= snapshot.bound();
-    let was_present = |member: &usize| {
-        let fact = &facts[*member];
-        fact.started.is_some() && fact.crashed.or(fact.left).is_none_or(is_recent)
+    let (world, truth) = (snapshot.world, snapshot.truth);
+    let Some(entry) = world.sees(observer, subject) else { return true };
+    // A predecessor that is gone delays the next one until its own departure has been detected.
+    let local_since = world.clocks(observer).mono - snapshot.now().since(since);
+    let is_skipped = |member: usize| {
+        !(is_member(&truth.facts[member]) && truth.connected(observer, member))
+            && world
+                .sees(observer, member)
+                .is_none_or(|it| !it.state.is_live() && it.since <= local_since)
     };
-    let stayed = |member: usize| {
-        let fact = &facts[member];
-        snapshot.truth.is_healthy(member, now)
-            && !fact.started.is_some_and(is_recent)
-            && !is_recent(fact.paused_until)
+    let monitor = |ring| order.before(ring, subject).find(|member| !is_skipped(*member));
+    let monitors = || entry.mask.rings().filter_map(monitor);
+    let is_reliable = |monitor| {
+        truth.is_awake(monitor, since) && truth.history.could_talk(monitor, observer, since)
     };
-    let entry = snapshot.view(observer).and_then(|view| view.member(&snapshot.world.id(subject)));
-    let Some(entry) = entry else { return true };
-    let monitors =
-        || entry.mask.rings().filter_map(|ring| order.before(ring, subject).find(was_present));
     let is_tolerated = || {
-        let present = (0..facts.len()).filter(|member| *member == subject || was_present(member));
-        let attackers = present.clone().filter(|member| !facts[*member].correct).count();
-        attackers
-            <= snapshot.world.pki().params().tolerated_byzantine(present.count() as u32) as usize
+        let members = (0..world.len()).filter(|member| *member == subject || !is_skipped(*member));
+        let attackers = members.clone().filter(|member| !truth.facts[*member].correct).count();
+        attackers <= world.pki().params().tolerated_byzantine(members.count() as u32) as usize
     };
-    monitors().any(stayed) || monitors().all(|monitor| !facts[monitor].correct) && is_tolerated()
+    monitors().any(is_reliable)
+        || monitors().all(|monitor| !truth.facts[monitor].correct) && is_tolerated()
 }

@@ -1,9 +1,9 @@
-//! No correct member reports a correct, running, connected and undisturbed member as down (R17). A
-//! pause no longer than the network's patience is not a disturbance and must not cause a removal,
-//! whatever Byzantine members send in the meantime (R4).
+//! Accuracy (R17): no correct member reports a correct, running member as down, unless an
+//! assumption failed between the two while the observer was testing it. [`Excuse`] lists the
+//! assumptions. Attackers, clocks, rings, gossip and the observer's own pauses are not among them.
 //!
-//! Each falsely removed member is reported once. [`Excuse`] lists the conditions that excuse a
-//! removal; the number of Byzantine members is not among them.
+//! Each falsely removed member is reported once. So is each removal on a network that is too slow,
+//! as an excused violation, because the operator can correct it.
 
 use super::{
     Findings, Invariant,
@@ -53,7 +53,7 @@ impl Invariant for FalseRemoval {
             [] => "no Byzantine predecessors".into(),
             positions => format!("Byzantine predecessors: {}; t = {t}", positions.join(", ")),
         };
-        let excuse = if is_excused { "; messages may take longer than Δ" } else { "" };
+        let excuse = if is_excused { "; round trips exceed the ping timeout" } else { "" };
         let detail = format!("{observer} falsely reports it as down; {before}{excuse}");
         if is_excused {
             findings.excused(Some(subject), detail);
@@ -68,21 +68,24 @@ mod tests {
     use super::*;
     use crate::world::{
         Setup, World,
-        snapshot::{GroundTruth, Views},
+        snapshot::{GroundTruth, Impairment, MemberConditions, Period, Views},
     };
     use ifrit_core::Mono;
-    use std::sync::Arc;
+    use std::{sync::Arc, time::Duration};
 
     /// Returns the findings when member 1 declares member 2 down on ring 0. `attackers` lists the
     /// Byzantine predecessors of member 2 by ring and distance.
-    fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut GroundTruth)) -> Findings {
+    fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut Period)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
         let mut truth = GroundTruth::new(16, 16, Mono(0), &world.params(), Mono(0));
         for (ring, steps) in attackers {
             truth.facts[world.along(*ring, 2, -steps)].correct = false;
         }
         truth.facts[1].correct = true;
-        change(&mut truth);
+        let members = vec![MemberConditions::default(); 16];
+        let mut period = Period { network: Impairment::default(), members };
+        change(&mut period);
+        truth.history.record(Mono(0), period);
         let accusation = Arc::new(world.accuse(world.along(0, 2, -2), 2, 0));
         let (views, params) = (Views::full(16, world.now()), world.params());
         let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
@@ -102,7 +105,7 @@ mod tests {
 
     #[test]
     fn false_removal_is_tolerated_on_slow_network_but_not_under_attack() {
-        let slow = findings(&[], |truth| truth.slow_until = Mono::NEVER);
+        let slow = findings(&[], |period| period.network.delay = Duration::from_millis(80));
         assert_eq!((slow.violations.len(), slow.excused.len()), (0, 1), "{slow:?}");
         let everywhere: Vec<_> = (0..7).map(|ring| (ring, 1)).collect();
         assert_eq!(findings(&everywhere, |_| {}).violations.len(), 1);
@@ -111,18 +114,9 @@ mod tests {
     #[test]
     fn partition_excuses_only_cross_partition_removals() {
         let cut = |sides: [u32; 2]| {
-            findings(&[], |truth| {
-                truth.facts[1].partitioned_until = Mono::NEVER;
-                truth.facts[2].partitioned_until = Mono::NEVER;
-                truth.facts[1].group = sides[0];
-                truth.facts[2].group = sides[1];
-            })
+            findings(&[], |period| [period.members[1].group, period.members[2].group] = sides)
         };
         assert_eq!(cut([1, 1]).violations.len(), 1);
         assert_eq!(cut([0, 1]).violations.len(), 0);
-        assert_eq!(
-            findings(&[], |truth| truth.facts[2].disturbed_until = Mono::NEVER).violations.len(),
-            0
-        );
     }
 }

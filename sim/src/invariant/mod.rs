@@ -21,6 +21,7 @@ mod equal_roots;
 mod equal_views;
 mod false_removal;
 mod in_lease;
+mod join;
 mod least_fixpoint;
 mod legal_masks;
 mod lost;
@@ -78,6 +79,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<false_removal::FalseRemoval>::default(),
         Box::<never_out::NeverOut>::default(),
         Box::<crashed_out::CrashedOut>::default(),
+        Box::<join::Join>::default(),
         Box::<spread::Spread>::default(),
         Box::<stays_dead::StaysDead>::default(),
         Box::<valid_accusations::ValidAccusations>::default(),
@@ -160,6 +162,15 @@ impl Snapshot<'_> {
             && is_calm
             && !self.truth.is_slow(self.now())
             && !self.truth.facts.iter().any(is_active_attacker)
+    }
+
+    /// Returns the members that match `predicate`, as a bitset like a row of the views.
+    fn bits(&self, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<u64> {
+        let mut bits = vec![0; self.world.len().div_ceil(64)];
+        for (member, fact) in self.truth.facts.iter().enumerate() {
+            bits[member / 64] |= u64::from(predicate(fact)) << (member % 64);
+        }
+        bits
     }
 
     /// Returns the `count` members to check in the current second, round-robin.

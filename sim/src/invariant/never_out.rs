@@ -1,17 +1,36 @@
-//! A correct, connected member is never absent from the live set of a correct view for longer than
-//! the detection bound (R17).
+//! A correct member is not missing from the view of a correct observer for longer than the bound
+//! (R17, R30), provided that:
+//!
+//! - the two could [talk](crate::world::History::could_talk) throughout, and for one detection
+//!   bound before, in which a healed network reconnects;
+//! - the member's certificate is valid on the observer's clock (R14);
+//! - a chain of correct contacts connects them (R16).
+//!
+//! A member that the observer has reported down repeatedly may be held back for longer (R31).
 
 use super::{
     Findings, Invariant,
     lost::{Components, is_confirmed, is_lost},
     overdue::Overdue,
 };
-use crate::world::snapshot::Snapshot;
-use ifrit_core::certificate::Certificate;
+use crate::world::{
+    Observation,
+    snapshot::{MemberFacts, Snapshot, Views},
+};
+use core::time::Duration;
+use ifrit_core::Notification;
+use std::collections::BTreeMap;
+
+/// Time for which a member is held back after its second removal. It doubles with each further one.
+const HOLD: Duration = Duration::from_secs(30);
+const HOLD_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(super) struct NeverOut {
     overdue: Overdue,
+    /// Per observer, the subjects that it has reported down.
+    removed: Option<Views>,
+    holds: BTreeMap<(usize, usize), Duration>,
 }
 
 impl Invariant for NeverOut {
@@ -19,43 +38,43 @@ impl Invariant for NeverOut {
         "never-out"
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let now = snapshot.now();
-        let mut expected = vec![0u64; snapshot.world.len().div_ceil(64)];
-        let is_eligible = |subject: &usize| snapshot.truth.is_healthy(*subject, now);
-        for subject in (0..snapshot.world.len()).filter(is_eligible) {
-            expected[subject / 64] |= 1 << (subject % 64);
-        }
-        let missing = |_, word: usize, row: u64| expected[word] & !row;
-        let connected = |observer, subject| {
-            snapshot.truth.connected(observer, subject) && !is_lost(snapshot, subject)
-        };
-        let overdue = self.overdue.update(snapshot, snapshot.bound(), missing, connected);
-        let groups = (!overdue.is_empty()).then(|| Components::of(snapshot));
-        for (observer, subject) in overdue {
-            let both_confirmed =
-                is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject);
-            if !both_confirmed
-                && groups.as_ref().is_some_and(|groups| groups.are_disconnected(observer, subject))
-            {
-                self.overdue.reset(observer, subject);
-            } else if !is_expiring(snapshot, subject) {
-                let state = snapshot.world.sees(observer, subject).map(|view| view.state);
-                let detail = format!(
-                    "{observer} has not considered {subject} live for more than {:?}: {state:?}",
-                    snapshot.bound()
-                );
-                findings.violation(Some(subject), detail);
-            }
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, _: &mut Findings) {
+        let Notification::Down { accusation } = &seen.notice else { return };
+        let subject = snapshot.world.index(&accusation.accused);
+        let removed = self.removed.get_or_insert_with(|| Views::new(snapshot.world.len()));
+        if !removed.set(seen.observer, subject, true, seen.at) {
+            let hold = self.holds.entry((seen.observer, subject)).or_default();
+            *hold = (*hold * 2).clamp(HOLD, HOLD_MAX);
         }
     }
-}
 
-/// Returns `true` if the certificate of `member` may have expired, allowing for the maximum clock
-/// skew.
-fn is_expiring(snapshot: &Snapshot<'_>, member: usize) -> bool {
-    let certificate =
-        Certificate::parse(snapshot.world.certificate(member), snapshot.world.pki().root());
-    let wall = snapshot.world.wall() + snapshot.params.max_clock_skew;
-    certificate.is_ok_and(|certificate| certificate.not_after <= wall)
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        let (world, truth) = (snapshot.world, snapshot.truth);
+        let present = snapshot.bits(MemberFacts::is_present);
+        let counts = |observer, subject: usize| {
+            truth.connected(observer, subject)
+                && truth.facts[subject].expires.is_none_or(|at| world.clocks(observer).wall < at)
+                && !is_lost(snapshot, subject)
+        };
+        let mut components = None;
+        let is_overdue = |observer, subject, missing_for| {
+            let hold = self.holds.get(&(observer, subject)).copied().unwrap_or_default();
+            let bound = snapshot.bound() + hold;
+            missing_for > bound
+                && truth.history.could_talk(observer, subject, snapshot.now() - bound - truth.grace)
+                && (is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject)
+                    || !components
+                        .get_or_insert_with(|| Components::of(snapshot))
+                        .are_disconnected(observer, subject))
+        };
+        let missing = |word: usize, row: u64| present[word] & !row;
+        for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {
+            let state = world.sees(observer, subject).map(|view| view.state);
+            let detail = format!(
+                "{observer} has not considered {subject} live for more than {:?}: {state:?}",
+                snapshot.bound()
+            );
+            findings.violation(Some(subject), detail);
+        }
+    }
 }

@@ -8,60 +8,50 @@ use std::collections::BTreeMap;
 /// Maximum number of mismatched pairs tracked at a time.
 const PAIRS_MAX: usize = 100_000;
 
-/// Observer-subject pairs for which the view is wrong, with the time each was first seen.
+/// Observer-subject pairs for which the view is wrong, with the time each was first seen, or
+/// [`Mono::NEVER`] once it has been returned.
 #[derive(Debug, Default)]
 pub(super) struct Overdue {
     since: BTreeMap<(usize, usize), Mono>,
 }
 
 impl Overdue {
-    /// Updates the mismatched pairs for all healthy, joined observers. `wrong` returns a bitmask of
-    /// the subjects for which an observer's view is wrong. A pair's timer is reset if either member
-    /// is disturbed or a partition separates them. Each pair is returned once, when it has been
-    /// wrong for longer than `bound`.
+    /// Updates the mismatched pairs for all correct, joined observers. `wrong` maps a word of an
+    /// observer's view, and its index, to the subjects whose state is wrong; `counts` can exclude
+    /// single pairs. Each pair is returned once, when `is_overdue` accepts the time for which it
+    /// has been wrong.
     pub(super) fn update(
         &mut self,
         snapshot: &Snapshot<'_>,
-        bound: Duration,
-        wrong: impl Fn(usize, usize, u64) -> u64,
-        is_eligible: impl Fn(usize, usize) -> bool,
+        wrong: impl Fn(usize, u64) -> u64,
+        counts: impl Fn(usize, usize) -> bool,
+        mut is_overdue: impl FnMut(usize, usize, Duration) -> bool,
     ) -> Vec<(usize, usize)> {
         let now = snapshot.now();
         let mut since = BTreeMap::new();
         let mut overdue = Vec::new();
-        for observer in (0..snapshot.world.len()).filter(|observer| is_joined(snapshot, *observer))
-        {
+        for (observer, fact) in snapshot.truth.facts.iter().enumerate() {
+            if !fact.is_present() || fact.joined.is_none() {
+                continue;
+            }
             for (word, bits) in snapshot.views.row(observer).iter().enumerate() {
-                let mut remaining = wrong(observer, word, *bits);
+                let mut remaining = wrong(word, *bits);
                 while remaining != 0 && since.len() < PAIRS_MAX {
                     let subject = word * 64 + remaining.trailing_zeros() as usize;
                     remaining &= remaining - 1;
-                    if subject == observer || !is_eligible(observer, subject) {
+                    if subject == observer || !counts(observer, subject) {
                         continue;
                     }
-                    let first = self.since.get(&(observer, subject)).copied().unwrap_or(now);
-                    if first != Mono::NEVER && now.since(first) > bound {
+                    let mut first = self.since.get(&(observer, subject)).copied().unwrap_or(now);
+                    if first != Mono::NEVER && is_overdue(observer, subject, now.since(first)) {
                         overdue.push((observer, subject));
-                        since.insert((observer, subject), Mono::NEVER);
-                    } else {
-                        since.insert((observer, subject), first);
+                        first = Mono::NEVER;
                     }
+                    since.insert((observer, subject), first);
                 }
             }
         }
         self.since = since;
         overdue
     }
-
-    /// Resets the timer of a pair whose mismatch was excused.
-    pub(super) fn reset(&mut self, observer: usize, subject: usize) {
-        self.since.remove(&(observer, subject));
-    }
-}
-
-/// Returns `true` if `member` is healthy, joined and not paused.
-fn is_joined(snapshot: &Snapshot<'_>, member: usize) -> bool {
-    snapshot.truth.is_healthy(member, snapshot.now())
-        && snapshot.truth.facts[member].paused_until <= snapshot.now()
-        && snapshot.view(member).is_some_and(|view| view.joined())
 }

@@ -1,7 +1,9 @@
-//! Checks the premise of the proof (R17): a note or valid accusation stored by one correct member,
-//! or a record that supersedes it, reaches every correct member that is connected and running. The
-//! deadline is `Params::note_spread` for a note, and Δ longer for an accusation, because it is
-//! validated against the notes.
+//! Checks the premise of completeness (R17): records spread between correct members that can
+//! [talk](crate::world::History::could_talk). Accuracy does not depend on it.
+//!
+//! - A note, or one that supersedes it, reaches every member within `Params::note_spread`.
+//!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R4).
+//! - A valid accusation against a crashed member takes at most Δ longer.
 //!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
@@ -26,21 +28,14 @@ pub(super) struct Spread {
     reported: BTreeSet<MemberId>,
 }
 
-/// Records stored by `source` at time `taken`.
+/// Notes stored by `source` at time `taken`.
 #[derive(Debug)]
 struct Sample {
     source: usize,
     taken: Mono,
-    kind: Kind,
-    /// Subjects and their notes.
+    /// Whether the notes are of crashed members, and had a valid accusation against them.
+    are_accused: bool,
     notes: Vec<(MemberId, Vec<u8>)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Note,
-    /// A valid accusation against the note.
-    Accusation,
 }
 
 impl Invariant for Spread {
@@ -49,35 +44,32 @@ impl Invariant for Spread {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let is_due =
-            |sample: &mut Sample| snapshot.now().since(sample.taken) >= sample.limit(snapshot);
-        for sample in self.pending.extract_if(.., is_due).collect::<Vec<_>>() {
+        let (world, facts, now) = (snapshot.world, &snapshot.truth.facts, snapshot.now());
+        let is_due = |sample: &mut Sample| now.since(sample.taken) >= sample.limit(snapshot);
+        for sample in self.pending.extract_if(.., is_due) {
             for (observer, subject) in sample.missing(snapshot) {
                 if self.reported.insert(subject) {
-                    let record =
-                        if sample.kind == Kind::Note { "note" } else { "valid accusation" };
-                    let (source, age) = (sample.source, snapshot.now().since(sample.taken));
+                    let record = if sample.are_accused { "valid accusation" } else { "note" };
+                    let (source, age) = (sample.source, now.since(sample.taken));
                     let detail =
                         format!("{observer} is missing the {record} that {source} had {age:?} ago");
-                    findings.violation(snapshot.world.find(&subject), detail);
+                    findings.violation(world.find(&subject), detail);
                 }
             }
         }
         for source in snapshot.round_robin(1) {
-            let Some(view) = steady_view(snapshot, source, snapshot.now()) else { continue };
-            let attackers =
-                (0..snapshot.world.len()).filter(|member| !snapshot.truth.facts[*member].correct);
+            let Some(view) = steady_view(snapshot, source, now) else { continue };
+            let attackers = (0..world.len()).filter(|member| !facts[*member].correct);
             let subjects: BTreeSet<_> =
                 snapshot.round_robin(SAMPLE).chain(attackers.take(SAMPLE)).collect();
-            let ids = subjects.into_iter().map(|subject| snapshot.world.id(subject));
+            let ids = subjects.into_iter().map(|subject| world.id(subject));
             let notes: Vec<_> = ids.filter_map(|id| Some((id, view.note(&id)?.to_vec()))).collect();
-            let accused = notes
-                .iter()
-                .filter(|(id, _)| is_accused(&view, id, snapshot.now()))
-                .cloned()
-                .collect();
-            for (kind, notes) in [(Kind::Accusation, accused), (Kind::Note, notes)] {
-                self.pending.push(Sample { source, taken: snapshot.now(), kind, notes });
+            let is_evidence = |(id, _): &&(MemberId, _)| {
+                facts[world.index(id)].crashed.is_some() && is_accused(&view, id, now)
+            };
+            let accused = notes.iter().filter(is_evidence).cloned().collect();
+            for (are_accused, notes) in [(true, accused), (false, notes)] {
+                self.pending.push(Sample { source, taken: now, are_accused, notes });
             }
         }
     }
@@ -85,10 +77,7 @@ impl Invariant for Spread {
 
 impl Sample {
     fn limit(&self, snapshot: &Snapshot<'_>) -> Duration {
-        match self.kind {
-            Kind::Note => snapshot.params.note_spread,
-            Kind::Accusation => snapshot.params.note_spread + snapshot.params.delta,
-        }
+        snapshot.params.note_spread + snapshot.params.delta * u32::from(self.are_accused)
     }
 
     /// Returns the observers that are missing a record, each with the record's subject.
@@ -96,32 +85,24 @@ impl Sample {
         let Some(source) = steady_view(snapshot, self.source, self.taken) else {
             return Vec::new();
         };
+        let linked_since = self.taken - snapshot.truth.grace;
         let mut missing = Vec::new();
         for observer in snapshot.round_robin(SAMPLE) {
             let Some(view) = steady_view(snapshot, observer, self.taken) else { continue };
-            if !snapshot.truth.connected(observer, self.source) {
+            if !snapshot.truth.history.could_talk(observer, self.source, linked_since) {
                 continue;
             }
             for (id, note) in &self.notes {
-                let has_arrived = match self.kind {
-                    Kind::Note => has_note(snapshot, &view, id, note),
-                    Kind::Accusation => {
-                        let is_superseded = |view: &View<'_>| {
-                            view.note(id) != Some(note) && has_note(snapshot, view, id, note)
-                        };
-                        let is_stored = view
+                let is_missing = if self.are_accused {
+                    [&source, &view].iter().all(|view| view.note(id) == Some(note))
+                        && is_accused(&source, id, self.taken)
+                        && !view
                             .suspicion(id)
-                            .is_some_and(|stored| stored.accusations.iter().any(|it| it.valid));
-                        let is_obsolete =
-                            is_superseded(&source) || !is_accused(&source, id, self.taken);
-                        is_stored || is_obsolete || is_superseded(&view) || !is_member(&view, id)
-                    }
+                            .is_some_and(|it| it.accusations.iter().any(|it| it.valid))
+                } else {
+                    !has_note(snapshot, &view, id, note)
                 };
-                if !has_arrived
-                    && is_member(&source, id)
-                    && view.state_of(id) != Some(State::Revoked)
-                    && !expires_soon(snapshot, &source, id)
-                {
+                if is_missing && !is_ending(snapshot, &source, id) && !is_revoked(&view, id) {
                     missing.push((observer, *id));
                 }
             }
@@ -130,31 +111,24 @@ impl Sample {
     }
 }
 
-/// Returns the view of `member` if it has been healthy, joined and not paused since `since`, and
-/// the network delivers messages within Δ.
+/// Returns the view of `member` if it has not paused since `since`, and had by then had a detection
+/// bound to establish its links (R13, R16).
 fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Option<View<'a>> {
-    let (truth, fact) = (snapshot.truth, &snapshot.truth.facts[member]);
-    let is_awake = fact.paused_until == Mono(0) || fact.paused_until < since;
-    // After a start or a partition, a member must first establish links and sync (R13, R16).
-    let is_settled = |change: Mono| since.since(change) > truth.grace;
-    let is_established = fact
-        .started
-        .is_some_and(|started| is_settled(started) || truth.converged_start == Some(started));
-    let is_connected = truth.past_partitions.last().is_none_or(|(changed, _)| is_settled(*changed));
-    let is_steady = truth.is_healthy(member, since) && is_awake && is_established && is_connected;
-    snapshot.view(member).filter(|view| is_steady && view.joined() && !truth.is_slow(since))
+    let truth = snapshot.truth;
+    let is_steady = truth.is_awake(member, since) && truth.is_steady(member, since - truth.grace);
+    snapshot.view(member).filter(|_| is_steady && !truth.is_slow(since))
 }
 
-/// Returns `true` if the certificate or lease of `id` is about to expire. Each member then removes
-/// `id` according to its own clock, so its records cannot be relied on (R9).
-fn expires_soon(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
+/// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to
+/// expire. Each member then removes it according to its own clock (R9).
+fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
     let lease_end = view.member(id).map(|member| Wall(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
-    lease_end.into_iter().chain(view.certificate_expiry(id)).any(|end| end <= soon)
+    [lease_end, view.certificate_expiry(id)].iter().any(|end| end.is_none_or(|end| end <= soon))
 }
 
-fn is_member(view: &View<'_>, id: &MemberId) -> bool {
-    !matches!(view.state_of(id), None | Some(State::Expired | State::Revoked))
+fn is_revoked(view: &View<'_>, id: &MemberId) -> bool {
+    view.state_of(id) == Some(State::Revoked)
 }
 
 /// Returns `true` if an accusation against `id` has been valid since `since` and none of the

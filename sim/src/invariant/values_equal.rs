@@ -43,10 +43,11 @@ impl ValuesEqual {
             signed.push((latest, now));
         }
         let per_hop = snapshot.params.ping_interval() + snapshot.params.delta * 4;
-        let is_steady = |reader, since| {
+        let is_steady = |reader, since: Mono| {
             snapshot.truth.is_steady(owner, since)
                 && snapshot.truth.is_steady(reader, since)
-                && snapshot.truth.connected(reader, owner)
+                // A healed network first has to reconnect.
+                && snapshot.truth.history.could_talk(reader, owner, since - snapshot.truth.grace)
         };
         let mut hops = None;
         for reader in 0..snapshot.world.len() {
@@ -74,7 +75,9 @@ impl ValuesEqual {
         let bound = snapshot.params.detection + Duration::from_secs(1);
         for member in 0..snapshot.world.len() {
             if snapshot.view(member).is_some_and(|view| !view.has_all_values())
-                && snapshot.now() > Mono(0) + bound
+                && snapshot.truth.facts[member]
+                    .started
+                    .is_some_and(|at| at + bound < snapshot.now())
                 && snapshot.truth.is_steady(member, snapshot.now() - bound)
                 && self.reported.insert(member)
             {

@@ -3,7 +3,11 @@
 
 use crate::{
     scenario::ppm,
-    world::{World, net::Latency, snapshot::GroundTruth},
+    world::{
+        World,
+        net::Latency,
+        snapshot::{GroundTruth, Impairment, MemberConditions, MemberFacts, Period},
+    },
 };
 use core::time::Duration;
 use ifrit_core::{Mono, params::Params};
@@ -111,40 +115,45 @@ impl Disturbances {
     /// Applies the active disturbances to the world and the ground truth.
     pub(super) fn apply(&mut self, world: &mut World, truth: &mut GroundTruth) {
         self.disturb(truth, world.now());
-        let mut delay = Duration::ZERO;
-        let mut survives = 1.0 - self.loss;
-        let mut by_member = vec![(1.0, Duration::ZERO); truth.facts.len()];
-        for disturbance in self.active.values() {
-            match (&disturbance.kind, &disturbance.members) {
-                (DisturbanceKind::Loss(rate), None) => survives *= 1.0 - rate,
-                (DisturbanceKind::Delay(add), None) => delay += *add,
-                (DisturbanceKind::Loss(rate), Some(members)) => {
-                    for member in members {
-                        by_member[*member].0 *= 1.0 - rate;
-                    }
-                }
-                (DisturbanceKind::Delay(add), Some(members)) => {
-                    for member in members {
-                        by_member[*member].1 += *add;
-                    }
-                }
-                _ => {}
+        self.apply_partition(world, truth);
+        let mut network = Impairment { loss: self.loss, delay: Duration::ZERO };
+        let conditions =
+            |fact: &MemberFacts| MemberConditions { group: fact.group, ..Default::default() };
+        let mut members: Vec<_> = truth.facts.iter().map(conditions).collect();
+        for member in &self.skewed {
+            members[*member].is_rejected = true;
+        }
+        for Disturbance { members: affected, kind, .. } in self.active.values() {
+            let packets = match *kind {
+                DisturbanceKind::Loss(loss) => Impairment { loss, delay: Duration::ZERO },
+                DisturbanceKind::Delay(delay) => Impairment { loss: 0.0, delay },
+                _ => Impairment::default(),
+            };
+            if affected.is_none() {
+                network = network.and(packets);
+            }
+            for member in affected.iter().flatten() {
+                let member = &mut members[*member];
+                member.packets = member.packets.and(packets);
+                member.is_paused |= *kind == DisturbanceKind::Pause;
+                member.is_rejected |= *kind == DisturbanceKind::Expired;
             }
         }
-        world.net.conditions.loss_ppm = ppm(1.0 - survives);
-        world.net.conditions.latency = self.latency.plus(delay);
+        world.net.conditions.loss_ppm = ppm(network.loss);
+        world.net.conditions.latency = self.latency.plus(network.delay);
         // With longer round trips, Δ may be too short for a probe and its response.
         let is_long = world.net.conditions.latency.mean() * 2 > self.delta / 2;
-        if is_long || !world.net.conditions.latency.delivers_within(self.delta, 1.0 - survives) {
+        if is_long || !world.net.conditions.latency.delivers_within(self.delta, network.loss) {
             truth.slow_until = Mono::NEVER;
         } else if truth.slow_until == Mono::NEVER {
             truth.slow_until = world.now();
         }
-        for (member, (survives, delay)) in by_member.into_iter().enumerate() {
-            world.net.conditions.member_loss_ppm[member] = ppm(1.0 - survives);
-            world.net.conditions.member_delay[member] = delay;
+        for (member, conditions) in members.iter().enumerate() {
+            world.net.conditions.member_loss_ppm[member] = ppm(conditions.packets.loss);
+            world.net.conditions.member_delay[member] = conditions.packets.delay;
         }
-        self.apply_partition(world, truth);
+        network.delay = world.net.conditions.latency.mean();
+        truth.history.record(world.now(), Period { network, members });
     }
 
     fn disturb(&mut self, truth: &mut GroundTruth, now: Mono) {
@@ -212,9 +221,6 @@ impl Disturbances {
             return;
         }
         self.partition = number;
-        truth
-            .past_partitions
-            .push((world.now(), truth.facts.iter().map(|fact| fact.group).collect()));
         world.heal();
         for fact in &mut truth.facts {
             fact.group = 0;

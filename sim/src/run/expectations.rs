@@ -77,6 +77,8 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     check("false_removals", expect.false_removals.map(|most| count(pairs, most)), removed.clone());
     let holds = expect.false_removals_min.map(|least| (pairs >= least, format!("≥ {least}")));
     check("false_removals_min", holds, removed);
+    let reports = outcome.held_out.reports;
+    check("removals", expect.removals.map(|most| count(reports, most)), reports.to_string());
     let all = outcome.detection.all_s;
     let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
     let detected = |most: Duration| {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Expect {
     pub false_removals: Option<u64>,
     pub false_removals_min: Option<u64>,
+    pub removals: Option<u64>,
     #[serde(with = "value::duration")]
     pub detected_by_all: Option<Duration>,
     #[serde(with = "value::duration")]

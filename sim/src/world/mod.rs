@@ -44,7 +44,7 @@ pub use self::{
         SENDING_STRATEGIES, Stack,
         tls::{TlsRng, provider},
     },
-    snapshot::{Excuse, GroundTruth, MemberFacts, Removal, Snapshot, Views},
+    snapshot::{Excuse, GroundTruth, History, MemberFacts, Removal, Snapshot, Views},
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };
 pub use crate::rng::{CounterRng, Decision};

@@ -81,9 +81,7 @@ impl Runner<'_> {
                     let until = self.state.world.now() + *span;
                     for member in &members {
                         self.chooser.release(*member);
-                        let fact = &mut self.state.truth.facts[*member];
-                        fact.paused_from = self.state.world.now();
-                        fact.paused_until = until;
+                        self.state.truth.facts[*member].paused_until = until;
                     }
                     members
                 } else {
@@ -334,6 +332,7 @@ impl Runner<'_> {
     fn renew_certificate(&mut self, member: usize, valid: Duration) {
         let now = self.state.world.now();
         self.state.world.renew_certificate(member, valid);
+        self.state.truth.facts[member].expires = Some(self.state.world.wall() + valid);
         self.certificates[member] += 1;
         let nth = self.certificates[member];
         self.scheduled.push(now + valid, Scheduled::Expires(member, nth));

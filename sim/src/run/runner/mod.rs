@@ -161,11 +161,10 @@ impl<'a> Runner<'a> {
     fn begin(&mut self, rng: CounterRng) -> Result<(), Error> {
         let state = &mut self.state;
         if self.scenario.start == Start::Converged {
-            state.truth.converged_start = Some(self.origin);
             state.world.take_observations();
             for member in 0..self.scenario.members {
                 state.adopt_view(member);
-                state.truth.facts[member].joined = Some(self.origin);
+                state.truth.facts[member].joined = Some(Mono(0));
             }
         }
         for member in 0..self.scenario.members {

@@ -1,10 +1,13 @@
 //! The state that invariants, statistics and reports inspect: the world, the ground truth about its
 //! members, and their views.
 
+mod history;
 mod truth;
 mod views;
 
-pub use truth::{Excuse, GroundTruth, MemberFacts, Removal};
+pub use history::{Excuse, History};
+pub(crate) use history::{Impairment, MemberConditions, Period};
+pub use truth::{GroundTruth, MemberFacts, Removal};
 pub use views::Views;
 
 use super::World;

@@ -1,10 +1,10 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable
 //! or disturbed.
 
+use super::{Excuse, History};
 use core::time::Duration;
-use ifrit_core::{Mono, params::Params};
-use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt};
+use ifrit_core::{Mono, Wall, params::Params};
+use std::collections::BTreeMap;
 
 /// The ground truth about one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct MemberFacts {
     pub correct: bool,
     /// Time at which the member's process last started.
     pub started: Option<Mono>,
-    /// Time at which the member first joined after that start.
+    /// Time at which the member first joined after that start. `Mono(0)` in a converged world.
     pub joined: Option<Mono>,
     /// The member's first epoch since its last start, or 0 if it has never restarted.
     pub first_epoch: u64,
@@ -31,10 +31,9 @@ pub struct MemberFacts {
     /// End time of the member's last pause within the network's patience. Such a pause is not a
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
-    /// Start time of the member's last pause within the patience.
-    pub paused_from: Mono,
-    /// End time of the last partition that includes the member. A partition does not excuse
-    /// removals within one side.
+    /// Expiry time of the member's certificate, if it was issued during the run.
+    pub expires: Option<Wall>,
+    /// End time of the last partition that includes the member.
     pub partitioned_until: Mono,
     /// The member's side of the current partition, or 0 if there is no partition.
     pub group: u32,
@@ -59,39 +58,6 @@ impl MemberFacts {
     }
 }
 
-/// The reason why no guarantee applies when a correct, running member is declared down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Excuse {
-    /// A partition separates the observer from the member.
-    Partition,
-    /// The member is disturbed. See [`MemberFacts::disturbed_until`].
-    SubjectDisturbed,
-    /// The observer is disturbed.
-    ObserverDisturbed,
-    /// A partition or disturbance ended less than the rebuttal timeout + Δ ago.
-    Grace,
-    /// A partition began or ended while the member was recently paused. This may have broken every
-    /// link that could carry the rebuttal, even within one side, and the pause used up the time
-    /// needed to reconnect.
-    PauseAtPartition,
-    /// Messages may take longer than Δ.
-    SlowNetwork,
-}
-
-impl fmt::Display for Excuse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Partition => "partition",
-            Self::SubjectDisturbed => "member disturbed",
-            Self::ObserverDisturbed => "observer disturbed",
-            Self::Grace => "just after a disturbance",
-            Self::PauseAtPartition => "pause during partition change",
-            Self::SlowNetwork => "slow network",
-        })
-    }
-}
-
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -111,19 +77,17 @@ pub struct GroundTruth {
     pub facts: Vec<MemberFacts>,
     /// The detection bound. Views may remain wrong for this long after a disturbance ends.
     pub grace: Duration,
-    /// The rebuttal timeout + Δ. A disturbance still excuses a removal for this long after it ends.
-    pub removal_grace: Duration,
+    /// Time before a removal in which its test ran: the patience, plus the time to send the probes
+    /// and to wait for the last answer (R28).
+    test_window: Duration,
+    /// The network conditions and long pauses so far.
+    pub history: History,
     /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
     /// there is none.
     pub last_disturbance: Mono,
-    /// Start time of the run, if all views were complete at that point.
-    pub converged_start: Option<Mono>,
     /// Whether the current partition still lets packets pass from earlier groups to later groups.
     pub oneway: bool,
-    /// Past partitions, each with its end time and the side of every member.
-    pub past_partitions: Vec<(Mono, Vec<u32>)>,
-    /// Time until which messages may take longer than Δ, so that no guarantee applies even to
-    /// healthy members.
+    /// Time until which messages may take longer than Δ.
     pub slow_until: Mono,
 }
 
@@ -146,22 +110,20 @@ impl GroundTruth {
             left: None,
             disturbed_until: Mono(0),
             paused_until: Mono(0),
-            paused_from: Mono(0),
+            expires: None,
             partitioned_until: Mono(0),
             group: 0,
             revoked: None,
             list: 0,
         };
         let facts = (0..members).map(fact).collect();
-        let (grace, removal_grace) = (params.detection, params.rebuttal_timeout + params.delta);
         Self {
             facts,
-            grace,
-            removal_grace,
+            grace: params.detection,
+            test_window: params.patience + (params.ping_timeout * 3).max(Duration::from_secs(1)),
+            history: History::new(params),
             last_disturbance,
-            converged_start: None,
             oneway: false,
-            past_partitions: Vec::new(),
             slow_until: Mono(0),
         }
     }
@@ -188,9 +150,19 @@ impl GroundTruth {
         self.facts[member].is_present() && !self.is_disturbed(member, now)
     }
 
-    /// Returns `true` if `member` has been healthy and joined ever since `since`.
+    /// Returns `true` if ever since `since`, `member` has been correct, running and joined, and able
+    /// to [talk](History::could_talk) to a flawless peer.
     pub fn is_steady(&self, member: usize, since: Mono) -> bool {
-        self.is_healthy(member, since) && self.facts[member].joined.is_some_and(|at| at <= since)
+        let fact = &self.facts[member];
+        fact.is_present()
+            && fact.joined.is_some_and(|at| at <= since)
+            && self.history.could_talk(member, member, since)
+    }
+
+    /// Returns `true` if `member` has been [steady](Self::is_steady) since `since`, without even a
+    /// short pause.
+    pub fn is_awake(&self, member: usize, since: Mono) -> bool {
+        self.facts[member].paused_until <= since && self.is_steady(member, since)
     }
 
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
@@ -202,32 +174,8 @@ impl GroundTruth {
         {
             return Removal::Legitimate;
         }
-        let is_recent = |until: Mono| until != Mono(0) && now.since(until) < self.removal_grace;
-        let former = self.past_partitions.iter().rev().take_while(|(ended, _)| is_recent(*ended));
-        let were_apart = former.clone().any(|(_, sides)| sides[observer] != sides[subject]);
-        let in_pause = |(changed, _): &(Mono, _)| {
-            (subject_facts.paused_from..=subject_facts.paused_until).contains(changed)
-        };
-        let excuses = [
-            (Excuse::Partition, !self.connected(observer, subject)),
-            (Excuse::SubjectDisturbed, subject_facts.disturbed_until > now),
-            (Excuse::ObserverDisturbed, observer_facts.disturbed_until > now),
-            (
-                Excuse::Grace,
-                were_apart
-                    || is_recent(subject_facts.disturbed_until)
-                    || is_recent(observer_facts.disturbed_until),
-            ),
-            (
-                Excuse::PauseAtPartition,
-                is_recent(subject_facts.paused_until) && self.past_partitions.iter().any(in_pause),
-            ),
-            (Excuse::SlowNetwork, is_recent(self.slow_until)),
-        ];
-        excuses
-            .into_iter()
-            .find(|(_, applies)| *applies)
-            .map_or(Removal::False, |(excuse, _)| Removal::Excused(excuse))
+        let excuse = self.history.excuse(observer, subject, now - self.test_window);
+        excuse.map_or(Removal::False, Removal::Excused)
     }
 
     /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions

@@ -1,0 +1,141 @@
+//! A member that starts obtains a correct view in bounded time, whatever attackers do (R16, R30).
+//! Given one correct contact that has joined and that it can [talk](crate::world::History::could_talk)
+//! to:
+//!
+//! - it syncs within the detection bound;
+//! - 5 s later, it lists every correct member that the contact listed and that it can talk to, and
+//!   no crashed member that was down for the contact.
+//!
+//! A member has synced once it has a note for the current run of every correct member that the
+//! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
+
+use super::{Findings, Invariant};
+use crate::world::snapshot::Snapshot;
+use core::time::Duration;
+use ifrit_core::{Mono, view::State};
+use std::collections::BTreeMap;
+
+const NEWCOMERS_MAX: usize = 32;
+/// Number of contacts compared per newcomer. A restarted member has everyone on its disk.
+const CONTACTS_MAX: usize = 8;
+/// Time from the sync to a correct view. With a longer patience, tests take longer in proportion.
+const BOUND: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Join {
+    /// Per member, the start that was last considered.
+    starts: BTreeMap<usize, Mono>,
+    /// The members being followed, with their sync once it has happened.
+    newcomers: BTreeMap<usize, Option<Synced>>,
+}
+
+/// A contact's view at the time of a sync.
+#[derive(Debug)]
+struct Synced {
+    at: Mono,
+    contact: usize,
+    live: Vec<usize>,
+    down: Vec<usize>,
+}
+
+impl Invariant for Join {
+    fn name(&self) -> &'static str {
+        "join"
+    }
+
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        let (now, truth) = (snapshot.now(), snapshot.truth);
+        for (member, fact) in truth.facts.iter().enumerate() {
+            let Some(started) = fact.started.filter(|_| fact.is_present()) else {
+                self.newcomers.remove(&member);
+                continue;
+            };
+            // Members of a converged world joined before they started.
+            let is_new = self.starts.insert(member, started) != Some(started)
+                && fact.joined.is_none_or(|joined| joined >= started);
+            if is_new
+                && (self.newcomers.len() < NEWCOMERS_MAX || self.newcomers.contains_key(&member))
+            {
+                self.newcomers.insert(member, None);
+            }
+        }
+        let bound = BOUND.max(snapshot.params.patience * 5 / 2);
+        self.newcomers.retain(|newcomer, synced| {
+            let fault = match synced {
+                Some(synced) if now.since(synced.at) < bound => return true,
+                Some(synced) => synced.fault(snapshot, *newcomer),
+                None => {
+                    *synced = Synced::find(snapshot, *newcomer);
+                    let since = now - snapshot.params.detection;
+                    let is_late = synced.is_none() && self.starts[newcomer] < since;
+                    let Some(contact) = contacts(snapshot, *newcomer, since).find(|_| is_late)
+                    else {
+                        return true;
+                    };
+                    Some(format!("has not synced with {contact} within the detection bound"))
+                }
+            };
+            if let Some(fault) = fault {
+                findings.violation(Some(*newcomer), format!("{newcomer} {fault}"));
+            }
+            false
+        });
+    }
+}
+
+/// Returns the correct contacts that have been available to `newcomer` since `since`.
+fn contacts(snapshot: &Snapshot<'_>, newcomer: usize, since: Mono) -> impl Iterator<Item = usize> {
+    let truth = snapshot.truth;
+    let is_available = move |contact: &usize| {
+        truth.is_steady(*contact, since) && truth.history.could_talk(newcomer, *contact, since)
+    };
+    snapshot.world.contacts(newcomer).filter(is_available).take(CONTACTS_MAX)
+}
+
+impl Synced {
+    fn find(snapshot: &Snapshot<'_>, newcomer: usize) -> Option<Self> {
+        let (world, facts, at) = (snapshot.world, &snapshot.truth.facts, snapshot.now());
+        // Records from disk prove no sync. A link to the contact or a completed join does.
+        let (links, has_joined) = (world.linked(newcomer), facts[newcomer].joined.is_some());
+        let is_known = |member: &usize| {
+            world.sees(newcomer, *member).is_some_and(|it| it.epoch >= facts[*member].first_epoch)
+        };
+        contacts(snapshot, newcomer, at).find_map(|contact| {
+            let is_live = |member: &usize| {
+                facts[*member].is_present() && snapshot.views.live(contact, *member)
+            };
+            let is_down = |member: &usize| {
+                facts[*member].crashed.is_some()
+                    && world.sees(contact, *member).is_some_and(|it| it.state == State::Down)
+            };
+            let live: Vec<_> = (0..world.len()).filter(is_live).collect();
+            let has_synced = (has_joined || links.contains(&contact)) && live.iter().all(is_known);
+            has_synced.then(|| Self {
+                at,
+                contact,
+                live,
+                down: (0..world.len()).filter(is_down).collect(),
+            })
+        })
+    }
+
+    /// Describes what is wrong with the view of `newcomer`, if anything.
+    fn fault(&self, snapshot: &Snapshot<'_>, newcomer: usize) -> Option<String> {
+        let (truth, Self { at, contact, .. }) = (snapshot.truth, self);
+        let is_same_run = |member: usize| truth.facts[member].started.is_some_and(|it| it <= *at);
+        let is_missing = |member: &&usize| {
+            !snapshot.views.live(newcomer, **member)
+                && truth.facts[**member].is_present()
+                && is_same_run(**member)
+                && truth.history.could_talk(newcomer, **member, *at)
+        };
+        let is_revived =
+            |member: &&usize| snapshot.views.live(newcomer, **member) && is_same_run(**member);
+        let missing: Vec<_> = self.live.iter().filter(is_missing).collect();
+        let revived: Vec<_> = self.down.iter().filter(is_revived).collect();
+        let after = snapshot.now().since(*at);
+        (!missing.is_empty() || !revived.is_empty()).then(|| {
+            format!("lacks {missing:?} and lists the dead {revived:?}, {after:?} after syncing with {contact}")
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! The conditions that each member was in throughout a run, from which the assumptions of the
+//! guarantees are computed (R17).
+
+use core::time::Duration;
+use ifrit_core::{Mono, params::Params};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Greatest loss rate in each direction for which the guarantees hold, with a margin for rounding.
+const LOSS_MAX: f64 = 0.2 + 1e-9;
+
+/// An assumption of accuracy that did not hold between an observer and a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Excuse {
+    /// A partition separated them.
+    Partition,
+    /// The member paused for longer than the patience.
+    LongPause,
+    /// More than 20 % of the packets between them were lost in each direction.
+    Loss,
+    /// Their mean round trip took longer than the preset's maximum ping timeout.
+    SlowNetwork,
+}
+
+impl fmt::Display for Excuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Partition => "partition",
+            Self::LongPause => "long pause",
+            Self::Loss => "loss",
+            Self::SlowNetwork => "slow network",
+        })
+    }
+}
+
+/// What happens to packets, in the whole network or at one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Impairment {
+    pub(crate) loss: f64,
+    /// Mean one-way delay.
+    pub(crate) delay: Duration,
+}
+
+impl Impairment {
+    /// Returns the effect of passing through both.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self { loss: 1.0 - (1.0 - self.loss) * (1.0 - other.loss), delay: self.delay + other.delay }
+    }
+}
+
+/// The conditions at one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct MemberConditions {
+    pub(crate) packets: Impairment,
+    /// The member's side of the partition.
+    pub(crate) group: u32,
+    /// Whether the member is in a pause that is longer than the patience.
+    pub(crate) is_paused: bool,
+    /// Whether peers may reject its records, or it theirs: its certificate has expired, or its
+    /// clock is off by more than the maximum clock skew.
+    pub(crate) is_rejected: bool,
+}
+
+/// The conditions from one change until the next.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Period {
+    pub(crate) network: Impairment,
+    pub(crate) members: Vec<MemberConditions>,
+}
+
+/// All conditions of a run so far.
+#[derive(Clone, Debug)]
+pub struct History {
+    /// The periods with their start times, oldest first.
+    periods: Vec<(Mono, Period)>,
+    round_trip_max: Duration,
+}
+
+impl History {
+    pub(super) fn new(params: &Params) -> Self {
+        Self { periods: Vec::new(), round_trip_max: params.ping_timeout }
+    }
+
+    /// Records the conditions that apply from `now` on.
+    pub(crate) fn record(&mut self, now: Mono, period: Period) {
+        if self.periods.last().is_none_or(|(_, last)| *last != period) {
+            self.periods.push((now, period));
+        }
+    }
+
+    fn since(&self, since: Mono) -> impl Iterator<Item = &Period> {
+        let first = self.periods.partition_point(|(from, _)| *from <= since).saturating_sub(1);
+        self.periods[first..].iter().map(|(_, period)| period)
+    }
+
+    /// Returns an assumption of accuracy that failed at some time since `since`, if any. With the
+    /// same member at both ends, the other end is taken to be flawless.
+    pub fn excuse(&self, observer: usize, subject: usize, since: Mono) -> Option<Excuse> {
+        let excuse = |period: &Period| {
+            let (near, far) = (period.members[observer], period.members[subject]);
+            let path = period.network.and(far.packets);
+            let path = if observer == subject { path } else { path.and(near.packets) };
+            let excuses = [
+                (Excuse::Partition, near.group != far.group),
+                (Excuse::LongPause, far.is_paused),
+                (Excuse::Loss, path.loss > LOSS_MAX),
+                (Excuse::SlowNetwork, path.delay * 2 > self.round_trip_max),
+            ];
+            excuses.into_iter().find_map(|(excuse, applies)| applies.then_some(excuse))
+        };
+        self.since(since).filter_map(excuse).min()
+    }
+
+    /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
+    pub fn could_talk(&self, a: usize, b: usize, since: Mono) -> bool {
+        let is_absent = |member: MemberConditions| member.is_paused || member.is_rejected;
+        self.excuse(a, b, since).is_none()
+            && !self.since(since).any(|it| is_absent(it.members[a]) || is_absent(it.members[b]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_conditions_beyond_the_assumptions_excuse() {
+        let ms = Duration::from_millis;
+        let excuse = |change: fn(&mut Period), since| {
+            let mut history = History { periods: Vec::new(), round_trip_max: ms(150) };
+            let network = Impairment { loss: 0.1, delay: ms(5) };
+            let calm = Period { network, members: vec![MemberConditions::default(); 3] };
+            let mut period = calm.clone();
+            change(&mut period);
+            history.record(Mono(10), period);
+            history.record(Mono(20), calm);
+            history.excuse(0, 1, Mono(since))
+        };
+        assert_eq!(excuse(|it| it.members[1].group = 1, 19), Some(Excuse::Partition));
+        assert_eq!(excuse(|it| it.members[1].group = 1, 20), None, "it has ended");
+        assert_eq!(excuse(|it| it.members[2].group = 1, 0), None, "a third member is cut off");
+        assert_eq!(excuse(|it| it.members[1].is_paused = true, 0), Some(Excuse::LongPause));
+        assert_eq!(excuse(|it| it.members[0].is_paused = true, 0), None, "the observer paused");
+        assert_eq!(excuse(|it| it.members[1].is_rejected = true, 0), None);
+        assert_eq!(excuse(|it| it.network.loss = 0.2, 0), None);
+        assert_eq!(excuse(|it| it.members[0].packets.loss = 0.12, 0), Some(Excuse::Loss));
+        assert_eq!(excuse(|it| it.network.delay = Duration::from_millis(75), 0), None);
+        let far = |it: &mut Period| it.members[1].packets.delay = Duration::from_millis(71);
+        assert_eq!(excuse(far, 0), Some(Excuse::SlowNetwork));
+    }
+}
