@@ -18,18 +18,15 @@ use crate::world::{
     snapshot::{MemberFacts, Snapshot, Views},
 };
 use core::time::Duration;
-use ifrit_core::Notification;
+use ifrit_core::{Notification, RecoveryPolicy};
 use std::collections::BTreeMap;
-
-/// Time for which a member is held back after its second removal. It doubles with each further one.
-const HOLD: Duration = Duration::from_secs(30);
-const HOLD_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(super) struct NeverOut {
     overdue: Overdue,
-    /// Per observer, the subjects that it has reported down.
+    /// Per observer, the subjects that it has reported down in their current run.
     removed: Option<Views>,
+    /// Per observer and subject, the probation that the last removal may have caused.
     holds: BTreeMap<(usize, usize), Duration>,
 }
 
@@ -39,12 +36,21 @@ impl Invariant for NeverOut {
     }
 
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, _: &mut Findings) {
-        let Notification::Down { accusation } = &seen.notice else { return };
-        let subject = snapshot.world.index(&accusation.accused);
+        let Some(subject) = seen.notice.subject().and_then(|id| snapshot.world.find(&id)) else {
+            return;
+        };
         let removed = self.removed.get_or_insert_with(|| Views::new(snapshot.world.len()));
-        if !removed.set(seen.observer, subject, true, seen.at) {
-            let hold = self.holds.entry((seen.observer, subject)).or_default();
-            *hold = (*hold * 2).clamp(HOLD, HOLD_MAX);
+        match seen.notice {
+            Notification::Down { .. } if !removed.set(seen.observer, subject, true, seen.at) => {
+                let hold = self.holds.entry((seen.observer, subject)).or_default();
+                let RecoveryPolicy { first, longest } = RecoveryPolicy::default();
+                *hold = (*hold * 2).clamp(first, longest);
+            }
+            Notification::Restarted { .. } => {
+                removed.set(seen.observer, subject, false, seen.at);
+                self.holds.remove(&(seen.observer, subject));
+            }
+            _ => {}
         }
     }
 

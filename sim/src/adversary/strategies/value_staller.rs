@@ -19,8 +19,8 @@ pub(super) const STRATEGY: Strategy = Strategy {
     make: |_: StrategyInput<'_>| Ok(Box::new(ValueStaller)),
 };
 
-/// Offset of the values digest in pongs, after the tag, token, view digest and late percentage.
-const VALUES_AT: usize = 1 + 8 + 16 + 1;
+/// Offset of the values digest in pongs, after the tag, token and view digest.
+const VALUES_AT: usize = 1 + 8 + 16;
 
 #[derive(Debug)]
 struct ValueStaller;

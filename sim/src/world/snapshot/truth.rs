@@ -77,8 +77,7 @@ pub struct GroundTruth {
     pub facts: Vec<MemberFacts>,
     /// The detection bound. Views may remain wrong for this long after a disturbance ends.
     pub grace: Duration,
-    /// Time before a removal in which its test ran: the patience, plus the time to send the probes
-    /// and to wait for the last answer (R28).
+    /// Time before a removal in which its test ran, allowing for a repeated volley (R28).
     test_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: History,
@@ -120,7 +119,7 @@ impl GroundTruth {
         Self {
             facts,
             grace: params.detection,
-            test_window: params.patience + (params.ping_timeout * 3).max(Duration::from_secs(1)),
+            test_window: params.test_duration() + params.volley_duration(),
             history: History::new(params),
             last_disturbance,
             oneway: false,
