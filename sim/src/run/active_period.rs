@@ -2,7 +2,7 @@
 //! the protocol.
 
 use crate::world::interceptor::{AdversaryCtx, Interceptor, Message};
-use core::time::Duration;
+use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{MemberId, Mono};
 
 #[derive(Debug)]
@@ -37,6 +37,14 @@ impl Interceptor for ActivePeriod {
         message: Message<'_>,
     ) -> bool {
         !self.is_open(ctx) || self.inner.on_receive(ctx, from, message)
+    }
+
+    fn on_send_packet(&mut self, ctx: &mut AdversaryCtx<'_>, to: SocketAddr, bytes: &[u8]) -> bool {
+        !self.is_open(ctx) || self.inner.on_send_packet(ctx, to, bytes)
+    }
+
+    fn on_packet(&mut self, ctx: &mut AdversaryCtx<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
+        !self.is_open(ctx) || self.inner.on_packet(ctx, from, bytes)
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {

@@ -1,0 +1,63 @@
+//! Strategies that attack probes and answers.
+
+use super::{
+    ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats,
+    sum,
+};
+use ifrit_core::limits::VOLLEY;
+use ifrit_sim::World;
+use std::net::SocketAddr;
+
+#[test]
+fn selective_answerer() {
+    let listed_by = |world: &World| {
+        world.correct().into_iter().filter(|node| world.sees_live(*node, ATTACKERS[0])).count()
+    };
+    let mut world = run_attack("selective-answerer", "", s(15));
+    assert!((1..world.correct().len()).contains(&listed_by(&world)), "views should disagree");
+    let agree = |world: &World| {
+        let digest = |node: &usize| world.member(*node).view().digest();
+        world.correct().windows(2).all(|pair| digest(&pair[0]) == digest(&pair[1]))
+    };
+    assert!(world.run_until_condition(s(10), agree).is_some(), "{}", world.explain());
+    assert_crash_detected(&mut world, 2);
+
+    let last = format!("share = 1\nsilence = \"600ms\"\nignore = {}", VOLLEY - 1);
+    let mut world = run_attack("selective-answerer", &last, s(15));
+    assert_eq!(listed_by(&world), world.correct().len(), "one answer should pass a test");
+    assert_crash_detected(&mut world, 2);
+}
+
+#[test]
+fn answer_replayer() {
+    let mut world = run_attack("answer-replayer", "", s(2));
+    let before = stats(&world).sent;
+    assert_crash_detected(&mut world, 2);
+    assert!(stats(&world).sent > before + 100, "attackers should replay the member's answer");
+}
+
+#[test]
+fn probe_flooder() {
+    let mut world = run_attack("probe-flooder", "rate = 3000", s(5));
+    assert!(stats(&world).sent > 25_000);
+    assert!(sum(&world, |counters| counters.signed) < 1000, "answers should be batched");
+    assert_crash_detected(&mut world, 2);
+}
+
+#[test]
+fn probe_reflector() {
+    let mut world = converged();
+    let attackers = [world.along(0, 8, -1), 8];
+    let victim = (0..).find(|member| !attackers.contains(member)).unwrap();
+    corrupt(&mut world, "probe-reflector", &attackers, &format!("victim = {victim}"));
+    world.run_for(s(30));
+    assert_unharmed(&world);
+    let host = world.sees(victim, victim).unwrap().addrs[0].ip();
+    let bytes: u64 =
+        (9000..9008).map(|port| world.packet_bytes_to(SocketAddr::new(host, port))).sum();
+    // Each member tests each attacker, with two volleys to four addresses.
+    let tests = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
+    let probes = tests * (world.len() * attackers.len() * 2 * VOLLEY * 4) as f64;
+    let limit = probes as u64 * ifrit_sim::wire::PROBE_LEN as u64;
+    assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
+}
