@@ -51,6 +51,7 @@ fn table() -> Vec<(String, Vec<(String, String)>)> {
 fn every_finding_has_scenario_golden_or_planted_bug() {
     let findings = (1..=22).map(|n| n.to_string()).chain((1..=15).map(|n| format!("second {n}")));
     let findings = findings.chain(('A'..='F').map(|letter| format!("fourth {letter}")));
+    let findings = findings.chain("ABCDEFV".chars().map(|letter| format!("fifth {letter}")));
     let table = table();
     assert_eq!(
         table.iter().map(|(finding, _)| finding.clone()).collect::<Vec<_>>(),
