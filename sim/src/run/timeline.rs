@@ -34,10 +34,10 @@ pub(super) fn occurrences(scenario: &Scenario, rng: CounterRng) -> Vec<Occurrenc
     occurrences
 }
 
-/// Returns the total number of members that join during the run.
+/// Returns the total number of members and twins that start during the run.
 pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usize {
     let joins = occurrences.iter().map(|occurrence| match scenario.at[occurrence.entry].action {
-        Action::Join { count, .. } => count,
+        Action::Join { count, .. } | Action::Twin { count } => count,
         _ => 0,
     });
     joins.sum()

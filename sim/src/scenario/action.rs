@@ -116,6 +116,12 @@ pub enum Action {
     /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected
     /// members.
     Tamper(Selector),
+    /// Starts a second, unmodified copy of random members, which makes them Byzantine. Later
+    /// partitions separate the two.
+    Twin {
+        /// Number of members to copy.
+        count: usize,
+    },
     /// Makes members publish a new value that replaces their previous value.
     Publish {
         /// The publishing members.
@@ -165,6 +171,7 @@ impl Action {
             Self::Revoke { .. } => "revoke",
             Self::Rotate(_) => "rotate",
             Self::Tamper(_) => "tamper",
+            Self::Twin { .. } => "twin",
             Self::Publish { .. } => "publish",
             Self::Send { .. } => "send",
         }
@@ -186,7 +193,7 @@ impl Action {
                     .map(|(i, group)| (format!(".groups[{i}]"), group))
                     .collect();
             }
-            Self::Join { .. } | Self::Heal {} => (None, None),
+            Self::Join { .. } | Self::Twin { .. } | Self::Heal {} => (None, None),
             Self::Latency { members, .. } | Self::Loss { members, .. } => (members.as_ref(), None),
             Self::Pause { members, .. }
             | Self::Skew { members, .. }

@@ -214,7 +214,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
         | Action::Publish { members, .. } => Some(members),
         Action::Latency { members, .. } | Action::Loss { members, .. } => members.as_mut(),
         Action::Partition { groups, .. } => groups.first_mut(),
-        Action::Join { .. } | Action::Heal {} => None,
+        Action::Join { .. } | Action::Twin { .. } | Action::Heal {} => None,
     }
 }
 

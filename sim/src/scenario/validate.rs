@@ -120,7 +120,10 @@ impl Validator<'_> {
         self.ensure(at.every != Some(Duration::ZERO), &format!("{key}.every"), "must be above 0")?;
         if let Some(every) = at.every {
             let span = at.until.unwrap_or(self.scenario.until) - at.t;
-            let joins = if let Action::Join { count, .. } = at.action { count.max(1) } else { 1 };
+            let joins = match at.action {
+                Action::Join { count, .. } | Action::Twin { count } => count.max(1),
+                _ => 1,
+            };
             let repetitions = (span.as_nanos() / every.as_nanos()).saturating_mul(joins as u128);
             let reason = format!(
                 "is too short: at most {REPETITIONS_MAX} repetitions or joins are supported"
@@ -136,6 +139,9 @@ impl Validator<'_> {
         match *action {
             Action::Join { count, .. } => {
                 self.at_most(&format!("{key}.count"), count, MEMBERS_MAX)?
+            }
+            Action::Twin { count } => {
+                self.at_most(&format!("{key}.count"), count, self.scenario.members)?
             }
             Action::Publish { bytes, .. } => {
                 let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);

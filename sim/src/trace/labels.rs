@@ -12,6 +12,7 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         Action::Kill(_) => of("kill"),
         Action::Rotate(_) => "root rotation".into(),
         Action::Tamper(_) => of("tampering"),
+        Action::Twin { .. } => of("twin"),
         Action::Restart(_) => of("restart"),
         Action::Leave(_) => of("departure"),
         Action::Join { count, .. } => format!("{count} join"),
@@ -42,6 +43,7 @@ pub(super) fn is_ongoing(action: &Action) -> bool {
         Action::Skew { by_ms, .. } => *by_ms != 0,
         Action::Pause { .. }
         | Action::Tamper(_)
+        | Action::Twin { .. }
         | Action::Latency { .. }
         | Action::Loss { .. }
         | Action::Partition { .. }

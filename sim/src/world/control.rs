@@ -14,7 +14,7 @@ use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
     Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
-    Seeds, SetValue, crypto::P256Signer, internals::SharedView,
+    Seeds, SetValue, Wall, crypto::P256Signer, internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
 
@@ -146,7 +146,7 @@ impl World {
 
     /// Returns the current contents of a member's disk.
     pub fn disk(&self, node: usize) -> PersistedState {
-        self.processes[node].disk.read(&self.id(node))
+        self.processes[node].disk.read(&self.identity(node))
     }
 
     /// Makes a member leave gracefully, and runs the world until its process exits two seconds
@@ -238,8 +238,16 @@ impl World {
 /// Control of the members' environment.
 impl World {
     /// Partitions the network; see [`Conditions::partition`](crate::world::Conditions::partition).
+    /// A [twin](Self::start_twin) is placed on the side after that of its original.
     pub fn partition(&mut self, groups: &[Vec<usize>], oneway: bool) {
-        self.net.conditions.partition(groups, oneway);
+        let mut groups = groups.to_vec();
+        for (original, twin) in &self.twins {
+            let side = groups.iter().position(|group| group.contains(original));
+            if let Some(next) = groups.get_mut(side.map_or(0, |side| side + 1)) {
+                next.push(*twin);
+            }
+        }
+        self.net.conditions.partition(&groups, oneway);
     }
 
     /// Ends all partitions.
@@ -261,8 +269,12 @@ impl World {
     /// Renews a member's certificate so that it expires after `valid`, according to the world's
     /// wall clock.
     pub fn renew_certificate(&mut self, node: usize, valid: Duration) {
-        let now = self.wall();
-        let certificate = self.pki.renew(&self.scalar(node), self.id(node), now, now + valid);
+        self.certify(node, self.wall(), self.wall() + valid);
+    }
+
+    /// Gives a member a certificate with the given validity period.
+    pub(crate) fn certify(&mut self, node: usize, from: Wall, until: Wall) {
+        let certificate = self.pki.renew(&self.scalar(node), self.id(node), from, until);
         self.processes[node].credentials.certificate.clone_from(&certificate);
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
@@ -285,6 +297,21 @@ impl World {
         let stats = AdversaryStats::default();
         self.processes[node].adversary = Some(Adversary { interceptor, signer, stats });
         self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
+    }
+
+    /// Starts an unmodified copy of `original`, with its key and disk, in place of the newcomer
+    /// `twin` and at that newcomer's address. Together they act as one Byzantine member. Does
+    /// nothing if `original` already has a twin.
+    pub fn start_twin(&mut self, original: usize, twin: usize) {
+        if *self.twins.entry(original).or_insert(twin) != twin {
+            return;
+        }
+        self.processes[twin].credentials = self.processes[original].credentials.clone();
+        self.processes[twin].seeds = self.processes[original].seeds.clone();
+        self.processes[twin].disk = Disk::new(self.disk(original));
+        self.mark_byzantine(original);
+        self.mark_byzantine(twin);
+        self.start(twin);
     }
 
     /// Places an on-path attacker in front of a member. The attacker has no key, and delays,

@@ -183,6 +183,8 @@ pub struct World {
     /// Member indices by id. Never iterated, so the order cannot affect a run.
     by_id: HashMap<MemberId, usize>,
     by_addr: HashMap<SocketAddr, usize>,
+    /// Per member that runs twice, the process of its copy.
+    twins: BTreeMap<usize, usize>,
     /// The empty view from which members start. All views share its record store.
     empty_view: SharedView,
     /// The instant that corresponds to `Mono(0)` for full nodes.
@@ -232,6 +234,7 @@ impl World {
             processes: Vec::new(),
             by_id: HashMap::new(),
             by_addr: HashMap::new(),
+            twins: BTreeMap::new(),
             empty_view,
             quic_origin: quic::origin(),
             dials: BTreeMap::new(),
@@ -269,6 +272,7 @@ impl World {
         self.by_id.insert(credentials.id, index);
         self.by_addr.insert(addr, index);
         self.processes.push(Process {
+            id: credentials.id,
             credentials,
             addr,
             program: None,
@@ -356,8 +360,14 @@ impl World {
         self.processes.is_empty()
     }
 
-    /// Returns a member's id.
+    /// Returns a member's id. A twin keeps the id of the newcomer that it replaces, which no member
+    /// ever sees, so that ids are unique.
     pub fn id(&self, index: usize) -> MemberId {
+        self.processes[index].id
+    }
+
+    /// Returns the id that a process proves to its peers.
+    pub(crate) fn identity(&self, index: usize) -> MemberId {
         self.processes[index].credentials.id
     }
 
@@ -372,6 +382,13 @@ impl World {
     /// Returns the index of the member with the given id, if there is one.
     pub fn find(&self, id: &MemberId) -> Option<usize> {
         self.by_id.get(id).copied()
+    }
+
+    /// Returns the process that `node` knows as `id`. Of two twins, that is the one it is linked to.
+    fn find_peer(&self, node: usize, id: &MemberId) -> Option<usize> {
+        let member = self.find(id)?;
+        let twin = self.twins.get(&member).copied();
+        Some(twin.filter(|twin| self.net.is_linked(node, *twin)).unwrap_or(member))
     }
 
     /// Returns a member's DER-encoded certificate.

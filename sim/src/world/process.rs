@@ -8,10 +8,11 @@ use super::{
     state_machine::{StateMachine, member_of},
 };
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{Mono, Now, Protocol, Wall, view::Counters};
+use ifrit_core::{MemberId, Mono, Now, Protocol, Wall, view::Counters};
 
 #[derive(Debug)]
 pub(super) struct Process {
+    pub(super) id: MemberId,
     pub(super) credentials: Credentials,
     pub(super) addr: SocketAddr,
     /// `None` while the process is stopped.

@@ -95,7 +95,7 @@ impl World {
             }
             LinkEvent::Written { link, lane } => {
                 if let Some(bytes) = net.take_written(node, link, lane) {
-                    let member = self.id(link.peer);
+                    let member = self.identity(link.peer);
                     self.deliver_event(node, Event::Written { member, lane, bytes });
                 }
             }
@@ -151,7 +151,7 @@ impl World {
     fn receive(&mut self, node: usize, link: Link, packet: Packet) {
         let received = self.net.receive(&mut self.schedule, node, link, packet);
         let Some((packet, round_trip)) = received else { return };
-        let from = self.id(link.peer);
+        let from = self.identity(link.peer);
         let alive = round_trip.map(|round_trip| Event::PeerAlive { member: from, round_trip });
         self.net.end_outage(&mut self.schedule, node, link, packet.acks);
         let sent_before = self.net.packets_sent(node, link);
@@ -193,7 +193,7 @@ impl World {
 
     /// Delivers `first` to the member, followed by all frames queued behind it.
     fn deliver_frames(&mut self, node: usize, link: Link, lane: Lane, first: Option<Rc<[u8]>>) {
-        let from = self.id(link.peer);
+        let from = self.identity(link.peer);
         let mut next = first.or_else(|| self.net.next_frame(node, link, lane));
         while let Some(bytes) = next {
             let result = self.try_deliver_event(node, Event::Frame { from, lane, bytes: &bytes });
@@ -209,7 +209,11 @@ impl World {
     }
 
     fn open_link(&mut self, node: usize, link: Link) {
-        let member = self.id(link.peer);
+        let member = self.identity(link.peer);
+        // A transport keeps one link per identity, so a link to one twin replaces that to the other.
+        if let Some(other) = self.find_peer(node, &member).filter(|other| *other != link.peer) {
+            self.lose_link(node, other);
+        }
         self.net.open(&mut self.schedule, node, link, &member);
         let certificate = self.certificate(link.peer).to_vec();
         self.deliver_event(node, Event::LinkUp { member, certificate: &certificate });
@@ -218,7 +222,7 @@ impl World {
     /// Drops the link to `peer`, if any, and notifies the member.
     fn lose_link(&mut self, node: usize, peer: usize) {
         if self.net.drop_end(node, peer) {
-            let member = self.id(peer);
+            let member = self.identity(peer);
             self.deliver_event(node, Event::LinkDown { member });
         }
     }
@@ -239,7 +243,7 @@ impl World {
 
     fn finish_dial(&mut self, node: usize, peer: usize, dial: &Dial) {
         if let Some(seed) = dial.seed {
-            let member = self.id(peer);
+            let member = self.identity(peer);
             self.deliver_event(node, Event::SeedUp { seed, member });
         }
     }
@@ -467,7 +471,7 @@ impl World {
             Action::Datagram { to, token, bytes } => {
                 self.digest_action(1, node, Some(&to), bytes);
                 if self.allows_outbound(node, to, Message::Datagram(bytes)) {
-                    let peer = self.find(&to).unwrap_or(node);
+                    let peer = self.find_peer(node, &to).unwrap_or(node);
                     self.record_message(node, peer, false, bytes);
                     self.send_datagram(node, peer, Some(token), bytes);
                 }
@@ -482,7 +486,7 @@ impl World {
             Action::Frame { to, lane, bytes } => {
                 self.digest_action(2 + lane as u64, node, Some(&to), bytes);
                 if self.allows_outbound(node, to, Message::Frame(lane, bytes))
-                    && let Some(peer) = self.find(&to)
+                    && let Some(peer) = self.find_peer(node, &to)
                 {
                     self.record_message(node, peer, true, bytes);
                     self.net.send_frame(&mut self.schedule, node, peer, lane, bytes);
@@ -570,7 +574,7 @@ impl World {
     fn dial(&mut self, node: usize, member: MemberId, addr: SocketAddr, is_down: bool) {
         self.net.expect_link(node, member);
         let target = self.by_addr.get(&addr).copied().filter(|target| *target != node);
-        let is_expected = target.is_some_and(|target| self.id(target) == member);
+        let is_expected = target.is_some_and(|target| self.identity(target) == member);
         let dial = Dial::new(target, Some(member), is_expected);
         if is_down {
             self.net.mark_unreachable(node, &dial);
@@ -592,7 +596,7 @@ impl World {
 
     fn close_link(&mut self, node: usize, member: &MemberId) {
         self.net.cancel_dial(node, member);
-        if let Some(peer) = self.find(member) {
+        if let Some(peer) = self.find_peer(node, member) {
             self.net.close(&mut self.schedule, node, peer);
         }
     }
@@ -644,7 +648,7 @@ impl World {
         call: impl FnOnce(&mut dyn Interceptor, &mut AdversaryCtx<'_>) -> bool,
     ) -> bool {
         let Some(mut adversary) = self.processes[node].adversary.take() else { return true };
-        let peers: Vec<_> = self.linked(node).into_iter().map(|peer| self.id(peer)).collect();
+        let peers: Vec<_> = self.linked(node).into_iter().map(|peer| self.identity(peer)).collect();
         let mut ctx = AdversaryCtx {
             now: self.clocks(node),
             id: self.id(node),
@@ -679,12 +683,12 @@ impl World {
         }
         match action {
             AdversaryAction::Datagram(to, bytes) => {
-                let peer = self.find(&to).unwrap_or(node);
+                let peer = self.find_peer(node, &to).unwrap_or(node);
                 self.send_datagram(node, peer, None, &bytes);
             }
             AdversaryAction::Packet(to, bytes) => self.send_packet(node, to, &bytes),
             AdversaryAction::Frame(to, lane, bytes) => {
-                let peer = self.find(&to).unwrap_or(node);
+                let peer = self.find_peer(node, &to).unwrap_or(node);
                 if self.setup.stack == Stack::Node || self.net.has_capacity(node, peer, lane) {
                     self.inject_frame(node, peer, lane, &bytes);
                 }
@@ -695,7 +699,7 @@ impl World {
         }
     }
 
-    fn apply_effect(&mut self, node: usize, effect: Effect) {
+    pub(crate) fn apply_effect(&mut self, node: usize, effect: Effect) {
         match effect {
             // A real node manages its own links.
             Effect::Dial(_) | Effect::CloseLink(_) if self.setup.stack == Stack::Node => {}

@@ -69,6 +69,9 @@ impl Runner<'_> {
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
             Action::Join { count, contacts } => self.join(*count, *contacts, occurrence)?,
+            Action::Twin { count } => {
+                self.each(&Selector::Count(*count), occurrence, Self::twin)?
+            }
             Action::Heal {} => self.heal(),
             Action::Pause { members, span } => {
                 let members = self.choose(members, occurrence, 0)?;
@@ -235,6 +238,17 @@ impl Runner<'_> {
         if let Some(real) = world.running_member(member) {
             truth.facts[member].first_epoch = real.view().epoch();
         }
+    }
+
+    /// Starts a twin in the last unused process, so that newcomers keep their numbers. It is not a
+    /// member of its own, so the ground truth never counts it as started.
+    fn twin(&mut self, member: usize, _: Mono) {
+        let RunState { world, truth, .. } = &mut self.state;
+        let is_unused = |twin: &usize| world.identity(*twin) == world.id(*twin);
+        let twin = (0..world.len()).rfind(is_unused).expect("each twin has a process");
+        world.start_twin(member, twin);
+        truth.facts[member].correct = false;
+        truth.facts[twin].correct = false;
     }
 
     fn leave(&mut self, member: usize, now: Mono) {

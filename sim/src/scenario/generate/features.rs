@@ -28,6 +28,11 @@ pub const FEATURES: &[Feature] = &[
     ("wills", |scenario| has(scenario, |action| matches!(action, Action::Kill(_)))),
     ("revocation", |scenario| has(scenario, |action| matches!(action, Action::Revoke { .. }))),
     ("root rotation", |scenario| has(scenario, |action| matches!(action, Action::Rotate(_)))),
+    ("at most 3 rings", |scenario| scenario.network().is_ok_and(|network| network.rings <= 3)),
+    ("35 rings", |scenario| scenario.network().is_ok_and(|network| network.rings == 35)),
+    ("clock skew", |scenario| has(scenario, |action| matches!(action, Action::Skew { .. }))),
+    ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
+    ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin { .. }))),
     ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),
 ];
 

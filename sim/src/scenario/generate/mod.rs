@@ -33,8 +33,9 @@ const NAME: &str = "generated:";
 /// which combines conditions that independent sampling would rarely produce together. [`FEATURES`]
 /// classifies the resulting scenarios.
 ///
-/// Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members
-/// than the rings tolerate, and no expectations about removals if packets may take longer than Δ.
+/// Generated scenarios stay within the protocol's guarantees: they have no expectations about
+/// removals if packets may take longer than Δ, and only sparse worlds have more Byzantine members
+/// than the rings tolerate, on which accuracy does not depend.
 /// Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator
 /// or a check.
 pub fn generate(seed: u64) -> String {

@@ -1,7 +1,9 @@
-//! Themed random scenarios. All use the default number of rings.
+//! Themed random scenarios. Unless a theme sets the number of rings, there are 23, or the CA's
+//! default of 35.
 
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, world::quic::SENDING_STRATEGIES};
+use core::time::Duration;
 use ifrit_core::{
     NetworkId,
     params::{NetworkParams, NetworkSpec, Params, Preset},
@@ -26,12 +28,25 @@ pub(super) fn scenario(seed: u64) -> String {
         colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu,
         lifecycle, node,
     ];
-    let theme = rng.pick(&themes);
+    let mut theme = rng.pick(&themes);
     let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
-    let mut draft =
-        Draft { rng, members: 0, preset, until_s: 60, keys: String::new(), tables: String::new() };
+    // Later additions use a separate random stream, so that most seeds keep their scenario.
+    let mut later = ScenarioRng(rng::mix(seed ^ 0x7370_6172_7365));
+    let mut spec = crate::world::default_spec();
+    if matches!(seed % 16, 9 | 13) {
+        theme = later.pick(&[sparse as fn(&mut Draft), sparse, expiry, twins]);
+    }
+    if seed % 16 > 8 && later.below(3) == 0 {
+        spec = NetworkSpec::default();
+    }
+    let (keys, tables) = (String::new(), String::new());
+    let mut draft = Draft { rng, members: 0, preset, spec, until_s: 60, keys, tables };
     theme(&mut draft);
-    let Draft { members, preset, until_s, keys, tables, .. } = draft;
+    let Draft { members, preset, spec, until_s, keys, tables, .. } = draft;
+    let mut network =
+        format!("members = {}\nepsilon = {}\n", spec.members, f64::from(spec.epsilon_ppm) / 1e6);
+    network.extend(spec.rings.map(|rings| format!("rings = {rings}\n")));
+    network.extend(spec.lease.map(|lease| format!("lease = \"{}s\"\n", lease.as_secs())));
     let preset = match preset {
         Preset::Local => "local",
         Preset::Lan => "lan",
@@ -39,8 +54,7 @@ pub(super) fn scenario(seed: u64) -> String {
     };
     format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until_s}s\"\n\
-         preset = \"{preset}\"\n{keys}\n[network_params]\nmembers = {}\n{tables}",
-        crate::world::default_spec().members
+         preset = \"{preset}\"\n{keys}\n[network_params]\n{network}{tables}"
     )
 }
 
@@ -48,6 +62,8 @@ struct Draft {
     rng: ScenarioRng,
     members: u64,
     preset: Preset,
+    /// The network, except for its preset.
+    spec: NetworkSpec,
     until_s: u64,
     /// Additional top-level keys.
     keys: String,
@@ -61,7 +77,7 @@ impl Draft {
     }
 
     fn network(&self) -> NetworkParams {
-        let spec = NetworkSpec { preset: self.preset, ..crate::world::default_spec() };
+        let spec = NetworkSpec { preset: self.preset, ..self.spec };
         NetworkParams::new(NetworkId([0; 32]), &spec).expect("default network spec is valid")
     }
 
@@ -98,6 +114,18 @@ impl Draft {
         self.at(at_s, &format!("{{ crash = {selector} }}"));
         let params = Params::derive(&self.network());
         self.until_s = at_s + (params.detection + params.delta * 4).as_secs() + 3;
+    }
+
+    /// Sets the clocks of a few members ahead or behind, by less than the max clock skew.
+    fn skew(&mut self) {
+        let most = u64::from(self.network().max_clock_skew_s) * 9 / 10;
+        let (count, sign) = (1 + self.rng.below(self.members / 3), self.rng.pick(&["", "", "-"]));
+        let by = self.rng.pick(&[3, most]);
+        let ids: Vec<_> = (0..count).collect();
+        self.at(
+            0,
+            &format!("{{ skew = {{ members = {{ ids = {ids:?} }}, by = \"{sign}{by}s\" }} }}"),
+        );
     }
 
     /// Pauses some members for slightly less than the patience.
@@ -227,4 +255,63 @@ fn node(draft: &mut Draft) {
     }
     let at = 5 + draft.rng.below(30);
     draft.crash(at);
+}
+
+/// Theme: most members have no link to each other, so that they depend on relays. The attackers
+/// precede a member whose certificate may expire, which happens earlier on some clocks.
+fn sparse(draft: &mut Draft) {
+    (draft.members, draft.preset) = (12, Preset::Lan);
+    draft.spec.rings = Some(draft.rng.pick(&[1, 3, 3]));
+    let expires = draft.rng.below(2) == 0;
+    draft.spec.lease = expires.then_some(Duration::from_secs(160));
+    draft.skew();
+    let strategy = draft.any_strategy(&["false-accuser", "chain-accuser"]);
+    // The links of the join are closed by then.
+    let from = if expires { 40 } else { 20 } + draft.rng.below(5);
+    draft.adversary(strategy, 1, from);
+    line(&mut draft.tables, format_args!("params = {{ around = 11 }}"));
+    if expires {
+        draft.at(1, "{ certificate = { members = { ids = [11] }, valid = \"40s\" } }");
+    }
+    draft.at(from + 1, "{ publish = { members = { count = 2 }, bytes = 100 } }");
+    let at = from + draft.rng.below(10);
+    draft.at(at, "{ join = { count = 1, contacts = \"all\" } }");
+    draft.crash(from + 12);
+}
+
+/// Theme: members that enrolled together cannot renew their certificates, and one of them crashes.
+/// The run ends shortly before the certificates expire on the fastest clock.
+fn expiry(draft: &mut Draft) {
+    draft.size(3, 6);
+    draft.preset = Preset::Local;
+    draft.spec.lease = Some(Duration::from_secs(320));
+    if draft.rng.below(2) == 0 {
+        draft.skew();
+    }
+    let lead = if draft.tables.is_empty() { 0 } else { draft.network().max_clock_skew_s };
+    let (ids, at): (Vec<_>, _) = ((0..draft.members).collect(), 145 + draft.rng.below(10));
+    draft.crash_selected(at, "{ ids = [1] }");
+    let valid = draft.until_s + u64::from(lead);
+    draft.at(
+        1,
+        &format!("{{ certificate = {{ members = {{ ids = {ids:?} }}, valid = \"{valid}s\" }} }}"),
+    );
+}
+
+/// Theme: an identity runs twice, on different sides of a series of partitions.
+fn twins(draft: &mut Draft) {
+    draft.size(10, 14);
+    draft.preset = Preset::Lan;
+    draft.spec.rings = draft.rng.pick(&[Some(3), None]);
+    draft.at(1, "{ twin = { count = 1 } }");
+    let mut at = 1 + draft.rng.below(3);
+    for _ in 0..=draft.rng.below(3) {
+        let mut ids: Vec<_> = (1..draft.members).filter(|_| draft.rng.below(2) == 0).collect();
+        ids.push(0);
+        let span = 1 + draft.rng.below(8);
+        let groups = format_args!("groups = [{{ ids = {ids:?} }}]");
+        draft.at(at, &format!("{{ partition = {{ {groups}, for = \"{span}s\" }} }}"));
+        at += span + draft.rng.below(3);
+    }
+    draft.crash_selected(at, "{ ids = [0] }");
 }
