@@ -63,8 +63,8 @@
 //! attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
-//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct
-//! member is removed. Run it after every change to a rule about notes, accusations or their ages:
+//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a
+//! guarantee is broken. Run it after every change to a rule about notes, accusations or their ages:
 //!
 //! ```text
 //! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first counterexample

@@ -2,12 +2,12 @@
 
 use super::{
     plan::{self, FIRSTS, Kind, LOSSES, PERIODS, Plan, SPREADS, Step},
-    play::{Harm, Networks, Playout},
+    play::{Harm, HarmKind, Networks, Playout},
 };
 use crate::testing::{Transcript, letter};
 use std::fmt::Write as _;
 
-/// Runs a plan and describes it: the ring order, each step, and the resulting removal, if any. If
+/// Runs a plan and describes it: the ring order, each step, and the resulting harm, if any. If
 /// `all` is set, also includes each member's observations.
 pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     let mut playout = Playout::new(plan, &mut Networks::new());
@@ -27,19 +27,18 @@ pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     }
     let harm = playout.result.harm;
     match &harm {
-        None => text += "No member is removed.",
-        Some(Harm { at, observer, accusation }) => {
-            let name = |id| letter(playout.world.index(id));
-            write!(
-                text,
-                "After {:.2} s, {} reports {} down although it is correct, running and connected: {} accuses it on ring {}.",
-                at.as_secs_f64(),
-                letter(*observer),
-                name(&accusation.accused),
-                name(&accusation.accuser),
-                accusation.ring
-            )
-            .expect("writing to a String cannot fail");
+        None => text += "All guarantees hold.",
+        Some(Harm { at, observer, subject, kind }) => {
+            let (observer, subject) = (letter(*observer), letter(*subject));
+            let what = match kind {
+                HarmKind::Removal => format!("reports {subject} down although it is correct"),
+                HarmKind::HiddenCrash => format!("still lists {subject}, which has crashed"),
+                HarmKind::HiddenMember => format!("does not list {subject} although it is correct"),
+                HarmKind::HiddenValues => format!("still lacks the values of {subject}"),
+                HarmKind::NotReady => "has not joined, or still waits for values".into(),
+                HarmKind::Divergence => format!("and {subject} still have different digests"),
+            };
+            text += &format!("After {:.2} s, {observer} {what}.", at.as_secs_f64());
         }
     }
     (text, harm)
@@ -61,22 +60,24 @@ fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
     let off = SPREADS[usize::from(plan.world[plan::SPREAD])] / 1000;
     let whose = match plan.world[plan::WHOSE] {
         0 | 1 => names([roles.victim]),
+        4 => names([roles.distant(plan)]),
         _ => "every second correct member other than the victim".into(),
     };
-    let clocks = match (off, plan.world[plan::WHOSE] % 2) {
+    let clocks = match (off, plan.world[plan::WHOSE]) {
         (0, _) => "All clocks agree.".into(),
-        (off, 0) => format!("The clock of {whose} is {off} s behind."),
+        (off, 0 | 2) => format!("The clock of {whose} is {off} s behind."),
         (off, _) => format!("The clock of {whose} is {off} s ahead."),
     };
     let loss = match LOSSES[usize::from(plan.world[plan::LOSS])] / 10_000 {
         0 => String::new(),
         percent => format!(" {percent} % of all packets are lost."),
     };
+    let values = if plan.world[plan::VALUES] > 0 { " All publish a value after Δ." } else { "" };
     let byzantine = if roles.liars.len() == 1 { "is Byzantine" } else { "are Byzantine" };
     let row =
         roles.liars.iter().rev().chain([&roles.victim]).map(|member| letter(*member).to_string());
     format!(
-        "{members} members, {} rings, Δ = {} ms. {} {byzantine}. On ring {ring}, {} are consecutive. {clocks}{loss}\n",
+        "{members} members, {} rings, Δ = {} ms. {} {byzantine}. On ring {ring}, {} are consecutive. {clocks}{loss}{values}\n",
         params.rings,
         (params.rebuttal_timeout / 2).as_millis(),
         names(roles.liars.iter().copied()),
@@ -96,8 +97,21 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
             )
         }
         Kind::Silence => {
-            format!("{} stops sending to {}", speaker(playout, step), recipients(playout, step))
+            let (what, from) = (Playout::withheld(step), recipients(playout, step));
+            format!("{} withholds {what} from {from}", speaker(playout, step))
         }
+        Kind::Frame => {
+            let (what, to) = (playout.frames(step).0, recipients(playout, step));
+            format!("{} sends {what} to {to}", speaker(playout, step))
+        }
+        Kind::Expire if step[plan::NEAR] > 1 => {
+            "all correct members have 200 s left on their certificates".into()
+        }
+        Kind::Expire => {
+            format!("the certificate of {} expires on the fastest clock", speaker(playout, step))
+        }
+        Kind::Pause => format!("{} pauses for the patience", letter(playout.pauser(step))),
+        Kind::Twin => format!("a twin of {} starts", bystander(playout, step)),
         Kind::Crash => format!("{} crashes", bystander(playout, step)),
         Kind::CutOff if step[plan::NEAR] > 1 => {
             format!(
@@ -108,17 +122,20 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
         }
         Kind::CutOff => format!("{} is cut off", bystander(playout, step)),
         Kind::Join if step[plan::NEAR] > 1 => "a Byzantine member joins".into(),
+        Kind::Join if step[plan::FAR] > 1 => {
+            "a correct member joins, also through Byzantine contacts".into()
+        }
         Kind::Join => "a correct member joins".into(),
     };
     let first = match FIRSTS[usize::from(step[plan::FIRST])] {
         0 => "At the start".into(),
         first => format!("After {}Δ", eighths(first)),
     };
-    let toggles = matches!(Kind::of(step[plan::KIND]), Kind::Silence | Kind::Crash | Kind::CutOff);
+    let kind = Kind::of(step[plan::KIND]);
     match PERIODS[usize::from(step[plan::EVERY])] {
         0 => format!("{first} {what}."),
-        _ if Kind::of(step[plan::KIND]) == Kind::Join => format!("{first} {what}."),
-        period if toggles => {
+        _ if kind.is_fault() && !kind.toggles() => format!("{first} {what}."),
+        period if kind.toggles() => {
             format!("{first} {what}; this toggles every {}Δ.", eighths(period))
         }
         period => format!("{first}, and then every {}Δ, {what}.", eighths(period)),
@@ -131,6 +148,7 @@ fn eighths(count: u32) -> String {
         2 => "¼ ".into(),
         4 => "½ ".into(),
         8 => String::new(),
+        12 => "1½ ".into(),
         whole => format!("{} ", whole / 8),
     }
 }
@@ -177,7 +195,8 @@ fn note(playout: &Playout<'_>, step: Step) -> String {
         0 | 1 => "",
         2 => ", with the epoch of its last note",
         3 => ", with an older epoch",
-        _ => ", with a far-future epoch",
+        4 => ", with a far-future epoch",
+        _ => ", with the epoch of its last note and a lower hash",
     };
     let date = match step[plan::DATE] {
         0 => "",
@@ -204,6 +223,9 @@ fn accuse(playout: &Playout<'_>, step: Step) -> String {
                 "{accuser} accuses {} on ring {ring} and sends the accusation to {to}",
                 letter(accused)
             )
+        }
+        _ if step[plan::EPOCH] == 5 => {
+            format!("{accuser} accuses all members on one ring, and notifies {to}")
         }
         _ => format!(
             "{accuser} accuses every correct member it can, on every ring, and notifies {to}"

@@ -1,5 +1,5 @@
-//! Attack search: explores the messages that a few Byzantine members can send until a correct
-//! member is removed.
+//! Attack search: explores the messages that a few Byzantine members can send until a guarantee
+//! is broken: see [`HarmKind`].
 //!
 //! ```text
 //!   seed ──► Plan (random or mutated) ─────────► play: a small world with the real core ──► Harm? ──► shrink, describe
@@ -9,15 +9,14 @@
 //!
 //! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step,
 //!   a Byzantine member signs a note (live or leaving, with any epoch, date and mask),
-//!   accuses a member, replays an old record, or goes silent. It can send one message to the
-//!   victim's side and a different message to all other members, once or repeatedly. Other steps
-//!   crash, isolate or add members.
-//! * `roles` determines which members are Byzantine and which are covered by the guarantee: correct
-//!   members with at most t Byzantine predecessors on k = 2t + 1 rings. Only the removal of a
-//!   covered member that is running and connected counts.
+//!   accuses a member, replays an old record, sends any other frame, or withholds traffic. It can
+//!   send one message to the victim's side and a different message to all other members, once or
+//!   repeatedly. Other steps crash, pause, isolate, copy or add members, or let certificates expire.
+//! * `roles` determines which members are Byzantine and which are *covered* by the guarantees: the
+//!   correct members that keep running and stay connected, however many attackers precede them.
 //! * `play` runs a plan and assigns it a *score*, based on the age of accusations that the victim
-//!   has no reason to rebut. [`Search`] mutates the highest-scoring plans, which lets it find
-//!   multi-step attacks.
+//!   has no reason to rebut, and on how close a view came to missing a deadline. [`Search`] mutates
+//!   the highest-scoring plans, which lets it find multi-step attacks.
 //!
 //! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`, and
 //! reproduce a counterexample with `ifrit-sim search --show PLAN`.
@@ -29,7 +28,7 @@ mod roles;
 
 pub use describe::show;
 pub use plan::{Exclude, Plan, PlanError};
-pub use play::Harm;
+pub use play::{Harm, HarmKind};
 
 use crate::rng::{Rng, mix};
 use play::Networks;
@@ -69,7 +68,7 @@ impl Search {
         self.runs
     }
 
-    /// Runs the next plan, and returns it if it removes a covered member.
+    /// Runs the next plan, and returns it if it does harm.
     pub fn step(&mut self) -> Option<Plan> {
         let plan = self.next_plan();
         let result = play::play(&plan, &mut self.networks);
@@ -106,9 +105,16 @@ impl Search {
         plan
     }
 
-    /// Simplifies a plan, one step at a time, as long as it still removes a covered member.
+    /// Runs a given plan. Faster than [`play()`] for many plans, because networks are reused.
+    pub fn play(&mut self, plan: &Plan) -> Option<Harm> {
+        play::play(plan, &mut self.networks).harm
+    }
+
+    /// Simplifies a plan, one step at a time, as long as it does the same kind of harm.
     pub fn shrink(&mut self, mut plan: Plan) -> Plan {
-        let mut harms = |simpler: &Plan| play::play(simpler, &mut self.networks).harm.is_some();
+        let kind = self.play(&plan).map(|harm| harm.kind);
+        let mut harms =
+            |simpler: &Plan| self.play(simpler).is_some_and(|harm| Some(harm.kind) == kind);
         while let Some(simpler) = plan.simplifications().into_iter().find(&mut harms) {
             plan = simpler;
         }
@@ -116,7 +122,7 @@ impl Search {
     }
 }
 
-/// Runs a single plan and returns the resulting removal, if any.
+/// Runs a single plan and returns the resulting harm, if any.
 pub fn play(plan: &Plan) -> Option<Harm> {
     play::play(plan, &mut Networks::new()).harm
 }
@@ -137,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn plan_without_steps_removes_no_member() {
-        for world in ["00000000", "3b101103", "47002102", "23004330"] {
+    fn plan_without_steps_does_no_harm() {
+        for world in ["000000000", "3b1011030", "470021021", "630044301", "900001001"] {
             let plan: Plan = world.parse().expect("plan is valid");
             assert_eq!(play(&plan), None, "{}", show(&plan, true).0);
         }

@@ -2,21 +2,22 @@
 //!
 //! A plan has *genes* for the world and for each step. A gene is an index into a short table whose
 //! first entry is the simplest, so lower genes give a simpler plan. In text form, each gene is one
-//! digit (0 to 9, then a to z), and steps are separated by dots: `39007000.0012100003.6100000000`.
+//! digit (0 to 9, then a to z), and steps are separated by dots: `390070000.0012100003.6100000000`.
 
 use crate::rng::Rng;
 use core::{fmt, str::FromStr};
 
 /// Number of possible values for each world gene.
-pub(super) const WORLD: [u8; 8] = [
+pub(super) const WORLD: [u8; 9] = [
     SIZES.len() as u8,   // SIZE
     12,                  // SEED of the network: ids and keys
     3,                   // LIARS: two, three or one Byzantine member
     10,                  // VICTIM
     11,                  // RING on which the attackers directly precede the victim
     SPREADS.len() as u8, // SPREAD of the clocks
-    4,                   // WHOSE clock is skewed
+    5,                   // WHOSE clock is skewed
     LOSSES.len() as u8,  // LOSS of packets
+    2,                   // VALUES: whether all members publish a value after Δ
 ];
 pub(super) const SIZE: usize = 0;
 pub(super) const SEED: usize = 1;
@@ -26,10 +27,12 @@ pub(super) const RING: usize = 4;
 pub(super) const SPREAD: usize = 5;
 pub(super) const WHOSE: usize = 6;
 pub(super) const LOSS: usize = 7;
+pub(super) const VALUES: usize = 8;
 
 /// Member and ring counts. Small worlds run fast, and many rings yield many different orderings of
-/// a few members.
-pub(super) const SIZES: [(usize, u8); 5] = [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9)];
+/// a few members. With few rings, most members have no link to each other. 35 is the CA's default.
+pub(super) const SIZES: [(usize, u8); 10] =
+    [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9), (6, 1), (12, 1), (12, 3), (3, 35), (6, 35)];
 /// Skew between correct clocks, in milliseconds. The network allows 600 s.
 pub(super) const SPREADS: [i64; 5] = [0, 3_000, 30_000, 250_000, 560_000];
 /// Packet loss rates in ppm. Messages arrive within Δ at all of these rates.
@@ -37,16 +40,16 @@ pub(super) const LOSSES: [u32; 4] = [0, 0, 10_000, 50_000];
 
 /// Number of possible values for each step gene.
 pub(super) const STEP: [u8; 10] = [
-    16, // KIND: see `Kind::of`
+    23, // KIND: see `Kind::of`
     6,  // WHO: the acting or affected member
     4,  // NEAR: the message sent to the target group
     4,  // FAR: the message sent to all other members
-    3, // GROUP: the target group (the victim, the victim and its ring neighbours, or every second member)
-    5, // EPOCH of a note, target of an accusation, or age of a replayed record
-    5, // DATE of a note, or ring of an accusation
-    4, // MORE: the mask of a note, and the number of notes
-    10, // FIRST: time of the first occurrence
-    5, // EVERY: repetition period
+    5,  // GROUP: the target group; see `Playout::sides`
+    6,  // EPOCH of a note, target of an accusation, age of a replayed record, or what is withheld
+    5,  // DATE of a note, or ring of an accusation. With EPOCH, the type of a frame
+    4,  // MORE: the mask of a note and the number of notes, or the subject of a frame
+    11, // FIRST: time of the first occurrence
+    6,  // EVERY: repetition period
 ];
 pub(super) const KIND: usize = 0;
 pub(super) const WHO: usize = 1;
@@ -61,9 +64,11 @@ pub(super) const EVERY: usize = 9;
 
 /// Time of a step's first occurrence, in eighths of Δ. Most values are small, because long runs are
 /// slow. The last exceeds the 4Δ for which members keep track of a peer's state change.
-pub(super) const FIRSTS: [u32; 10] = [0, 0, 0, 0, 1, 2, 4, 8, 16, 40];
+pub(super) const FIRSTS: [u32; 11] = [0, 0, 0, 0, 1, 2, 4, 8, 12, 16, 40];
 /// Repetition period of a step, in eighths of Δ. 0 means that the step does not repeat.
-pub(super) const PERIODS: [u32; 5] = [0, 8, 4, 2, 1];
+pub(super) const PERIODS: [u32; 6] = [0, 8, 4, 2, 1, SLOW];
+/// A period that leaves time to detect a crash, and to recover from it.
+pub(super) const SLOW: u32 = 64;
 
 /// Maximum number of steps. More would only slow down the search.
 const STEPS_MAX: usize = 10;
@@ -80,7 +85,7 @@ pub(super) enum Kind {
     Accuse,
     /// A Byzantine member replays an old record of any member.
     Replay,
-    /// A Byzantine member goes silent.
+    /// A Byzantine member withholds some or all of its messages.
     Silence,
     /// A correct member crashes.
     Crash,
@@ -88,6 +93,14 @@ pub(super) enum Kind {
     CutOff,
     /// A new member joins. It may be Byzantine.
     Join,
+    /// A Byzantine member sends a frame of any type.
+    Frame,
+    /// The certificate of a Byzantine member expires, or all certificates come close to expiry.
+    Expire,
+    /// A correct member pauses for the patience.
+    Pause,
+    /// An unmodified copy of a member starts. Partitions separate the two.
+    Twin,
 }
 
 impl Kind {
@@ -101,17 +114,31 @@ impl Kind {
             12 => Self::Silence,
             13 => Self::Crash,
             14 => Self::CutOff,
-            _ => Self::Join,
+            15 => Self::Join,
+            16..=19 => Self::Frame,
+            20 => Self::Expire,
+            21 => Self::Pause,
+            _ => Self::Twin,
         }
+    }
+
+    /// Returns `true` for the steps whose repetition undoes them.
+    pub(super) fn toggles(self) -> bool {
+        matches!(self, Self::Silence | Self::Crash | Self::CutOff)
+    }
+
+    /// Returns `true` for the steps that no Byzantine member performs.
+    pub(super) fn is_fault(self) -> bool {
+        !matches!(self, Self::Note | Self::Accuse | Self::Replay | Self::Silence | Self::Frame)
     }
 }
 
 /// Faults to exclude from a search, to test whether an attack depends on them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exclude {
-    /// Skew between correct clocks, and misdated notes.
+    /// Skew between correct clocks, misdated notes, and expiry.
     pub clocks: bool,
-    /// Packet loss, crashes, joins, and members that are cut off.
+    /// Packet loss, crashes, joins, pauses, expiry, twins, members that are cut off, and values.
     pub faults: bool,
 }
 
@@ -159,6 +186,10 @@ impl Plan {
         }
     }
 
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        self.steps.iter().any(|step| Kind::of(step[KIND]) == kind)
+    }
+
     /// Removes the excluded faults from the plan.
     pub(super) fn limit(&mut self, exclude: Exclude) {
         if exclude.clocks {
@@ -167,12 +198,12 @@ impl Plan {
             for step in notes {
                 step[DATE] = 0;
             }
+            self.steps.retain(|step| Kind::of(step[KIND]) != Kind::Expire);
         }
         if exclude.faults {
             self.world[LOSS] = 0;
-            self.steps.retain(|step| {
-                !matches!(Kind::of(step[KIND]), Kind::Crash | Kind::CutOff | Kind::Join)
-            });
+            self.world[VALUES] = 0;
+            self.steps.retain(|step| !Kind::of(step[KIND]).is_fault());
         }
     }
 
@@ -250,8 +281,8 @@ mod tests {
             plan.mutate(&mut rng, &other);
             assert_eq!(plan.to_string().parse(), Ok(plan.clone()));
         }
-        for text in ["", "00000000", "0000000z", "00000000.0", "00000000.000000000z"] {
-            assert_eq!(text.parse::<Plan>().is_ok(), text == "00000000", "{text}");
+        for text in ["", "000000000", "0000000z0", "000000000.0", "000000000.000000000z"] {
+            assert_eq!(text.parse::<Plan>().is_ok(), text == "000000000", "{text}");
         }
     }
 }

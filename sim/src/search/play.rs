@@ -1,55 +1,75 @@
-//! Runs a plan against the real core, and scores how close it came to a removal.
+//! Runs a plan against the real core, and scores how close it came to breaking a guarantee.
 
+mod bounds;
+mod frames;
+
+use self::frames::{CoreFilter, Tap};
 use super::{
-    plan::{self, FIRSTS, Kind, LOSSES, PERIODS, Plan, SIZES, SPREADS, Step},
-    roles::{Roles, before},
+    plan::{self, FIRSTS, Kind, LOSSES, PERIODS, Plan, SIZES, SLOW, SPREADS, Step},
+    roles::{Roles, after, before},
 };
 use crate::{
     rng::CounterRng,
     wire::{Bundle, records},
-    world::{
-        Setup, World,
-        interceptor::{AdversaryCtx, Interceptor, Message},
-        pki::Pki,
-    },
+    world::{Setup, World, interceptor::Effect, pki::Pki},
 };
 use core::time::Duration;
 use ifrit_core::{
-    Lane, MemberId, Mono, Notification,
-    records::{self, Accusation},
+    Lane, MemberId, Mono, Notification, Wall,
+    params::NetworkSpec,
+    records::{self, Accusation, Note},
     view::State,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
-/// Maximum length of a run, in multiples of Δ. The last step starts after 5Δ, and a rebuttal may
-/// take 2Δ.
+/// Maximum length of an attack on accuracy, in multiples of Δ. The last step starts after 5Δ, and a
+/// rebuttal may take 2Δ.
 const END: u32 = 12;
-/// Time without a score improvement after which a run ends early, in multiples of Δ.
+/// Time without a score improvement after which such an attack ends early, in multiples of Δ.
 const STALL_LIMIT: u32 = 2;
 
-/// The removal of a correct member that is covered by the guarantee.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A violation of a guarantee.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Harm {
     /// The time since the first step.
     pub at: Duration,
-    /// The correct member that declared the victim down.
+    /// The correct member whose view is wrong.
     pub observer: usize,
-    /// The accusation that caused the removal.
-    pub accusation: Arc<Accusation>,
+    /// The member about which it is wrong.
+    pub subject: usize,
+    /// What is wrong.
+    pub kind: HarmKind,
+}
+
+/// The ways in which a view can be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HarmKind {
+    /// A correct member is reported down.
+    Removal,
+    /// A crashed member is still live after the detection bound.
+    HiddenCrash,
+    /// A correct member is not listed as live, although it was not reported down.
+    HiddenMember,
+    /// A correct member's values have not arrived within their bound.
+    HiddenValues,
+    /// A newcomer has not joined, or does not consider its values complete, within the bound.
+    NotReady,
+    /// Two digests still differ long after the attack.
+    Divergence,
 }
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PlayoutResult {
     pub(super) harm: Option<Harm>,
-    /// Closeness to a removal, in thousandths. See [`Playout::score`].
+    /// Closeness to harm, in thousandths. See [`Playout::score`] and [`Playout::check_bounds`].
     pub(super) score: u32,
 }
 
-/// Runs a plan to completion or until the first removal.
+/// Runs a plan to completion or until the first harm.
 pub(super) fn play(plan: &Plan, networks: &mut Networks) -> PlayoutResult {
     let mut playout = Playout::new(plan, networks);
     while playout.advance() {}
@@ -81,38 +101,17 @@ pub(super) struct Playout<'a> {
     epochs: BTreeMap<usize, u64>,
     /// Notes available for replay.
     old: Vec<Bundle>,
-    silent: BTreeMap<usize, Muted>,
+    taps: BTreeMap<usize, Arc<Mutex<Tap>>>,
+    /// The highest values so far of the two parts of the score.
+    scores: (u32, u32),
+    /// Time of the last fault, from which the bounds run.
+    disturbed: Mono,
+    /// Time at which the Byzantine members stopped taking steps.
+    stopped: Option<Mono>,
+    /// Per newcomer, the time at which it joined.
+    joined: BTreeMap<usize, Mono>,
+    paused: BTreeSet<usize>,
     pub(super) result: PlayoutResult,
-}
-
-/// The peers to which a Byzantine member sends nothing.
-type Muted = Arc<Mutex<BTreeSet<MemberId>>>;
-
-/// Filters the traffic of a Byzantine member's unmodified core. The core pings and gossips, but
-/// sends no records about Byzantine members, forwards no accusations, and receives no records about
-/// itself.
-#[derive(Debug)]
-struct CoreFilter {
-    colluders: Arc<Vec<MemberId>>,
-    silent: Muted,
-}
-
-impl Interceptor for CoreFilter {
-    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let hides =
-            |bundle: &Bundle| self.colluders.contains(&bundle.id) || !bundle.accusations.is_empty();
-        !self.silent.lock().expect("mutex is not poisoned").contains(&to)
-            && ctx.send_filtered(to, message, hides)
-    }
-
-    fn on_receive(
-        &mut self,
-        ctx: &mut AdversaryCtx<'_>,
-        _: MemberId,
-        message: Message<'_>,
-    ) -> bool {
-        !ctx.has_own_note(message)
-    }
 }
 
 impl<'a> Playout<'a> {
@@ -121,29 +120,46 @@ impl<'a> Playout<'a> {
         let joins = plan.steps.iter().filter(|step| Kind::of(step[plan::KIND]) == Kind::Join);
         let newcomers: Vec<bool> = joins.map(|step| step[plan::NEAR] > 1).collect();
         let mut setup = Setup::new(members, u64::from(plan.world[plan::SEED])).rings(rings);
-        setup.newcomers = newcomers.len();
+        if rings == 35 {
+            setup.spec = NetworkSpec::default();
+        }
+        // The last process is reserved for a twin.
+        setup.newcomers = newcomers.len() + 1;
         setup.disk = None;
         let make = || Pki::new(&setup.spec, setup.crypto, CounterRng::new(setup.seed)).shared();
         let key = (plan.world[plan::SIZE], plan.world[plan::SEED]);
         let network = Arc::clone(networks.entry(key).or_insert_with(make));
         let mut world = World::with_pki(network, setup).converge();
         let roles = Roles::of(plan, &world, members, &newcomers);
-        let ids: Vec<MemberId> = (0..world.len()).map(|member| world.id(member)).collect();
+        let ids: Vec<MemberId> = (0..world.len() - 1).map(|member| world.id(member)).collect();
         set_clocks(plan, &roles, &mut world);
         world.net.conditions.loss_ppm = LOSSES[usize::from(plan.world[plan::LOSS])];
         let colluders: Arc<Vec<MemberId>> =
             Arc::new(roles.liars.iter().chain(&roles.fresh).map(|liar| ids[*liar]).collect());
-        let mut silent = BTreeMap::new();
+        let mut taps = BTreeMap::new();
         for liar in roles.liars.iter().chain(&roles.fresh) {
-            let muted = Muted::default();
-            world.corrupt(
-                *liar,
-                Box::new(CoreFilter {
-                    colluders: Arc::clone(&colluders),
-                    silent: Arc::clone(&muted),
-                }),
-            );
-            silent.insert(*liar, muted);
+            let tap = Arc::clone(taps.entry(*liar).or_default());
+            world.corrupt(*liar, Box::new(CoreFilter { colluders: Arc::clone(&colluders), tap }));
+        }
+        // Links to contacts outlive the join by a few seconds, and would make a sparse world dense.
+        for member in roles.correct.iter().copied() {
+            let view = world.member(member).view();
+            let is_spare = |id: &&MemberId| view.neighbours().all(|neighbour| neighbour != *id);
+            for id in view.links().filter(is_spare).copied().collect::<Vec<_>>() {
+                world.apply_effect(member, Effect::CloseLink(id));
+            }
+        }
+        world.run_for(Duration::from_millis(10));
+        // Attackers may connect to anybody, not only to their ring neighbours.
+        for liar in &roles.liars {
+            for member in &roles.correct {
+                dial(&mut world, *liar, *member);
+            }
+        }
+        world.run_for(Duration::from_millis(50));
+        if plan.has(Kind::Expire) {
+            // Certificates end on whole seconds, so start just before one.
+            world.run_for(Duration::from_millis((1900 - world.wall().0 % 1000) % 1000));
         }
         let (delta, start) = (world.params().rebuttal_timeout / 2, world.now());
         let first = |step: &Step| Some(start + delta / 8 * FIRSTS[usize::from(step[plan::FIRST])]);
@@ -165,7 +181,12 @@ impl<'a> Playout<'a> {
             checks: 0,
             last_improved: start,
             last_checked: start,
-            silent,
+            taps,
+            scores: (0, 0),
+            disturbed: start,
+            stopped: None,
+            joined: BTreeMap::new(),
+            paused: BTreeSet::new(),
             result: PlayoutResult::default(),
         }
     }
@@ -178,20 +199,42 @@ impl<'a> Playout<'a> {
             Some((at, step)) if at < next_check => {
                 self.world.run_until(at);
                 self.act(step);
-                let period = PERIODS[usize::from(self.plan.steps[step][plan::EVERY])];
+                let genes = self.plan.steps[step];
+                let period = PERIODS[usize::from(genes[plan::EVERY])];
                 self.due[step] = (period > 0).then(|| at + self.delta / 8 * period);
                 self.done[step] += 1;
+                if Kind::of(genes[plan::KIND]).is_fault() {
+                    self.disturbed = at;
+                }
             }
             _ => {
                 self.world.run_until(next_check);
                 self.checks += 1;
-                self.check(next_check);
+                if self.checks == 8 && self.plan.world[plan::VALUES] > 0 {
+                    for member in self.world.running() {
+                        self.world.publish(member, "key", Some(b"value"));
+                    }
+                    self.disturbed = next_check;
+                }
+                return self.check(next_check);
             }
         }
-        let waits = self.due.iter().zip(&self.done).any(|(due, done)| due.is_some() && *done == 0);
-        let over = self.world.now() >= self.start + self.delta * END;
-        let idle = !waits && self.world.now() >= self.last_improved + self.delta * STALL_LIMIT;
-        self.result.harm.is_none() && !over && !idle
+        true
+    }
+
+    /// Returns `true` while a step has not had its chance, or the attack on accuracy makes progress.
+    fn is_attacking(&self) -> bool {
+        let waits = self.plan.steps.iter().zip(&self.done).any(|(step, done)| {
+            let is_slow = PERIODS[usize::from(step[plan::EVERY])] == SLOW;
+            *done < if is_slow && Kind::of(step[plan::KIND]).toggles() { 3 } else { 1 }
+        });
+        let end =
+            (self.start + self.delta * END).min(self.last_improved + self.delta * STALL_LIMIT);
+        waits || self.world.now() < end
+    }
+
+    fn tap(&self, step: Step) -> MutexGuard<'_, Tap> {
+        self.taps[&self.speaker(step)].lock().expect("mutex is not poisoned")
     }
 
     fn act(&mut self, at: usize) {
@@ -204,11 +247,8 @@ impl<'a> Playout<'a> {
                 let old = self.old[self.old.len() - 1 - back % self.old.len()].clone();
                 self.send(self.speaker(step), &self.recipients(step), &old);
             }
-            Kind::Silence => {
-                let recipients = if again { Vec::new() } else { self.recipients(step) };
-                let muted = recipients.into_iter().map(|member| self.ids[member]).collect();
-                *self.silent[&self.speaker(step)].lock().expect("mutex is not poisoned") = muted;
-            }
+            Kind::Frame => self.send_frame(step),
+            Kind::Silence => self.withhold(step, !again),
             Kind::Crash if again => self.world.start(self.roles.bystander(step[plan::WHO])),
             Kind::Crash => self.world.crash(self.roles.bystander(step[plan::WHO])),
             Kind::CutOff if again => self.world.heal(),
@@ -223,9 +263,48 @@ impl<'a> Playout<'a> {
                     .iter()
                     .filter(|step| Kind::of(step[plan::KIND]) == Kind::Join);
                 let newcomer = self.roles.liars.len() + self.roles.correct.len() + before.count();
-                self.world
-                    .set_seeds(newcomer, self.roles.covered.iter().copied().take(3).collect());
+                let liars = self.roles.liars.iter().filter(|_| step[plan::FAR] > 1);
+                let contacts = liars.chain(self.roles.covered.iter().take(3));
+                self.world.set_seeds(newcomer, contacts.copied().collect());
                 self.world.start(newcomer);
+            }
+            Kind::Expire | Kind::Twin if self.done[at] > 0 => {}
+            Kind::Expire => self.expire(step),
+            Kind::Twin if self.world.running_member(self.ids.len()).is_some() => {}
+            Kind::Twin => {
+                self.world.start_twin(self.roles.bystander(step[plan::WHO]), self.ids.len());
+            }
+            Kind::Pause => {
+                // The guarantee allows one pause at a time.
+                let member = self.pauser(step);
+                if self.paused.insert(member) {
+                    self.world.pause(member, self.world.params().patience);
+                }
+            }
+        }
+    }
+
+    pub(super) fn pauser(&self, step: Step) -> usize {
+        if step[plan::NEAR] > 1 { self.roles.bystander(step[plan::WHO]) } else { self.roles.victim }
+    }
+
+    /// Replaces certificates by ones that were issued almost an hour ago. Either the fastest clock
+    /// drops a Byzantine member at the next whole second, or the correct members have 200 s left.
+    fn expire(&mut self, step: Step) {
+        let clocks = self.roles.correct.iter().map(|member| self.world.clocks(*member).wall.0);
+        let fastest = clocks.max().expect("two members are correct");
+        let grace = self.world.params().max_clock_skew.as_millis() as u64;
+        let (members, until) = match step[plan::NEAR] {
+            0 | 1 => (vec![self.speaker(step)], (fastest + 100).next_multiple_of(1000) - grace),
+            _ => (self.roles.correct.clone(), fastest + 200_000),
+        };
+        let issued = self.world.wall().0 - 59 * 60_000;
+        for member in members {
+            self.world.certify(member, Wall(issued), Wall(until));
+            if self.roles.is_byzantine(member) {
+                let bundle =
+                    Bundle::of(self.ids[member]).certificate(self.world.certificate(member));
+                self.send(member, &self.roles.correct.clone(), &bundle);
             }
         }
     }
@@ -241,10 +320,18 @@ impl<'a> Playout<'a> {
         let near: BTreeSet<usize> = match step[plan::GROUP] {
             0 => [self.roles.victim].into(),
             1 => self.roles.neighbours(self.plan),
-            _ => self.roles.correct.iter().copied().step_by(2).collect(),
+            2 => self.roles.correct.iter().copied().step_by(2).collect(),
+            3 => [self.roles.distant(self.plan)].into(),
+            _ => self.newcomers().collect(),
         };
         let is_correct = |member: &usize| !self.roles.is_byzantine(*member);
-        (0..self.world.len()).filter(is_correct).partition(|member| near.contains(member))
+        (0..self.ids.len()).filter(is_correct).partition(|member| near.contains(member))
+    }
+
+    /// Returns the correct members that the plan adds.
+    fn newcomers(&self) -> impl Iterator<Item = usize> {
+        let first = self.roles.liars.len() + self.roles.correct.len();
+        (first..self.ids.len()).filter(|new| !self.roles.is_byzantine(*new))
     }
 
     /// Returns the recipients of a step that sends the same message to all of them.
@@ -258,6 +345,7 @@ impl<'a> Playout<'a> {
     fn send(&mut self, from: usize, to: &[usize], bundle: &Bundle) {
         let frame = records(core::slice::from_ref(bundle));
         for to in to {
+            dial(&mut self.world, from, *to);
             self.world.inject_frame(from, *to, Lane::Urgent, &frame);
         }
     }
@@ -292,25 +380,34 @@ impl<'a> Playout<'a> {
         let last = self.epochs.entry(liar).or_insert(own);
         let epoch = match step[plan::EPOCH] {
             0 | 1 => (*last + 1).max(date),
-            2 => *last,
+            2 | 5 => *last,
             3 => last.saturating_sub(1),
             _ => (*last + 1000).max(date),
         };
         *last = epoch.max(*last);
-        let note = self.world.note(liar, 0, |fields| {
-            fields.epoch = epoch;
-            fields.leaving = claim >= 2;
-            let (rings, off) =
-                (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
-            let off = match step[plan::MORE] {
-                1 => 0..off,
-                2 => rings - off..rings,
-                _ => 0..0,
-            };
-            for ring in off {
-                fields.mask.disable(ring as u8);
-            }
-        });
+        let sign = |nonce: u16| {
+            self.world.note(liar, 0, |fields| {
+                if step[plan::EPOCH] == 5 {
+                    fields.tags = nonce.to_be_bytes().to_vec();
+                }
+                fields.epoch = epoch;
+                fields.leaving = claim >= 2;
+                let (rings, off) =
+                    (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
+                let off = match step[plan::MORE] {
+                    1 => 0..off,
+                    2 => rings - off..rings,
+                    _ => 0..0,
+                };
+                for ring in off {
+                    fields.mask.disable(ring as u8);
+                }
+            })
+        };
+        // Within an epoch the lower hash wins, so falling hashes make every note the newest.
+        let rank = 63 - (self.old.len() % 64) as u8;
+        let is_ranked = |note: &Note| step[plan::EPOCH] != 5 || note.hash()[0] / 4 == rank;
+        let note = (0..).map(sign).find(is_ranked).expect("one in 64 hashes matches");
         let bundle = Bundle::of(self.ids[liar]).note(&note);
         // Peers do not have a new member's certificate yet.
         let is_new = self.roles.fresh.contains(&liar);
@@ -358,7 +455,12 @@ impl<'a> Playout<'a> {
             }
             2 => other(1),
             3 => other(2),
-            _ => one(self.roles.bystander(step[plan::MORE])),
+            4 => one(self.roles.bystander(step[plan::MORE])),
+            _ => {
+                let ring = self.plan.world[plan::RING] % self.world.params().rings;
+                let all = after(&self.roles.rings[usize::from(ring)], accuser);
+                return all.map(|accused| (accused, ring)).collect();
+            }
         };
         found.into_iter().filter(|(accused, _)| *accused != accuser).collect()
     }
@@ -380,33 +482,49 @@ impl<'a> Playout<'a> {
         }
     }
 
-    /// Checks for a removal and updates the score.
-    fn check(&mut self, now: Mono) {
-        let observers = self.observers();
-        let removed = self.world.observations_since(self.last_checked).iter().find_map(|seen| {
-            let Notification::Down { accusation } = &seen.notice else { return None };
-            let subject = self.world.index(&accusation.accused);
-            let counts = observers.contains(&seen.observer) && observers.contains(&subject);
-            let (at, accusation) = (seen.at.since(self.start), Arc::clone(accusation));
-            counts.then_some(Harm { at, observer: seen.observer, accusation })
-        });
-        self.last_checked = Mono(now.0 + 1);
-        self.result.harm = removed;
-        let score = self.score(&observers);
-        if score > self.result.score {
-            self.result.score = score;
-            self.last_improved = now;
+    /// Checks for harm and updates the score. Returns `true` if the run should continue.
+    ///
+    /// Faults end with the attack on accuracy. The Byzantine members continue until every bound is
+    /// met, and then the digests must converge.
+    fn check(&mut self, now: Mono) -> bool {
+        for new in self.newcomers().collect::<Vec<_>>() {
+            if self.world.running_member(new).is_some_and(|new| new.view().joined()) {
+                self.joined.entry(new).or_insert(now);
+            }
         }
-    }
-
-    /// Returns the covered members, plus the correct newcomers that have joined.
-    fn observers(&self) -> Vec<usize> {
-        let first = self.roles.liars.len() + self.roles.correct.len();
-        let joined = |new: &usize| {
-            !self.roles.is_byzantine(*new)
-                && self.world.running_member(*new).is_some_and(|new| new.view().joined())
-        };
-        self.roles.covered.iter().copied().chain((first..self.world.len()).filter(joined)).collect()
+        let observers: Vec<_> =
+            self.roles.covered.iter().chain(self.joined.keys()).copied().collect();
+        self.result.harm =
+            self.world.observations_since(self.last_checked).iter().find_map(|seen| {
+                let Notification::Down { .. } = &seen.notice else { return None };
+                let (observer, subject) =
+                    (seen.observer, self.world.index(&seen.notice.subject()?));
+                let counts = observers.contains(&observer) && observers.contains(&subject);
+                let at = seen.at.since(self.start);
+                counts.then_some(Harm { at, observer, subject, kind: HarmKind::Removal })
+            });
+        self.last_checked = Mono(now.0 + 1);
+        if self.is_attacking() {
+            let score = self.score(&observers);
+            if score > self.scores.0 {
+                (self.scores.0, self.last_improved) = (score, now);
+            }
+        }
+        let mut is_over = false;
+        if self.result.harm.is_none() && self.checks.is_multiple_of(4) {
+            let is_pending = self.check_bounds(&observers);
+            if !self.is_attacking() {
+                for (due, step) in self.due.iter_mut().zip(&self.plan.steps) {
+                    due.take_if(|_| !is_pending || Kind::of(step[plan::KIND]).is_fault());
+                }
+                if !is_pending {
+                    is_over = self.stopped.is_some();
+                    self.stopped = Some(now);
+                }
+            }
+        }
+        self.result.score = self.scores.0 + self.scores.1;
+        self.result.harm.is_none() && !is_over
     }
 
     /// Returns how close the run is to a removal, in thousandths of the rebuttal timeout.
@@ -474,6 +592,14 @@ impl<'a> Playout<'a> {
     }
 }
 
+/// Dials `to` on behalf of a running Byzantine member, unless the two are linked.
+fn dial(world: &mut World, from: usize, to: usize) {
+    let runs = |member| world.running_member(member).is_some();
+    if runs(from) && runs(to) && !world.linked(from).contains(&to) {
+        world.apply_effect(from, Effect::Dial(world.id(to)));
+    }
+}
+
 fn is_out(state: Option<State>) -> bool {
     !state.is_some_and(State::is_live)
 }
@@ -488,7 +614,8 @@ fn set_clocks(plan: &Plan, roles: &Roles, world: &mut World) {
         0 => (vec![roles.victim], -off),
         1 => (vec![roles.victim], off),
         2 => (half, -off),
-        _ => (half, off),
+        3 => (half, off),
+        _ => (vec![roles.distant(plan)], off),
     };
     for member in skewed {
         world.skew(member, off);

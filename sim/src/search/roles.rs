@@ -17,27 +17,29 @@ pub(super) struct Roles {
     pub(super) victim: usize,
     /// The initial correct members.
     pub(super) correct: Vec<usize>,
-    /// The undisturbed correct members that the guarantee covers.
+    /// The initial correct members that the plan does not crash, cut off or copy.
     pub(super) covered: BTreeSet<usize>,
 }
 
 impl Roles {
     pub(super) fn of(plan: &Plan, world: &World, members: usize, newcomers: &[bool]) -> Self {
         let count = world.params().rings;
-        let rings: Vec<Vec<usize>> = (0..count).map(|ring| world.ring(ring)).collect();
+        let mut rings: Vec<Vec<usize>> = (0..count).map(|ring| world.ring(ring)).collect();
+        for ring in &mut rings {
+            // A twin has no position of its own.
+            ring.retain(|member| *member < members + newcomers.len());
+        }
         let victim = usize::from(plan.world[plan::VICTIM]) % members;
         let ring = &rings[usize::from(plan.world[plan::RING] % count)];
-        let liar_count = [2, 3, 1][usize::from(plan.world[plan::LIARS])];
+        let liar_count = [2, 3, 1][usize::from(plan.world[plan::LIARS])].min(members - 2);
         let liars: Vec<usize> =
             before(ring, victim).filter(|member| *member < members).take(liar_count).collect();
         let correct: Vec<usize> = (0..members).filter(|member| !liars.contains(member)).collect();
         let fresh =
             (0..).zip(newcomers).filter(|(_, lies)| **lies).map(|(at, _)| members + at).collect();
         let mut roles = Self { rings, liars, fresh, victim, correct, covered: BTreeSet::new() };
-        let disturbed = roles
-            .disturbed(plan)
-            .chain((members..world.len()).filter(|new| !roles.is_byzantine(*new)));
-        roles.covered = roles.cover(disturbed.collect(), usize::from(world.params().tolerance));
+        let is_steady = |member: &usize| roles.disturbed(plan).all(|other| other != *member);
+        roles.covered = roles.correct.iter().copied().filter(is_steady).collect();
         roles
     }
 
@@ -52,35 +54,12 @@ impl Roles {
         others[usize::from(who) % others.len()]
     }
 
-    /// Returns the correct members that the plan crashes or cuts off.
+    /// Returns the correct members that the plan crashes, cuts off or copies.
     fn disturbed<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = usize> + 'a {
-        let hit =
-            |step: &&plan::Step| matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff);
+        let hit = |step: &&plan::Step| {
+            matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff | Kind::Twin)
+        };
         plan.steps.iter().filter(hit).map(|step| self.bystander(step[plan::WHO]))
-    }
-
-    /// Returns the members covered by the guarantee that a member with at most t Byzantine
-    /// predecessors is not removed. The search for predecessors skips members that may be absent
-    /// and uncovered members, which may be removed.
-    fn cover(&self, mut away: BTreeSet<usize>, tolerance: usize) -> BTreeSet<usize> {
-        loop {
-            let has_byzantine_predecessor = |ring: &&Vec<usize>, member: usize| {
-                before(ring, member)
-                    .find(|other| !away.contains(other))
-                    .is_some_and(|other| self.is_byzantine(other))
-            };
-            let exposed = |member: &usize| {
-                self.rings.iter().filter(|ring| has_byzantine_predecessor(ring, *member)).count()
-                    > tolerance
-            };
-            let steady = self.correct.iter().copied().filter(|member| !away.contains(member));
-            let (uncovered, covered): (BTreeSet<usize>, BTreeSet<usize>) =
-                steady.partition(exposed);
-            if uncovered.is_empty() {
-                return covered;
-            }
-            away.extend(uncovered);
-        }
     }
 
     /// Returns the rings on which only Byzantine and absent members separate `accuser` from
@@ -91,6 +70,14 @@ impl Roles {
             before(ring, accused).find(solid) == Some(accuser)
         };
         (0..).zip(&self.rings).filter(|(_, ring)| is_next(ring)).map(|(number, _)| number).collect()
+    }
+
+    /// Returns the correct member that precedes the Byzantine members on the plan's ring. In a
+    /// sparse world, it has no link to the victim.
+    pub(super) fn distant(&self, plan: &Plan) -> usize {
+        let ring = &self.rings[usize::from(plan.world[plan::RING]) % self.rings.len()];
+        let mut others = before(ring, self.victim);
+        others.find(|member| self.correct.contains(member)).expect("two members are correct")
     }
 
     /// Returns the victim and its neighbours on the plan's ring.
@@ -111,7 +98,7 @@ pub(super) fn before(ring: &[usize], member: usize) -> impl Iterator<Item = usiz
 }
 
 /// Iterates over all other members of a ring, starting directly after `member`.
-fn after(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
+pub(super) fn after(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
     let place =
         ring.iter().position(|other| *other == member).expect("every member is on every ring");
     ring[place + 1..].iter().chain(&ring[..place]).copied()

@@ -40,7 +40,7 @@ enum Command {
     Run(commands::run::Args),
     /// Run scenarios with many seeds, and print the worst results
     Sweep(commands::sweep::Args),
-    /// Search for attacks that remove a correct member
+    /// Search for attacks that remove or hide a correct member, or hide a crash or values
     Search(commands::search::Args),
     /// Replay a recorded run and report the first divergence, or run a scenario
     Replay(commands::replay::Args),

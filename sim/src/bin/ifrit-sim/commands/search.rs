@@ -1,4 +1,4 @@
-//! `search`: searches for attacks that remove a correct member. `search --show PLAN` replays a
+//! `search`: searches for attacks that break a guarantee. `search --show PLAN` replays a
 //! counterexample.
 
 use super::{CommandResult, progress};
@@ -32,8 +32,8 @@ pub(crate) struct Args {
     /// Stop after this many counterexamples
     #[arg(long, default_value_t = 1)]
     finds: usize,
-    /// Exclude `clocks` (clock skew, false timestamps) or `faults` (packet loss, crashes, joins,
-    /// severed links)
+    /// Exclude `clocks` (clock skew, false timestamps, expiry) or `faults` (packet loss, crashes, joins,
+    /// pauses, expiry, twins, severed links, values)
     #[arg(long, value_delimiter = ',')]
     without: Vec<Exclusion>,
     /// Run a plan found by an earlier search and print each member's observations
@@ -149,7 +149,7 @@ fn print(args: &Args, counterexample: &Counterexample) {
         return println!("{}", line(counterexample));
     }
     println!(
-        "A correct member was removed (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
+        "A guarantee was broken (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
         counterexample.seed,
         counterexample.runs,
         counterexample.seconds,
