@@ -4,6 +4,7 @@
 mod app;
 mod broadcast;
 mod current;
+mod enumeration;
 mod full;
 mod gossip;
 mod hostile;

@@ -1,0 +1,71 @@
+//! Bounded enumeration by replay: six members on one ring, two of them Byzantine, and every sequence
+//! of up to `DEPTH` moves, Δ/2 apart. Each run checks accuracy, completeness and the convergence of
+//! digests. `.ci/long` runs `DEPTH=4`.
+//!
+//! The ring is *distant*, *far*, *near*, *victim* and two more members. *far* and *near* are
+//! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.
+
+use ifrit_sim::search::{Exclude, Search, show};
+use std::num::NonZero;
+
+/// The world and the moves are written as the genes of a plan. `search --show` describes them.
+const WORLD: &str = "500001400";
+
+/// The genes of each move, except for its time.
+const MOVES: &[&str] = &[
+    "00100000", // near is live, towards the victim
+    "00110000", // near is live, towards all
+    "00020000", // near is leaving, towards all but the victim
+    "00203000", // near is leaving, towards distant
+    "00120000", // near is live towards the victim, and leaving towards the rest
+    "00020003", // near is leaving four times, which exhausts its rate limit, except at the victim
+    "00110500", // near signs another note with the same epoch
+    "60010000", // near accuses the victim, towards all others
+    "60103000", // near accuses the victim, towards distant
+    "61010000", // far accuses the victim, towards all others
+    "61103000", // far accuses the victim, towards distant
+    "61110200", // far accuses near, towards all
+    "61103200", // far accuses near, towards distant
+    "g0010000", // near announces records of the victim that it never delivers
+    "c0110400", // near drops all packets
+    "c1110400", // far drops all packets
+    "k0000000", // near's certificate expires, first at distant
+    "k0200000", // all correct members are close to expiry
+    "l0000000", // the victim pauses
+    "d0000000", // each of the other correct members crashes
+    "d1000000", "d2000000",
+];
+/// The genes for 0, Δ/2, Δ and 3Δ/2, without repetition.
+const TIMES: [&str; 4] = ["00", "60", "70", "80"];
+
+#[test]
+fn no_sequence_of_moves_breaks_a_guarantee() {
+    let depth = std::env::var("DEPTH").map_or(2, |depth| depth.parse().expect("DEPTH is 1 to 4"));
+    let jobs = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let (mut plans, mut failed) = (vec![WORLD.to_owned()], Vec::new());
+    for time in &TIMES[..depth] {
+        let extend = |plan| MOVES.iter().map(move |genes| format!("{plan}.{genes}{time}"));
+        plans = plans.iter().flat_map(extend).collect();
+        let harmful: Vec<String> = std::thread::scope(|scope| {
+            let chunks = plans.chunks(plans.len().div_ceil(jobs));
+            let jobs: Vec<_> = chunks.map(|chunk| scope.spawn(|| harmful(chunk))).collect();
+            jobs.into_iter().flat_map(|job| job.join().expect("no run panics")).collect()
+        });
+        println!("{} sequences, of which {} do harm", plans.len(), harmful.len());
+        // Extensions of a counterexample add nothing.
+        plans.retain(|plan| !harmful.contains(plan));
+        failed.extend(harmful);
+    }
+    if let Some(first) = failed.first() {
+        panic!("{}", show(&first.parse().expect("genes are valid"), false).0);
+    }
+}
+
+fn harmful(plans: &[String]) -> Vec<String> {
+    let mut search = Search::new(0, Exclude::default());
+    let harms = |plan: &&String| {
+        let harm = search.play(&plan.parse().expect("genes are valid"));
+        harm.inspect(|harm| println!("{:?}: ifrit-sim search --show {plan}", harm.kind)).is_some()
+    };
+    plans.iter().filter(harms).cloned().collect()
+}
