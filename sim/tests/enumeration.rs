@@ -27,6 +27,8 @@ const MOVES: &[&str] = &[
     "61110200", // far accuses near, towards all
     "61103200", // far accuses near, towards distant
     "g0010000", // near announces records of the victim that it never delivers
+    "c0103500", // near answers the probes of all but distant
+    "c0013500", // near answers only the probes of distant
     "c0110400", // near drops all packets
     "c1110400", // far drops all packets
     "k0000000", // near's certificate expires, first at distant

@@ -7,21 +7,22 @@ use crate::{
 };
 use ifrit_core::{
     Lane, MemberId,
-    internals::{FRAME_VALUES_WANT, FRAME_WALK_TELL},
+    internals::{BODY_PROBE, DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_TELL},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::{Arc, Mutex},
 };
 
 /// The kinds of traffic that a Byzantine member can withhold, indexed by a step's `EPOCH`.
 const WITHHELD: [(Traffic, &str); 6] = [
-    (Traffic::Messages, "frames and datagrams"),
+    (Traffic::Messages, "frames, pings and pongs"),
     (Traffic::Frames, "frames"),
     (Traffic::Sync, "comparisons and values"),
-    (Traffic::Datagrams, "datagrams"),
+    (Traffic::Datagrams, "pings and pongs"),
     (Traffic::Packets, "all packets, including acknowledgements,"),
-    (Traffic::Messages, "frames and datagrams"),
+    (Traffic::Answers, "answers to probes"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +31,7 @@ enum Traffic {
     Frames,
     Sync,
     Datagrams,
+    Answers,
     /// Applies to all peers.
     Packets,
 }
@@ -71,6 +73,7 @@ impl Interceptor for CoreFilter {
         let kinds: &[_] = match message {
             Message::Frame(Lane::Sync, _) => &[Traffic::Messages, Traffic::Frames, Traffic::Sync],
             Message::Frame(..) => &[Traffic::Messages, Traffic::Frames],
+            Message::Datagram([DATAGRAM_PACKET, ..]) => &[Traffic::Answers],
             Message::Datagram(_) => &[Traffic::Messages, Traffic::Datagrams],
         };
         let hides =
@@ -86,6 +89,13 @@ impl Interceptor for CoreFilter {
     ) -> bool {
         self.tap.lock().expect("mutex is not poisoned").observe(message);
         !ctx.has_own_note(message)
+    }
+
+    fn on_packet(&mut self, ctx: &mut AdversaryCtx<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
+        let tap = self.tap.lock().expect("mutex is not poisoned");
+        let mut ignored = tap.muted.get(&Traffic::Answers).into_iter().flatten();
+        bytes.get(1) != Some(&BODY_PROBE)
+            || !ignored.any(|id| ctx.sees(id).is_some_and(|member| member.addrs.contains(&from)))
     }
 }
 
