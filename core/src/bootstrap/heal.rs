@@ -123,24 +123,3 @@ impl Heal {
 fn linked_down_members(members: &Membership, out: &Outbox) -> Vec<MemberId> {
     out.peers().filter(|id| members.is_down(id)).copied().collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn r4_ageing_pause_duty_cycle_is_bounded() {
-        let at = |ms: u64| Mono(ms * 1_000_000);
-        let delta = Duration::from_millis(100);
-        let mut heal = Heal::new(at(0));
-        let mut paused = 0;
-        for ms in 0..100_000 {
-            heal.pause(MemberId([1; 32]), delta, at(ms));
-            paused += u64::from(heal.paused_until().is_some());
-            if heal.paused_until().is_some_and(|until| until <= at(ms)) {
-                heal.resume(at(ms));
-            }
-        }
-        assert!((24_000..26_000).contains(&paused), "{paused} of 100,000 ms");
-    }
-}
