@@ -43,7 +43,7 @@ struct Peer {
     next_notice: Mono,
     /// Earliest time at which the peer's next clock query is answered.
     next_clock: Mono,
-    /// Epoch for which the peer was last notified that it is down in the local view.
+    /// Epoch for which the peer was last notified that it is skippable in the local view.
     reported_down_at: u64,
     /// Epoch at which the peer considers this member down, or 0 if it does not.
     sees_down_at: u64,
@@ -82,7 +82,7 @@ impl Handshakes {
         self.peers.remove(peer);
     }
 
-    /// Sends the first frame on a link, which states whether the peer is down in the local view.
+    /// Sends the first frame on a link, which states whether the peer is skippable in the local view.
     pub(crate) fn send_hello(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let is_later = self.speaks_later_version();
         let down_at = down_at(&peer, members);
@@ -98,7 +98,7 @@ impl Handshakes {
     }
 
     /// Sends the local member's records after the hello, followed by any accusations against the
-    /// peer, which it could not receive while it was disconnected (R3). A peer that is already down
+    /// peer, which it could not receive while it was disconnected (R3). A peer that is already skippable
     /// needs no accusations, because it reacts to the hello.
     pub(crate) fn send_records(
         &mut self,
@@ -145,7 +145,7 @@ impl Handshakes {
             return;
         };
         for accusation in stored {
-            // R13: prevents a peer that is down from downloading all accusations again on every new
+            // R13: prevents a peer that is skippable from downloading all accusations again on every new
             // link.
             if out.is_quota_exhausted(&peer, now) {
                 return;
@@ -160,7 +160,7 @@ impl Handshakes {
         known.sent_accusations = Some(all);
     }
 
-    /// Notifies a peer that is down in the local view but still sends pings or pongs, at most once
+    /// Notifies a peer that is skippable in the local view but still sends pings or pongs, at most once
     /// per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations
     /// against it. The accusations themselves, up to a page per ring, are sent only if no such note
     /// arrives. Returns `true` if the peer was notified.
@@ -216,7 +216,7 @@ impl Handshakes {
     }
 
     /// Sends the new note directly to all peers that consider this member down at `epoch`. Those
-    /// peers may be down in the local view too, and pushes skip members that are down. The note
+    /// peers may be skippable in the local view too, and pushes skip members that are skippable. The note
     /// counts against their quotas (R13).
     pub(crate) fn send_note_to_all(
         &self,
@@ -278,9 +278,13 @@ impl Handshakes {
     }
 }
 
-/// Returns the epoch at which `peer` is down in the local view, or 0 if it is not down.
+/// Returns the epoch at which `peer` is skippable in the local view, or 0 if it is not skippable.
 fn down_at(peer: &MemberId, members: &Membership) -> u64 {
-    if members.is_down(peer) { members.by_id(peer).map_or(0, |peer| peer.note.epoch()) } else { 0 }
+    if members.is_timed_out(peer) {
+        members.by_id(peer).map_or(0, |peer| peer.note.epoch())
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

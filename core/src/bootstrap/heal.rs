@@ -1,4 +1,4 @@
-//! Partition healing: periodically contacts members that are down, so that the two sides of a
+//! Partition healing: periodically contacts members that are skippable, so that the two sides of a
 //! partition reconnect.
 
 use crate::{
@@ -14,10 +14,10 @@ use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Heal {
-    /// Time of the next dial to a down member that has no link.
+    /// Time of the next dial to a skippable member that has no link.
     next_dial: Mono,
     backoff: Duration,
-    /// Time of the next ping to a down member that still has a link.
+    /// Time of the next ping to a skippable member that still has a link.
     next_ping: Mono,
 }
 
@@ -47,12 +47,12 @@ impl Heal {
         self.next_dial
     }
 
-    /// Resets the backoff when a link to a down member comes up.
+    /// Resets the backoff when a link to a skippable member comes up.
     pub(crate) fn on_link_up(&mut self, period: Duration) {
         self.backoff = period;
     }
 
-    /// Selects down members to retry, one at a time. Members that still have a link are pinged, one
+    /// Selects skippable members to retry, one at a time. Members that still have a link are pinged, one
     /// per Δ, because pings are cheap and links survive a short partition. Other members are
     /// dialled, with increasing backoff while none responds. Also returns the time at which to poll
     /// again.
@@ -64,7 +64,7 @@ impl Heal {
         now: Mono,
     ) -> (Attempts, Option<Mono>) {
         let (params, mut attempts) = (members.params(), Attempts::default());
-        if members.down().len() == 0 {
+        if members.timed_out().len() == 0 {
             self.next_dial = self.next_dial.max(now);
             self.backoff = params.heal_period;
             return (attempts, None);
@@ -72,7 +72,7 @@ impl Heal {
         planted!(NoHeal => return (attempts, None));
         if self.next_dial <= now {
             // Once the network has recovered, members that are still down in this view may have no
-            // other way to learn that they are considered down.
+            // other way to learn that they are considered skippable.
             let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
             self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
             self.backoff = (self.backoff * 2).min(HEAL_WAIT_MAX);
@@ -80,7 +80,7 @@ impl Heal {
             // of the network size.
             let is_dialer = is_back || rng.below(members.live() as u64) < HEAL_DIALERS;
             let down: Vec<MemberId> = members
-                .down()
+                .timed_out()
                 .map(|ix| members.id(ix))
                 .filter(|id| !out.is_connected(id))
                 .collect();
@@ -99,7 +99,7 @@ impl Heal {
         (attempts, Some(self.next_dial.min(self.next_ping)))
     }
 
-    /// Handles a response from a down member over an existing link. Returns the other members that
+    /// Handles a response from a skippable member over an existing link. Returns the other members that
     /// may also have recovered and should be pinged immediately, or none if a member reconnected
     /// recently.
     pub(crate) fn on_response(
@@ -119,7 +119,7 @@ impl Heal {
     }
 }
 
-/// Returns the members that are down but still have a link.
+/// Returns the members that are skippable but still have a link.
 fn linked_down_members(members: &Membership, out: &Outbox) -> Vec<MemberId> {
-    out.peers().filter(|id| members.is_down(id)).copied().collect()
+    out.peers().filter(|id| members.is_timed_out(id)).copied().collect()
 }

@@ -70,7 +70,7 @@ impl Survey {
                 self.pending_accusations.push((ix, ring));
             }
             if members.is_quarantined(ix) {
-                // A member that has been down for a long time is accused without a ping. Regularly
+                // A member that has been skippable for a long time is accused without a ping. Regularly
                 // scheduled pings are the fallback.
                 let may_be_back =
                     members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
@@ -105,7 +105,7 @@ impl Survey {
 }
 
 /// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a
-/// member is down, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the
+/// member is skippable, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the
 /// missing ones are made on the first enabled rings that have none. A quarantined member is accused
 /// on its first enabled rings regardless of how many accusations it has, unless it may have
 /// returned.
@@ -113,7 +113,7 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();
-    if !suspicion.is_down() || !mask.enabled(ring) {
+    if !suspicion.is_timed_out() || !mask.enabled(ring) {
         return false;
     }
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);

@@ -85,7 +85,7 @@ impl Dialer {
             return false;
         }
         let Some(attempt) = self.begin(member, now) else { return false };
-        let (addr, is_down) = (addrs[attempt % addrs.len()], members.is_down(&member));
+        let (addr, is_down) = (addrs[attempt % addrs.len()], members.is_timed_out(&member));
         out.push(Out::Dial { member, addr, is_down });
         true
     }

@@ -46,7 +46,7 @@ impl Membership {
         }
     }
 
-    /// Returns the time at which a suspected member is marked down, or at which a down member's
+    /// Returns the time at which a suspected member is skippable, or at which a skippable member's
     /// quarantine ends.
     pub(super) fn timer_of(&self, suspicion: &Suspicion) -> Option<Mono> {
         match suspicion.rank {
@@ -83,7 +83,7 @@ impl Membership {
         if suspicion.timer.is_none_or(|at| at > now) {
             return;
         }
-        if suspicion.is_down() {
+        if suspicion.is_timed_out() {
             mark!(R6HoldEnds);
             suspicion.rank = None;
             suspicion.quarantined_until = None;
@@ -92,7 +92,7 @@ impl Membership {
             mark!(R4Down);
             self.rank += 1;
             suspicion.rank = Some(self.rank);
-            self.set_status(ix, Status::Down, now);
+            self.set_status(ix, Status::TimedOut, now);
         }
         self.unjudged.insert(ix);
         self.judge_pending(now);
@@ -167,7 +167,8 @@ impl Membership {
     }
 
     fn reduce_each_age(&mut self, now: Mono, mut by: impl FnMut(&mut Duration) -> Duration) {
-        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_down()) {
+        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out())
+        {
             for slot in &mut suspicion.slots {
                 let by = by(&mut slot.waited);
                 slot.since = slot.since.map(|since| (since + by).min(now.max(since)));

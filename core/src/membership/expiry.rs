@@ -145,7 +145,7 @@ impl Membership {
         self.stale_leaves.remove(&ix);
         self.tree.set(&self.roster, ix, None);
         self.live -= usize::from(self.is_live(ix));
-        self.downs.remove(&ix);
+        self.timed_out.remove(&ix);
         self.doubts.remove(&ix);
         self.unreviewed.remove(&ix);
         self.names.remove(ix, &self.roster[ix].certificate);

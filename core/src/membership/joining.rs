@@ -22,14 +22,14 @@ impl Membership {
             let is_silent = silent.contains(&self.id(ix));
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
             suspicion.slots.retain(|slot| is_silent || slot.valid);
-            if suspicion.slots.is_empty() && !suspicion.is_down() {
+            if suspicion.slots.is_empty() && !suspicion.is_timed_out() {
                 self.drop_suspicion(ix);
                 continue;
             }
-            if is_silent && !suspicion.is_down() {
+            if is_silent && !suspicion.is_timed_out() {
                 mark!(R16Silent);
                 (suspicion.rank, suspicion.pushed_valid) = (Some(UNSUPPORTED), true);
-                self.downs.insert(ix, now);
+                self.timed_out.insert(ix, now);
                 self.doubts.insert(ix, now);
                 self.live -= 1;
                 self.support_lost = true;

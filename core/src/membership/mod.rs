@@ -1,8 +1,8 @@
 //! Membership state: the records stored in this view and everything derived from them.
 //!
 //! All changes go through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2),
-//! [`ages`] decides when they mark a member down (R4), and [`support`] decides which down members
-//! stay down (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
+//! [`ages`] decides when they make a member skippable (R4), and [`support`] decides which skippable members
+//! stay skippable (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
 
 mod ages;
 mod expiry;
@@ -80,13 +80,13 @@ pub(crate) struct Membership {
     /// Live members with a valid accusation. Derived from `suspicions` and cached because it is
     /// read often.
     suspects: BTreeSet<Ix>,
-    /// Members that are down, with the time at which they were marked down.
-    downs: BTreeMap<Ix, Mono>,
+    /// Members that are skippable, with the time at which they were marked down.
+    timed_out: BTreeMap<Ix, Mono>,
     /// Time at which each member was last accused or not live (R3).
     doubts: BTreeMap<Ix, Mono>,
     /// Expiry time of each member's lease or certificate.
     expiries: Sorted<(Mono, Ix)>,
-    /// Times at which suspected members are marked down or quarantines end.
+    /// Times at which suspected members are skippable or quarantines end.
     timers: BTreeSet<(Mono, Ix)>,
     /// New members waiting to be added to the rings in one batch.
     newcomers: Vec<Ix>,
@@ -99,13 +99,13 @@ pub(crate) struct Membership {
     stale_leaves: BTreeSet<Ix>,
     /// Highest rank assigned so far (R2, see [`support`]).
     rank: u64,
-    /// Whether a member that is down may have lost its support (R2).
+    /// Whether a member that is skippable may have lost its support (R2).
     support_lost: bool,
     /// Time since which accusation ages have been paused (R4).
     paused_since: Option<Mono>,
-    /// Time at which a down member was last reached (R6).
+    /// Time at which a skippable member was last reached (R6).
     reconnected: Option<Mono>,
-    /// Time at which a down member last signed a note, and the earliest time at which any recently
+    /// Time at which a skippable member last signed a note, and the earliest time at which any recently
     /// returned member went down (R6).
     returned: Option<(Mono, Mono)>,
     /// Whether the local member is joining, in which case accusations that skip live members are
@@ -138,7 +138,7 @@ impl Membership {
             suspicions: BTreeMap::new(),
             spanned: Mask::default(),
             suspects: BTreeSet::new(),
-            downs: BTreeMap::new(),
+            timed_out: BTreeMap::new(),
             doubts: BTreeMap::new(),
             expiries: Sorted::default(),
             timers: BTreeSet::new(),
@@ -239,21 +239,21 @@ impl Membership {
         self.status(ix).is_live()
     }
 
-    pub(crate) fn is_down(&self, id: &MemberId) -> bool {
-        !self.downs.is_empty() && self.ix(id).is_some_and(|ix| self.downs.contains_key(&ix))
+    pub(crate) fn is_timed_out(&self, id: &MemberId) -> bool {
+        !self.timed_out.is_empty() && self.ix(id).is_some_and(|ix| self.timed_out.contains_key(&ix))
     }
 
     pub(crate) fn status(&self, ix: Ix) -> Status {
-        if self.downs.contains_key(&ix) { Status::Down } else { self.roster[ix].declared }
+        if self.timed_out.contains_key(&ix) { Status::TimedOut } else { self.roster[ix].declared }
     }
 
     /// Returns the time at which the member entered its current status.
     pub(crate) fn status_since(&self, ix: Ix) -> Mono {
-        self.downs.get(&ix).copied().unwrap_or_else(|| self.roster[ix].since)
+        self.timed_out.get(&ix).copied().unwrap_or_else(|| self.roster[ix].since)
     }
 
-    pub(crate) fn down(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
-        self.downs.keys().copied()
+    pub(crate) fn timed_out(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
+        self.timed_out.keys().copied()
     }
 
     /// Returns `true` if the note is the will of a member that has not already left (R25).
@@ -471,7 +471,7 @@ impl Membership {
         now: Mono,
     ) -> bool {
         let (was, since) = (self.status(ix), self.status_since(ix));
-        if was == Status::Down {
+        if was == Status::TimedOut {
             self.on_returned(since, now);
         }
         self.mark_unreviewed(ix);
@@ -523,10 +523,10 @@ impl Membership {
         }
         let (was_live, is_live) = (was.is_live(), status.is_live());
         self.mark_changed(ix);
-        if status == Status::Down {
-            self.downs.insert(ix, now);
+        if status == Status::TimedOut {
+            self.timed_out.insert(ix, now);
         } else {
-            self.downs.remove(&ix);
+            self.timed_out.remove(&ix);
             let peer = &mut self.roster[ix];
             peer.declared = status;
             peer.since = now;

@@ -49,9 +49,9 @@ impl Membership {
                 self.timer_of(suspicion),
                 "R4: the timer is a function of the accusations"
             );
-            assert_eq!(suspicion.is_down(), self.status(*ix) == super::Status::Down);
+            assert_eq!(suspicion.is_timed_out(), self.status(*ix) == super::Status::TimedOut);
             assert!(
-                suspicion.is_down() || suspicion.quarantined_until.is_none(),
+                suspicion.is_timed_out() || suspicion.quarantined_until.is_none(),
                 "only down members may be quarantined"
             );
         }
@@ -63,14 +63,15 @@ impl Membership {
         assert!(
             self.suspicions
                 .keys()
-                .filter(|ix| self.suspicions[*ix].is_down())
-                .eq(self.downs.keys())
+                .filter(|ix| self.suspicions[*ix].is_timed_out())
+                .eq(self.timed_out.keys())
         );
         assert_eq!(
             self.timers.len(),
             self.suspicions.values().filter(|suspicion| suspicion.timer.is_some()).count()
         );
-        let supported: BTreeSet<_> = self.down().filter(|ix| !self.is_quarantined(*ix)).collect();
+        let supported: BTreeSet<_> =
+            self.timed_out().filter(|ix| !self.is_quarantined(*ix)).collect();
         assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");
     }
 
@@ -89,7 +90,7 @@ impl Membership {
     /// Computes the least fixpoint of R2: the smallest set containing every down member with a
     /// valid accusation that skips only members that are in the set or have left.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
-        let candidates: BTreeSet<Ix> = self.down().collect();
+        let candidates: BTreeSet<Ix> = self.timed_out().collect();
         let mut least = BTreeSet::new();
         loop {
             let out =

@@ -14,12 +14,12 @@ use core::time::Duration;
 /// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
 
-/// A member's status, derived from its own note unless it is down. A suspected member is live until
+/// A member's status, derived from its own note unless it is skippable. A suspected member is live until
 /// its timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Live,
-    Down,
+    TimedOut,
     Left,
 }
 
@@ -39,7 +39,7 @@ impl Status {
 pub(crate) struct Peer {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Arc<Note>,
-    /// Status declared by the note. Differs from the effective status if the member is down.
+    /// Status declared by the note. Differs from the effective status if the member is skippable.
     pub(super) declared: Status,
     /// Time at which the member entered the declared status.
     pub(super) since: Mono,
@@ -178,15 +178,15 @@ impl Ids for Roster {
 pub(crate) struct Suspicion {
     /// At most one slot per ring, ordered by ring.
     pub(crate) slots: Vec<Slot>,
-    /// Position in the derivation order if the member is down, or `None` otherwise (R2, see
+    /// Position in the derivation order if the member is skippable, or `None` otherwise (R2, see
     /// [`support`](super::support)).
     pub(crate) rank: Option<u64>,
-    /// End of the quarantine, which keeps the member down without a supporting accusation (R6).
+    /// End of the quarantine, which keeps the member skippable without a supporting accusation (R6).
     pub(crate) quarantined_until: Option<Mono>,
     /// Whether the quarantine was triggered by the return of members that may have shared a
     /// partition with this one (R6).
     pub(crate) may_have_returned: bool,
-    /// Time at which the member is marked down or its quarantine ends.
+    /// Time at which the member is skippable or its quarantine ends.
     pub(crate) timer: Option<Mono>,
     /// Whether the first valid accusation has been pushed (R7).
     pub(super) pushed_valid: bool,
@@ -231,8 +231,8 @@ impl Slot {
 }
 
 impl Suspicion {
-    /// Returns `true` if the member is down, and not merely suspected.
-    pub(crate) fn is_down(&self) -> bool {
+    /// Returns `true` if the member is skippable, and not merely suspected.
+    pub(crate) fn is_timed_out(&self) -> bool {
         self.rank.is_some()
     }
 

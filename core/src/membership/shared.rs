@@ -133,7 +133,7 @@ impl SharedView {
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     roster: Roster,
-    /// Sorted indices of the members that are down.
+    /// Sorted indices of the members that are skippable.
     down: Vec<Ix>,
     revoked: RevocationSet,
     run: PreviousRun,
@@ -152,7 +152,7 @@ pub(crate) struct PreviousRun {
 impl Snapshot {
     pub(crate) fn of(members: &Membership, run: PreviousRun) -> Self {
         let (roster, revoked) = (members.roster.clone(), members.revoked.clone());
-        Self { roster, down: members.down().collect(), revoked, run }
+        Self { roster, down: members.timed_out().collect(), revoked, run }
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,

@@ -1,13 +1,13 @@
-//! Determines which down members stay down (R2, R6).
+//! Determines which skippable members stay skippable (R2, R6).
 //!
-//! R2 requires the least fixpoint: a member is down only for reasons that can be derived from a
-//! state in which no member is down. This module maintains the fixpoint incrementally. Each down
+//! R2 requires the least fixpoint: a member is skippable only for reasons that can be derived from a
+//! state in which no member is skippable. This module maintains the fixpoint incrementally. Each down
 //! member has a *rank*, its position in the derivation order. Its *support* is a valid accusation
-//! that skips only members of lower rank, so two members cannot keep each other down. If a member
+//! that skips only members of lower rank, so two members cannot keep each other skippable. If a member
 //! loses its support but still has valid accusations, the fixpoint is recomputed. This is rare,
 //! because most accusations skip no members.
 //!
-//! A down member without support is quarantined and cannot support any other member. Otherwise,
+//! A skippable member without support is quarantined and cannot support any other member. Otherwise,
 //! three members with accusations that skip each other would flap between down and live forever.
 
 use super::{Ix, Membership, Suspicion};
@@ -19,7 +19,7 @@ use core::time::Duration;
 pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Membership {
-    /// Returns `true` if a down member must be re-evaluated, because it may have lost its support
+    /// Returns `true` if a skippable member must be re-evaluated, because it may have lost its support
     /// or no longer need its quarantine.
     pub(super) fn lacks_support(&self, ix: Ix, suspicion: &Suspicion) -> bool {
         let Some(rank) = suspicion.rank else { return false };
@@ -36,11 +36,11 @@ impl Membership {
         valid.any(|slot| self.between_slot(ix, slot).all(earlier))
     }
 
-    /// Recomputes the least fixpoint over all down members (R2), and quarantines the members
+    /// Recomputes the least fixpoint over all skippable members (R2), and quarantines the members
     /// outside it (R6).
     pub(super) fn recompute_support(&mut self, now: Mono) {
         mark!(R2Refound);
-        let mut unsupported: BTreeSet<Ix> = self.down().collect();
+        let mut unsupported: BTreeSet<Ix> = self.timed_out().collect();
         loop {
             let supported = |ix: &Ix| self.is_supported_without(*ix, &unsupported);
             let supported: Vec<Ix> = unsupported.iter().copied().filter(supported).collect();
@@ -62,7 +62,7 @@ impl Membership {
         for ix in unsupported {
             self.quarantine(ix, now);
         }
-        for ix in self.down().collect::<Vec<_>>() {
+        for ix in self.timed_out().collect::<Vec<_>>() {
             self.update_timer(ix);
         }
     }
@@ -94,7 +94,7 @@ impl Membership {
         }
     }
 
-    /// Records that a member that had been down since `down` has signed a new note (R6).
+    /// Records that a member that had been skippable since `down` has signed a new note (R6).
     pub(super) fn on_returned(&mut self, down: Mono, now: Mono) {
         self.returned =
             Some((now, self.recently_returned(now).map_or(down, |earlier| earlier.min(down))));
@@ -107,23 +107,23 @@ impl Membership {
             .map(|(_, down)| down)
     }
 
-    /// Returns `true` if only a quarantine keeps the member down (R6).
+    /// Returns `true` if only a quarantine keeps the member skippable (R6).
     pub(crate) fn is_quarantined(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.quarantined_until.is_some())
     }
 
-    /// Returns `true` if the member is down and not merely quarantined. If such a member is alive,
+    /// Returns `true` if the member is skippable and not merely quarantined. If such a member is alive,
     /// it was partitioned.
     pub(crate) fn is_cut_off(&self, id: &MemberId) -> bool {
-        self.is_down(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
+        self.is_timed_out(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
     }
 
-    /// Records successful contact with a member that is down in the local view (R6).
+    /// Records successful contact with a member that is skippable in the local view (R6).
     pub(crate) fn on_reconnected(&mut self, now: Mono) {
         self.reconnected = Some(now);
     }
 
-    /// Returns `true` if a down member was reached within the last `span`.
+    /// Returns `true` if a skippable member was reached within the last `span`.
     pub(crate) fn has_reconnected(&self, span: Duration, now: Mono) -> bool {
         self.reconnected.is_some_and(|at| now.since(at) <= span)
     }

@@ -215,7 +215,7 @@ fn r1_suspected_member_cannot_be_skipped() {
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
     assert_eq!(state.pushes.len(), 2);
-    // The accusation becomes valid once the skipped member is down.
+    // The accusation becomes valid once the skipped member is skippable.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
     assert!(!state.is_live(ix(&state, near)));
@@ -416,7 +416,7 @@ fn r9_expired_members_are_removed_with_their_accusations() {
 }
 
 /// R2: of two notes with the same epoch, the lower hash wins, whether it arrives before or after
-/// the accused is marked down.
+/// the accused is skippable.
 #[test]
 fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     let network = network(RINGS);
@@ -440,7 +440,7 @@ fn r6_accusation_ages_once_quarantined_member_leaves() {
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let half = half(&network);
-    // chain[0] is marked down by an accusation that skips chain[1], and is quarantined when
+    // chain[0] is skippable by an accusation that skips chain[1], and is quarantined when
     // chain[1] returns.
     state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(SETTLED + 1).mono);
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));

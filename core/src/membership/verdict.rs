@@ -295,7 +295,7 @@ impl Membership {
         }
         self.mark_unreviewed(ix);
         // R7: otherwise attackers could spend the push on an accusation that they then invalidate.
-        suspicion.pushed_valid &= is_valid || suspicion.is_down();
+        suspicion.pushed_valid &= is_valid || suspicion.is_timed_out();
         self.push_first_valid(&mut suspicion);
         self.support_lost |= self.lacks_support(ix, &suspicion);
         if is_valid && self.is_live(ix) {
@@ -368,7 +368,7 @@ impl Membership {
         self.suspects.iter().copied()
     }
 
-    /// Returns `true` if there is a valid accusation against the member, which may already be down.
+    /// Returns `true` if there is a valid accusation against the member, which may already be skippable.
     pub(crate) fn is_suspected(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
     }

@@ -124,7 +124,7 @@ impl Protocol {
             self.on_values_digest(from, &datagram, now.mono);
         }
         self.liveness.on_contact(from, now.mono);
-        if self.membership.is_down(&from) {
+        if self.membership.is_timed_out(&from) {
             self.on_pong_from_down(from, now.mono);
         }
     }

@@ -504,7 +504,7 @@ impl Protocol {
                 self.detector.on_changes(&changes, &self.membership, now);
                 self.out.quota().set_neighbours(self.detector.neighbours());
                 self.sign_pending(now);
-                if self.membership.down().len() > 0 {
+                if self.membership.timed_out().len() > 0 {
                     let period = self.membership.params().heal_period;
                     self.bootstrap.wake_by(self.heal.on_down(period, now.mono));
                 }
@@ -563,7 +563,9 @@ impl Protocol {
         self.liveness.sweep(now.mono);
         // Links to down members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| {
-            self.detector.is_neighbour(id) || self.membership.is_down(id) || self.has_messages(id)
+            self.detector.is_neighbour(id)
+                || self.membership.is_timed_out(id)
+                || self.has_messages(id)
         };
         let idle = self.links.idle(is_needed, self.membership.delta(), now.mono);
         if self.bootstrap.has_joined() {
@@ -654,7 +656,7 @@ impl Protocol {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
         // A pong from a skippable member triggers a hello, which asks it for a new note (R3).
-        let is_acked = self.detector.is_acked(&member) && !self.membership.is_down(&member);
+        let is_acked = self.detector.is_acked(&member) && !self.membership.is_timed_out(&member);
         let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
         let bytes = self.encode(&self.datagram(kind, token));
         self.out.push(Out::Datagram { to: member, token, bytes });

@@ -435,7 +435,7 @@ impl View<'_> {
             member: self.member_view(ix),
             quarantined_until: suspicion.and_then(|suspicion| suspicion.quarantined_until),
             deadline: suspicion
-                .filter(|suspicion| !suspicion.is_down())
+                .filter(|suspicion| !suspicion.is_timed_out())
                 .and_then(|suspicion| suspicion.timer),
             accusations: suspicion
                 .map(|suspicion| suspicion.slots.iter().map(stored).collect())

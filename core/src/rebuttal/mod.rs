@@ -305,7 +305,7 @@ impl LocalNote {
     // ---- note scheduling ----
 
     /// Returns `true` if an accusation may be valid in another view (R3): it is for the current
-    /// epoch, its ring is enabled, and all members between accuser and accused may be down in that
+    /// epoch, its ring is enabled, and all members between accuser and accused may be skippable in that
     /// view.
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
         planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
