@@ -40,9 +40,16 @@ const NAME: &str = "generated:";
 /// or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
-    if meets_delta(&Scenario::parse("generated", &text, None).expect("generated scenario is valid"))
+    let scenario = Scenario::parse("generated", &text, None).expect("generated scenario is valid");
+    text += "\n[expect]\n";
+    if meets_delta(&scenario) {
+        text += "false_removals = 0\n";
+    }
+    if scenario.network_params.rings.is_some_and(|rings| rings <= 3)
+        && !scenario.adversary.is_empty()
     {
-        text += "\n[expect]\nfalse_removals = 0\n";
+        // A crashed member may have no correct monitor. `crashed-out` applies if it has one.
+        text += "violations_allowed = [\"undetected\"]\n";
     }
     text
 }

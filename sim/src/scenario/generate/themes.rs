@@ -1,5 +1,5 @@
-//! Themed random scenarios. Unless a theme sets the number of rings, there are 23, or the CA's
-//! default of 35.
+//! Themed random scenarios. Unless a theme sets the number of rings, there are 23. Some small
+//! clusters, in which rings cost little, have the CA's default of 35.
 
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, world::quic::SENDING_STRATEGIES};
@@ -35,9 +35,9 @@ pub(super) fn scenario(seed: u64) -> String {
     let mut spec = crate::world::default_spec();
     if matches!(seed % 16, 9 | 13) {
         theme = later.pick(&[sparse as fn(&mut Draft), sparse, expiry, twins]);
-    }
-    if seed % 16 > 8 && later.below(3) == 0 {
-        spec = NetworkSpec::default();
+        if later.below(3) == 0 {
+            spec = NetworkSpec::default();
+        }
     }
     let (keys, tables) = (String::new(), String::new());
     let mut draft = Draft { rng, members: 0, preset, spec, until_s: 60, keys, tables };
@@ -153,6 +153,9 @@ fn colluders(draft: &mut Draft) {
 /// Theme: a small cluster has as many Byzantine members as it tolerates, and a member crashes.
 fn small(draft: &mut Draft) {
     draft.size(3, 8);
+    if draft.members % 2 == 1 {
+        draft.spec = NetworkSpec::default();
+    }
     // Use the bound that R17 guarantees, not the bound computed by the core under test.
     let (strategy, count) = (draft.any_strategy(HIDING), if draft.members < 5 { 1 } else { 2 });
     // Strategies that need a victim target member 1. Ring positions are still random.
@@ -272,6 +275,9 @@ fn sparse(draft: &mut Draft) {
     line(&mut draft.tables, format_args!("params = {{ around = 11 }}"));
     if expires {
         draft.at(1, "{ certificate = { members = { ids = [11] }, valid = \"40s\" } }");
+        // A real CA never shortens a certificate, so replace the links that carry the longer one.
+        draft.at(20, "{ crash = { ids = [11] } }");
+        draft.at(20, "{ restart = { ids = [11] } }");
     }
     draft.at(from + 1, "{ publish = { members = { count = 2 }, bytes = 100 } }");
     let at = from + draft.rng.below(10);
