@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn invalid_parameter_error_includes_key() {
-        let ids = [MemberId([1; 32])];
+        let ids = [MemberId([1; 32]), MemberId([2; 32])];
         for strategy in STRATEGIES {
             for (key, _, description) in strategy.params {
                 let wrong: toml::Table =

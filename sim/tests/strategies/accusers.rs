@@ -221,9 +221,15 @@ fn member_with_distinct_predecessors(world: &World) -> usize {
 
 #[test]
 fn isolator() {
-    let mut world = run_attack("isolator", "", s(20));
-    assert!(stats(&world).withheld > 0 && stats(&world).effects > 0);
-    assert_crash_detected(&mut world, 2);
+    let mut world = converged();
+    let attacker = world.along(0, 1, -1);
+    corrupt(&mut world, "isolator", &[attacker], "victim = 1");
+    world.run_for(s(20));
+    let stats = world.adversary_stats(attacker);
+    assert!(stats.sent > 0 && stats.effects > 0, "attacker should fall silent and accuse");
+    assert_unharmed(&world);
+    let monitored = world.along(0, 1, 1);
+    assert_crash_detected(&mut world, monitored);
 }
 
 /// The member with the highest index joins with a back-dated note.
