@@ -1,6 +1,6 @@
 //! Bounded enumeration by replay: six members on one ring, two of them Byzantine, and every sequence
 //! of up to `DEPTH` moves, Δ/2 apart. Each run checks accuracy, completeness and the convergence of
-//! digests. `.ci/long` runs `DEPTH=4`.
+//! digests. `.ci/long` runs `DEPTH=3`; 4 takes about an hour.
 //!
 //! The ring is *distant*, *far*, *near*, *victim* and two more members. *far* and *near* are
 //! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.

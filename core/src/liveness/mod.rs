@@ -95,8 +95,8 @@ struct Shared {
     recent_downs: BTreeSet<(Mono, MemberId)>,
     /// Last time at which so many members were down that the cause was not theirs (R31).
     last_outage: Option<Mono>,
-    /// Last time at which an unconfirmed member turned out to have crashed.
-    last_discovery: Mono,
+    /// Last time at which a new member turned out to have crashed, or the observer missed accusations.
+    last_unsettled: Mono,
     notifications: Vec<Notification>,
 }
 
@@ -148,7 +148,7 @@ impl Shared {
         let mut monitors =
             peer.note.mask().rings().filter_map(|ring| members.predecessor(ring, &peer.note.id()));
         !is_unrebutted
-            && now.since(self.last_discovery) >= params.detection
+            && now.since(self.last_unsettled) >= params.detection
             && members.len() - self.unlisted.len() > 1
             && monitors.any(|monitor| !self.unlisted.contains(&members.id(monitor)))
     }
@@ -185,7 +185,7 @@ impl Liveness {
             starts: TokenBucket::default(),
             recent_downs: BTreeSet::new(),
             last_outage: None,
-            last_discovery: now.mono,
+            last_unsettled: now.mono,
             notifications: Vec::new(),
         };
         Self { subjects: BTreeMap::new(), timers: BTreeSet::new(), shared }
@@ -274,6 +274,12 @@ impl Liveness {
         }
         self.update(id, ctx.now.mono, |subject, shared| subject.on_answer(ix, probe, shared, ctx));
         Some((id, probe.addr.is_some()))
+    }
+
+    /// Restarts the wait for members that do not answer (R30), because the observer has been stalled
+    /// or cut off and may lack the accusations against them.
+    pub(crate) fn on_absence(&mut self, now: Mono) {
+        self.shared.last_unsettled = now;
     }
 
     /// Forgets a member that has expired or was revoked.

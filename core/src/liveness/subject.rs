@@ -34,7 +34,7 @@ pub(super) struct Subject {
     prober: Prober,
     /// Time at which the next test is due.
     test_at: Option<Mono>,
-    /// Delay before the next test of a member that is neither listed nor accused.
+    /// Delay before the next test of a member that is neither listed nor skippable.
     backoff: Duration,
     /// Time at which a member that never answers may be listed on the strength of its note (R30).
     stands_at: Option<Mono>,
@@ -43,8 +43,8 @@ pub(super) struct Subject {
     is_accused: bool,
     /// Whether the member has restarted since it was last listed.
     has_restarted: bool,
-    /// Whether the member has been skippable while it was unconfirmed.
-    was_skippable: bool,
+    /// Whether the member has been neither listed nor skippable since it became known.
+    is_new: bool,
 }
 
 impl Subject {
@@ -59,7 +59,7 @@ impl Subject {
             damping: Damping::default(),
             is_accused: false,
             has_restarted: false,
-            was_skippable: false,
+            is_new: verdict == Verdict::Unconfirmed,
         }
     }
 
@@ -117,6 +117,7 @@ impl Subject {
             }
             *self = Self {
                 prober: core::mem::take(&mut self.prober),
+                is_new: false,
                 ..Self::new(Verdict::Unconfirmed, now)
             };
             return;
@@ -165,21 +166,18 @@ impl Subject {
         if members.peer(ix).note.leaving() {
             return;
         }
-        let has_evidence = members.evidence(ix, now).is_some();
         let delay = if self.is_presumed_alive() {
-            has_evidence.then_some(members.params().push_time)
+            members.evidence(ix, now).map(|_| members.params().push_time)
         } else if members.is_live(ix) {
             if self.verdict == Verdict::Unconfirmed {
                 self.stands_at.get_or_insert(now + members.params().detection);
             }
-            (!has_evidence).then_some(self.backoff)
+            Some(self.backoff)
         } else {
             // Healing samples the skippable members.
             self.stands_at = None;
-            if self.verdict == Verdict::Unconfirmed
-                && !core::mem::replace(&mut self.was_skippable, true)
-            {
-                shared.last_discovery = now;
+            if core::mem::take(&mut self.is_new) {
+                shared.last_unsettled = now;
             }
             None
         };
@@ -290,6 +288,7 @@ impl Subject {
             self.damping.on_returned(now);
         }
         shared.on_up(member, self.since);
+        self.is_new = false;
         (self.verdict, self.since, self.stands_at) = (Verdict::Up, now, None);
         shared.notify(Notification::Up { member, epoch: note.epoch() });
         if core::mem::take(&mut self.has_restarted) {

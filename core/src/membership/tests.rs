@@ -355,7 +355,7 @@ fn r4_accusation_by_expiring_accuser_does_not_age() {
     let near = before(&state, 0, 0)[0];
     let (lease, max_clock_skew) =
         (state.params.lease.as_millis() as u64, state.params.max_clock_skew.as_millis() as u64);
-    let soon = lease - max_clock_skew * 2 + 1;
+    let soon = lease - max_clock_skew + 1;
     for member in (0..MEMBERS).filter(|member| *member != near) {
         state.apply_note(certificate(member), note(&network, member, soon, &[], false), now(soon));
     }
@@ -375,31 +375,24 @@ fn r4_accusation_by_expiring_accuser_does_not_age() {
 fn r6_unsupported_member_is_quarantined_then_returns() {
     let network = network(RINGS);
     let half = half(&network);
-    for is_healing in [false, true] {
-        let mut state = world(&network);
-        let chain = before(&state, 0, 0);
-        state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
-        fire_all(&mut state, now(SETTLED + 1 + 2 * half));
-        state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
-        fire_all(&mut state, now(SETTLED + 2 + 4 * half));
-        assert!(!state.is_live(ix(&state, 0)));
-        // The skipped member returns, so the accusation now skips a live member.
-        let back = now(SETTLED + 3 + 4 * half);
-        if is_healing {
-            state.on_reconnected(back.mono);
-        }
-        state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
-        let quarantine_end = state
-            .suspicion(ix(&state, 0))
-            .and_then(|case| case.quarantined_until)
-            .expect("member should be quarantined");
-        let (short, long) =
-            (state.params.delta * 4, state.params.detection + state.params.delta * 2);
-        assert_eq!(quarantine_end.since(back.mono), if is_healing { short } else { long });
-        assert!(!state.is_live(ix(&state, 0)));
-        fire_all(&mut state, Now { mono: quarantine_end, ..back });
-        assert!(state.is_live(ix(&state, 0)));
-    }
+    let mut state = world(&network);
+    let chain = before(&state, 0, 0);
+    state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
+    fire_all(&mut state, now(SETTLED + 1 + 2 * half));
+    state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
+    fire_all(&mut state, now(SETTLED + 2 + 4 * half));
+    assert!(!state.is_live(ix(&state, 0)));
+    // The skipped member returns, so the accusation now skips a live member.
+    let back = now(SETTLED + 3 + 4 * half);
+    state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
+    let quarantine_end = state
+        .suspicion(ix(&state, 0))
+        .and_then(|case| case.quarantined_until)
+        .expect("member should be quarantined");
+    assert_eq!(quarantine_end.since(back.mono), state.params.detection + state.params.delta * 2);
+    assert!(!state.is_live(ix(&state, 0)));
+    fire_all(&mut state, Now { mono: quarantine_end, ..back });
+    assert!(state.is_live(ix(&state, 0)));
 }
 
 #[test]

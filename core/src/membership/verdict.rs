@@ -71,8 +71,9 @@ impl Membership {
             return reason;
         }
         let mut between = self.between_members(accusation.ring, accuser, accused);
-        // R3: forward whatever the accused must rebut.
-        if self.is_joining || between.all(|ix| self.may_be_down_elsewhere(ix, now)) {
+        let may_be_skipped =
+            |ix| !self.is_live(ix) || self.is_in_doubt(ix, now) || self.expires_soon(ix, now);
+        if self.is_joining || between.all(may_be_skipped) {
             AccusationCheck::Fresh
         } else {
             mark!(R1Blocked);

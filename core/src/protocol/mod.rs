@@ -459,6 +459,9 @@ impl Protocol {
             self.detector.on_lag(stall, self.membership.params(), now.mono);
         }
         let late = now.mono.since(expected);
+        if late >= self.membership.params().patience || !self.is_monitoring() {
+            self.liveness.on_absence(now.mono);
+        }
         if late >= STALL_REPORT_MIN {
             self.out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
         }

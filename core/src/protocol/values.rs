@@ -114,8 +114,8 @@ impl Protocol {
             return self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
         }
         let hash = *received.set.head().hash();
-        let (values, context) = self.values(now);
-        let size = values.accept(received.set, &context);
+        let (values, mut context) = self.values(now);
+        let size = values.accept(received.set, &mut context);
         let Some(size) = size.filter(|_| !received.is_backlog) else { return };
         let mut to = self.push().targets(&hash, Some(from));
         if size <= VALUES_PUSH_MAX {

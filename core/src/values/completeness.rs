@@ -21,6 +21,10 @@ impl Completeness {
         self.is_complete
     }
 
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+
     pub(super) fn set_complete(&mut self) {
         *self = Self { is_complete: true, ..Self::default() };
     }

@@ -292,30 +292,16 @@ impl Values {
 
     /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later
     /// comparison then finds the newest version.
-    ///
-    /// R22: a correct member rarely uses more than half of its limit. Higher usage suggests that a
-    /// peer is replaying old sets one by one, so another neighbour, which probably has the newest
-    /// set, is picked at random and queried first.
     fn add_request(
         &mut self,
         id: MemberId,
         from: MemberId,
         version: Option<SetVersion>,
-        ctx: &mut ValuesContext<'_>,
+        ctx: &ValuesContext<'_>,
     ) {
-        if !self.store.may_fetch(&id, ctx) {
-            return;
+        if self.store.may_fetch(&id, ctx) {
+            self.requests.add(id, from, version, ctx.now);
         }
-        let (limit, now) = (owner_limit(ctx.members), ctx.now);
-        if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
-            let others =
-                ctx.neighbours.iter().filter(|peer| **peer != from && ctx.out.is_connected(peer));
-            let at = ctx.rng.below(ctx.neighbours.len() as u64);
-            if let Some(other) = others.cycle().nth(at as usize) {
-                self.requests.add(id, *other, None, now);
-            }
-        }
-        self.requests.add(id, from, version, now);
     }
 
     /// Sends a peer the changes it is missing, subject to its rate limit. Otherwise echoes its
@@ -331,17 +317,17 @@ impl Values {
         let may_serve = may_exchange && self.may_serve(to, ctx);
         let newer =
             self.store.get(id).filter(|set| may_serve && set.head().version() > peer_version);
-        let frame = newer.map_or_else(
-            || {
-                Frame::ValuesAnnounce(alloc::vec![AdvertisedSet {
-                    id: id.prefix(),
-                    version: peer_version
-                }])
-                .encode()
-            },
-            |set| Frame::Values(set.change_since(peer_version.number)).encode(),
-        );
-        self.send(to, frame, ctx);
+        match newer {
+            Some(set) => {
+                self.send(to, Frame::Values(set.change_since(peer_version.number)).encode(), ctx)
+            }
+            // An echo is no larger than its request. Charging for it would let a third party spend
+            // the requester's budget.
+            None => {
+                let echo = AdvertisedSet { id: id.prefix(), version: peer_version };
+                ctx.out.send(to, Lane::Sync, Frame::ValuesAnnounce(alloc::vec![echo]).encode());
+            }
+        }
     }
 
     fn may_serve(&self, to: MemberId, ctx: &ValuesContext<'_>) -> bool {
@@ -456,7 +442,7 @@ impl Values {
 
     /// Stores a set with a valid signature. Returns the size of the change, unless the set is the
     /// local member's.
-    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> Option<usize> {
+    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> Option<usize> {
         let id = set.head().owner();
         if id == ctx.me {
             planted!(OldRunKept => return None);
@@ -469,12 +455,22 @@ impl Values {
             self.equivocations.insert(id, number);
         }
         let size = set.update_size(self.store.get(&id));
-        self.store.put(id, set, VALUES_CHANGE + size, owner_limit(ctx.members), ctx.now);
+        let limit = owner_limit(ctx.members);
+        self.store.put(id, set, VALUES_CHANGE + size, limit, ctx.now);
         if self.required.get(&id).is_some_and(|required| number >= *required) {
             self.required.remove(&id);
         }
         self.changed.insert(id);
         self.completeness.on_set(&id, number);
+        // R22: a correct member rarely uses more than half of its limit. A peer may be replaying old
+        // sets one by one, so query a random neighbour, which probably has the newest.
+        if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, ctx.now) {
+            let at = ctx.rng.below(ctx.neighbours.len() as u64) as usize;
+            if let Some(other) = ctx.neighbours.iter().nth(at).filter(|it| ctx.out.is_connected(it))
+            {
+                self.add_request(id, *other, None, ctx);
+            }
+        }
         Some(size)
     }
 
@@ -649,8 +645,10 @@ impl Values {
 
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
+        let overdue = self.completeness.deadline().filter(|at| *at > ctx.now);
         let walk = (!self.differing.is_empty()).then_some(self.next_walk);
-        let requests = self.requests.next(ctx.members.delta()).into_iter().chain(walk);
+        let requests =
+            self.requests.next(ctx.members.delta()).into_iter().chain(walk).chain(overdue);
         self.local.next(publish_limit(ctx.members), ctx.now).into_iter().chain(requests).min()
     }
 }

@@ -1,12 +1,8 @@
 //! R1, R3: false accusations are rebutted, and the accusers' rings are disabled.
 
 use super::{converged, s};
-use ifrit_core::{Lane, MemberId, Mono, Notification, view::State};
-use ifrit_sim::{
-    World,
-    wire::{Bundle, read_records},
-    world::{AdversaryCtx, Interceptor, Message},
-};
+use ifrit_core::{Mono, Notification, view::State};
+use ifrit_sim::{World, wire::Bundle};
 use std::time::Duration;
 
 /// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at

@@ -1,15 +1,9 @@
 //! R4, R5, R6: unresponsive members, and only those, go Down in every view.
 
 use super::{converged, s};
-use ifrit_core::{Mono, Notification, internals::FRAME_WANT, records::Accusation, view::State};
-use ifrit_sim::{
-    Setup, World,
-    world::{Observation, SentMessage},
-};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use ifrit_core::{Mono, Notification, view::State};
+use ifrit_sim::{Setup, World};
+use std::time::Duration;
 
 /// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin
 /// for the final pushes.

@@ -132,7 +132,25 @@ fn r30_members_that_cannot_reach_each_other_stay_live() {
     assert!(world.sees_live(20, 3));
 }
 
-/// Answers no probe, and optionally replays the first answer that it ever signed.
+#[test]
+fn r30_time_that_the_observer_was_frozen_lists_no_crashed_member() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(35) });
+    world.set_seeds(12, vec![0, 1, 2]);
+    world.crash(3);
+    world.start(12);
+    world.run_until_condition(s(5), |world| world.member(12).view().known() == 13).unwrap();
+    world.partition(&[vec![12]], false);
+    world.run_for(s(1) / 2);
+    world.pause(12, s(30));
+    world.run_for(s(33));
+    world.heal();
+    world.run_for(s(30));
+    let crashed = world.id(3);
+    let is_up = |notice: &Notification| matches!(notice, Notification::Up { member, .. } if *member == crashed);
+    assert!(!world.observations().iter().any(|seen| is_up(&seen.notice)));
+}
+
+/// Answers no probe, but replays the first answer that it ever signed.
 #[derive(Debug, Default)]
 struct Replayer(Option<Vec<u8>>);
 

@@ -1,9 +1,7 @@
 //! R3, R4, R7: Byzantine members withhold records from selected members.
 
 use super::{converged, s};
-use ifrit_core::{
-    Lane, MemberId, Mono, internals::DATAGRAM_PONG, records::Accusation, view::State,
-};
+use ifrit_core::{Lane, MemberId, Mono, internals::DATAGRAM_PONG, records::Accusation};
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, read_records, read_wanted, redirect},
