@@ -150,8 +150,12 @@ pub const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 
 /// Number of consecutive answers that a member needs in order to return in the same run (R31). At
-/// 80 % packet loss, this happens in one test in 15,000.
-pub const RETURN_ANSWERS: u8 = 4;
+/// 80 % packet loss, this happens in one test in 400,000.
+pub const RETURN_ANSWERS: u8 = 5;
+
+/// Delay before a member that is neither listed nor skippable is tested again (R30). The budget of
+/// R28 bounds the traffic.
+pub const RETEST_DELAY: Duration = Duration::from_secs(5);
 
 /// Time after a member's return during which going down again counts as flapping (R31).
 pub const FLAP_MEMORY: Duration = Duration::from_secs(600);

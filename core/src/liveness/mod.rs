@@ -120,17 +120,17 @@ impl Shared {
     fn is_young(&self, ix: Ix, ctx: &Context<'_>) -> bool {
         planted!(UpUntested => return true);
         let (peer, wall) = (ctx.members.peer(ix), ctx.now.wall);
-        // In a mass start, half of the members began just before the observer: too recently to be down
-        // anywhere. A few members are cheap to probe, and their answers also name their values.
-        let timeout = ctx.members.params().rebuttal_timeout;
-        let margin = if ctx.members.len() > BULK { timeout.as_millis() as u64 } else { 0 };
+        // In a mass start, half of the members began just before the observer. A few members are cheap to
+        // probe, and their answers also name their values, which a first note cannot (R33).
+        let params = ctx.members.params();
+        let margin = if ctx.members.len() > BULK { params.delta.as_millis() as u64 / 4 } else { 0 };
         let earliest = self
             .started
             .wall
             .0
             .saturating_sub(margin)
             .max(wall.0.saturating_sub(YOUNG_RUN.as_millis() as u64));
-        let latest = wall + timeout;
+        let latest = wall + params.rebuttal_timeout;
         let is_from_disk = peer.note_since == self.started.mono;
         (earliest..=latest.0).contains(&peer.note.run())
             && !is_from_disk

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     api::action::Notification,
-    limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, RETURN_ANSWERS},
+    limits::{RETEST_DELAY, RETURN_ANSWERS},
     membership::Ix,
     records::note::Note,
     time::Mono,
@@ -34,8 +34,6 @@ pub(super) struct Subject {
     prober: Prober,
     /// Time at which the next test is due.
     test_at: Option<Mono>,
-    /// Delay before the next test of a member that is neither listed nor skippable.
-    backoff: Duration,
     /// Time at which a member that never answers may be listed on the strength of its note (R30).
     stands_at: Option<Mono>,
     damping: Damping,
@@ -54,7 +52,6 @@ impl Subject {
             since,
             prober: Prober::default(),
             test_at: None,
-            backoff: DIAL_BACKOFF_MIN,
             stands_at: None,
             damping: Damping::default(),
             is_accused: false,
@@ -147,7 +144,6 @@ impl Subject {
             self.list(note, shared, now);
         } else if (is_newer || !was_running) && !self.is_presumed_alive() {
             self.test_at = Some(now);
-            self.backoff = DIAL_BACKOFF_MIN;
             self.stands_at.get_or_insert(now + ctx.members.params().detection);
         }
     }
@@ -172,7 +168,7 @@ impl Subject {
             if self.verdict == Verdict::Unconfirmed {
                 self.stands_at.get_or_insert(now + members.params().detection);
             }
-            Some(self.backoff)
+            Some(RETEST_DELAY)
         } else {
             // Healing samples the skippable members.
             self.stands_at = None;
@@ -236,7 +232,6 @@ impl Subject {
     fn on_failed(&mut self, Failed(accusation): Failed, shared: &mut Shared, ctx: &Context<'_>) {
         let Some(accusation) = accusation else {
             self.test_at = None;
-            self.backoff = (self.backoff * 2).min(DIAL_BACKOFF_MAX);
             return;
         };
         if core::mem::replace(&mut self.verdict, Verdict::Down) == Verdict::Up {

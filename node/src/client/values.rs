@@ -211,10 +211,9 @@ impl Values<'_> {
         self.0.query(move |node| pairs(node, &member, "")).await
     }
 
-    /// Waits until this member has synced with enough peers to have all values that were published
-    /// before it joined. Only peers that are complete themselves count. If there are none, as after
-    /// a restart of the whole network, the oldest member is complete first; failing that, any peers
-    /// count after the network's detection bound (18 s among 1,000 members on a LAN). Returns
+    /// Waits until this member has the values that the live members had published when it joined, but
+    /// at most for the network's detection bound (23 s among 1,000 members on a LAN). Members that
+    /// started at the same time as this one, or later, are not waited for. Returns
     /// immediately while this member has joined and sees no other live member.
     ///
     /// # Cancel safety

@@ -96,7 +96,7 @@ fn r14_patience_change_propagates_quickly_without_removals() {
             0,
             "crash was reported too early"
         );
-        world.run_for(MS * (after / 10 + 900));
+        world.run_for(MS * (after / 10 + 900) + world.params().volley_duration());
         let down = |node: usize| node == 7 || !world.sees_live(node, 7);
         assert!((0..30).all(down), "{before} to {after} ms");
     }

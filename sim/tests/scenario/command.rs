@@ -211,9 +211,9 @@ fn guide_commands_work_on_its_first_scenario() {
     let first = guide.split("```toml").nth(1).unwrap().split("```").next().unwrap();
     std::fs::write(dir.path().join("friday.toml"), first).unwrap();
     let commands = guide.lines().filter_map(|line| line.strip_prefix("ifrit-sim "));
-    // `shrink` needs a failing run, `sweep` is slow, and FILE is a recording.
-    for command in
-        commands.filter(|line| !["shrink", "sweep", "FILE"].iter().any(|w| line.contains(w)))
+    // `shrink` needs a failing run, `sweep` and `search` are slow, and FILE is a recording.
+    for command in commands
+        .filter(|line| !["shrink", "sweep", "search", "FILE"].iter().any(|w| line.contains(w)))
     {
         succeeds_in(&dir, command.split('#').next().unwrap());
     }

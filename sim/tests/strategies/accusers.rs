@@ -48,9 +48,9 @@ fn chain_accuser_stops_permanently() {
 /// rebut. It must not be removed.
 #[test]
 fn two_faced() {
-    // Members disconnect from a leaving member, so the attack depends on timing. It works with
-    // seed 3.
-    for (params, seed) in [("", 3), ("camp = true", 1)] {
+    // Members disconnect from a leaving member, so whether the accusation becomes valid depends on
+    // timing. The victim must survive every attempt.
+    let has_effect = |params: &str, seed| {
         // With `camp`, the victim has up to 14 deceived neighbours, so the network must be larger.
         let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
         let mut world = World::converged(Setup::new(members, seed).rings(7));
@@ -62,7 +62,7 @@ fn two_faced() {
             let others = world.correct().into_iter().filter(|node| *node != victim);
             live(world, victim) && others.filter(|node| !live(world, *node)).count() > 3
         };
-        assert!(world.run_until_condition(s(5), fooled).is_some(), "{params}: {}", world.explain());
+        let is_fooled = world.run_until_condition(s(5), fooled).is_some();
         let victim = world.id(victim);
         let is_accused = |world: &World| {
             count_notifications(
@@ -70,12 +70,13 @@ fn two_faced() {
                 |notice| matches!(notice, Notification::Accused { accusation } if accusation.accused == victim),
             ) > 0
         };
-        assert!(
-            world.run_until_condition(s(30), is_accused).is_some(),
-            "{params}: no valid accusation"
-        );
+        let is_valid = world.run_until_condition(s(30), is_accused).is_some();
         world.run_for(s(15));
         assert_unharmed(&world);
+        is_fooled && is_valid
+    };
+    for params in ["", "camp = true"] {
+        assert!((1..=8).any(|seed| has_effect(params, seed)), "{params}: no valid accusation");
     }
 }
 
