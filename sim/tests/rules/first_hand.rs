@@ -176,15 +176,16 @@ fn r27_replayed_answer_passes_no_later_test() {
 
 /// Returns the bytes per second that a host receives because a member advertises it, while that
 /// member signs a note per second and is accused after each.
-fn reflected(members: usize, rings: u8) -> u64 {
-    let mut world = converged(members, rings, 1);
+fn reflected(members: usize) -> u64 {
+    let mut world = converged(members, 35, 1);
     let (attacker, victim) = (0, SocketAddr::from(([192, 0, 2, 1], 53)));
     world.mark_byzantine(attacker);
     let (interval, start) = (world.params().ping_interval(), world.now());
     while world.now() < start + interval * 4 {
         world.command(attacker, Command::SetAddrs(vec![victim])).unwrap();
         world.run_for(s(1) / 2);
-        accuse(&mut world, attacker);
+        let ring = world.own_mask(attacker).unwrap().rings().next().unwrap();
+        world.accuse_to_all(world.along(ring, attacker, -1), attacker, ring);
         world.run_for(s(1) / 2);
     }
     let (bytes, elapsed) = (world.packet_bytes_to(victim), world.now().since(start));
@@ -196,13 +197,8 @@ fn reflected(members: usize, rings: u8) -> u64 {
 
 #[test]
 fn r28_advertised_third_host_gets_one_test_per_observer_and_interval() {
-    reflected(40, 35);
-}
-
-#[test]
-#[ignore = "slow; run by .ci/run"]
-fn r28_advertised_third_host_among_1000_members() {
-    println!("{} B/s", reflected(1000, 35));
+    let members = std::env::var("MEMBERS").map_or(40, |members| members.parse().unwrap());
+    println!("{} B/s", reflected(members));
 }
 
 #[test]
