@@ -9,6 +9,7 @@
 //! alters the random runs.
 #![cfg(ifrit_bug)]
 
+mod first_hand;
 mod list;
 mod revoked;
 mod scripts;
@@ -78,6 +79,7 @@ fn every_planted_bug_is_caught() {
         if let Some((_, name, script)) = scripts::SCRIPTS
             .iter()
             .chain(talk::SCRIPTS)
+            .chain(first_hand::SCRIPTS)
             .chain(revoked::SCRIPTS)
             .chain(values::SCRIPTS)
             .find(|(scripted, ..)| *scripted == bug)

@@ -25,7 +25,15 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::NarrowAnswer, "skips_accused_member", skips_accused_member),
     (Bug::UnanswerableDisables, "no_rebuttal_needed", no_rebuttal_needed),
     (Bug::ExtraRing, "more_than_t_rings", more_than_t_rings),
+    (Bug::SmallClusterDisables, "three_members", three_members),
+    (Bug::SlowAnswer, "repeated_accusations", repeated_accusations),
+    (Bug::OwnDelta, "fast_network", fast_network),
     (Bug::FireFirst, "queued_rebuttal", queued_rebuttal),
+    (Bug::TimerSurvives, "rebutted_in_time", rebutted_in_time),
+    (Bug::AgesAtOnce, "accused_after_note", accused_after_note),
+    (Bug::AgesStand, "skipped_member_signs_notes", skipped_member_signs_notes),
+    (Bug::FloodSetsBack, "crash_during_flood", crash_during_flood),
+    (Bug::DatesDecide, "future_note", future_note),
     (Bug::LateFires, "paused_observer", paused_observer),
     (Bug::AgesBeforeJoin, "trickling_contact", trickling_contact),
     (Bug::OwnLoss, "trained_patience", trained_patience),
@@ -93,9 +101,9 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         .find_map(|(m, a, b)| triple(m, a, b))
 }
 
-/// R2, R6: two members are declared down through accusations that skip a third. When the third
-/// member returns, the remaining accusations form a cycle, and the two stay down only until their
-/// quarantine ends.
+/// R2, R6: two members become skippable through accusations that skip a third. When the third
+/// member returns, the remaining accusations form a cycle, and the two stay skippable only until
+/// their quarantine ends.
 pub(super) fn cycle() -> Result<(), String> {
     let try_seed = |seed| {
         let world = World::new(Setup::new(20, seed).rings(7));
@@ -107,31 +115,28 @@ pub(super) fn cycle() -> Result<(), String> {
     let span = harness.world.params().rebuttal_timeout + ms(500);
     harness.send_accusation(accusations[0]);
     harness.world.run_for(span);
-    check(harness.sees(m).state == State::Down, "first member is not down")?;
+    check(harness.is_skippable(m), "first member is not skippable")?;
     for accusation in &accusations[1..] {
         harness.send_accusation(*accusation);
     }
-    // Meanwhile the observer is dialling the first member, so accusations do not age for 4Δ.
+    // An accusation that skips a member may start ageing late (R4).
     harness.world.run_for(span + harness.world.params().delta * 4);
     check(
-        [a, b].iter().all(|node| harness.sees(*node).state == State::Down),
-        "dependent members are not down",
+        [a, b].iter().all(|node| harness.is_skippable(*node)),
+        "dependent members are not skippable",
     )?;
     let back = harness.world.note(m, 1, |_| {});
     harness.send_note(m, &back);
     for node in [a, b] {
         let explanation = harness.explain(node);
-        check(
-            explanation.suspicion.member.state == State::Down,
-            format!("{node} was revived immediately"),
-        )?;
+        check(harness.is_skippable(node), format!("{node} was revived immediately"))?;
         check(
             explanation.suspicion.quarantined_until.is_some(),
-            format!("{node} is down in a cycle but not quarantined"),
+            format!("{node} is skippable in a cycle but not quarantined"),
         )?;
     }
     // The observer is isolated from both members, so it receives no rebuttal.
-    let live = |harness: &mut Harness, node| harness.sees(node).state != State::Down;
+    let live = |harness: &mut Harness, node| !harness.is_skippable(node);
     for _ in 0..120 {
         harness.world.run_for(s(1));
         if live(&mut harness, a) && live(&mut harness, b) {
@@ -200,6 +205,43 @@ fn more_than_t_rings() -> Result<(), String> {
     Ok(())
 }
 
+/// R3: a member of a very small cluster disables no ring, because it needs every correct monitor.
+fn three_members() -> Result<(), String> {
+    let mut world = World::converged(Setup::new(3, 1));
+    let rings = world.params().rings;
+    for ring in 0..3 {
+        world.accuse_to_all(world.along(ring, 1, -1), 1, ring);
+        world.run_for(s(1));
+    }
+    check(world.member(1).counters().rebuttals > 0, "member did not rebut")?;
+    let mask = world.own_mask(1).ok_or("member is not running")?;
+    check(mask == Mask::all(rings), format!("only {} of {rings} rings are enabled", mask.count()))
+}
+
+/// R3: a member that is accused every Δ rebuts each accusation within Δ.
+fn repeated_accusations() -> Result<(), String> {
+    let mut world = converged(20, 1);
+    for round in 0..5 {
+        let before = world.sees(3, 3).ok_or("member is not in its own view")?;
+        let ring = before.mask.rings().next().ok_or("no ring is enabled")?;
+        world.accuse_to_all(world.along(ring, 3, -1), 3, ring);
+        world.run_for(world.params().delta);
+        let has_rebutted = world.sees(0, 3).is_some_and(|view| view.epoch > before.epoch);
+        check(has_rebutted, format!("accusation {round} was not rebutted within Δ"))?;
+    }
+    Ok(())
+}
+
+/// R4: the rebuttal timeout is the same everywhere, however short an observer's round trips are.
+fn fast_network() -> Result<(), String> {
+    let mut harness = Harness::new(20, 1, &[3]);
+    harness.world.run_for(s(5));
+    harness.send_accusation((0, harness.before(0, 3, 1), 3));
+    let fires = harness.explain(3).suspicion.deadline.ok_or("no timer is running")?;
+    let left = fires.since(harness.world.clocks(Harness::OBSERVER).mono);
+    check(left > harness.world.params().patience, format!("timer fires after only {left:?}"))
+}
+
 /// R4: a rebuttal that is still queued by the rate limiter when the timer expires is processed
 /// first.
 fn queued_rebuttal() -> Result<(), String> {
@@ -219,23 +261,92 @@ fn queued_rebuttal() -> Result<(), String> {
         notes[1..].iter().chain([&rebuttal]).map(|note| Bundle::of(id).note(note)).collect();
     harness.send_each(&bundles);
     check(
-        harness.sees(3).state == State::Accused,
+        harness.sees(3).state == State::Accused && !harness.is_skippable(3),
         "bucket is not empty, or the timer fired early",
     )?;
-    harness.world.run_for(s(1));
-    check(!harness.has_reported_down(), "member went down although its rebuttal was queued")
+    check(!harness.becomes_skippable(3, s(1)), "timer fired although the rebuttal was queued")
 }
 
-/// R4: after a pause, overdue timers must wait until the backlog has been processed.
+/// R4: the time for which the observer was paused does not count, because the rebuttal may be in its
+/// backlog.
 fn paused_observer() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
     let span = harness.world.params().delta * 3;
-    let rebuttal = harness.world.note(3, 1, |_| {});
     harness.world.pause(Harness::OBSERVER, span);
+    check(!harness.becomes_skippable(3, span + ms(100)), "accusation aged during the pause")
+}
+
+/// R4: a rebuttal cancels the timer.
+fn rebutted_in_time() -> Result<(), String> {
+    let mut harness = Harness::new(20, 1, &[3]);
+    harness.send_accusation((0, harness.before(0, 3, 1), 3));
+    let rebuttal = harness.world.note(3, 1, |_| {});
     harness.send_note(3, &rebuttal);
-    harness.world.run_for(span + ms(100));
-    check(!harness.has_reported_down(), "timer fired before the backlog was processed")
+    let span = harness.world.params().rebuttal_timeout * 2;
+    check(!harness.becomes_skippable(3, span), "timer fired after the rebuttal")
+}
+
+/// R4: a member that has just signed a note gets extra time, because rate limits may delay its next
+/// one.
+fn accused_after_note() -> Result<(), String> {
+    let mut harness = Harness::new(20, 1, &[3]);
+    let note = harness.world.note(3, 1, |_| {});
+    harness.send_note(3, &note);
+    harness.send_accusation((0, harness.before(0, 3, 1), 3));
+    let params = harness.world.params();
+    let span = params.rebuttal_timeout + params.delta / 2;
+    check(!harness.becomes_skippable(3, span), "accusation aged immediately")?;
+    check(harness.becomes_skippable(3, params.delta), "accusation never aged")
+}
+
+/// R4: a skipped member that keeps signing notes may look live to the accused, so an accusation that
+/// skips it ages only once it stops.
+fn skipped_member_signs_notes() -> Result<(), String> {
+    let world = converged(20, 1);
+    let ring = (0..7)
+        .find(|ring| {
+            [-1, -2].iter().all(|steps| world.along(*ring, 3, *steps) != Harness::OBSERVER)
+        })
+        .ok_or("the observer precedes the accused on every ring")?;
+    let (near, far) = (world.along(ring, 3, -1), world.along(ring, 3, -2));
+    let mut harness = Harness::new(20, 1, &[3, near]);
+    let params = harness.world.params();
+    let span = params.note_spread * 2 + params.rebuttal_timeout + s(1);
+    for round in 1..=span.as_secs() + 1 {
+        let note = harness.world.note(near, round, |note| note.leaving = true);
+        harness.send_note(near, &note);
+        if round == 1 {
+            harness.send_accusation((ring, far, 3));
+        }
+        check(!harness.becomes_skippable(3, s(1)), "accusation kept its age")?;
+    }
+    check(harness.becomes_skippable(3, span), "accusation never aged")
+}
+
+/// R4: a flood delays the timers only by a bounded time.
+fn crash_during_flood() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    let flooder = ifrit_sim::adversary::strategy("flooder").ok_or("unknown strategy")?;
+    let params = toml::from_str("every = \"10ms\"\nframes = 10").map_err(|_| "invalid TOML")?;
+    world.corrupt_all(flooder, &[5], &params)?;
+    world.run_for(s(5));
+    world.crash(3);
+    let (id, bound) = (world.id(3), world.params().detection);
+    let is_skippable = |world: &World| {
+        world.correct().into_iter().all(|node| world.member(node).view().is_skippable(&id))
+    };
+    let timed_out = world.run_until_condition(bound, is_skippable);
+    check(timed_out.is_some(), format!("crashed member is not skippable after {bound:?}"))
+}
+
+/// R9: a note from the future is accepted, so that its owner cannot choose which clocks reject it.
+fn future_note() -> Result<(), String> {
+    let mut harness = Harness::new(20, 1, &[3]);
+    let epoch = (harness.world.wall() + harness.world.params().max_clock_skew * 2).0;
+    let note = harness.world.note(3, 1, |note| note.epoch = epoch);
+    harness.send_note(3, &note);
+    check(harness.sees(3).epoch == epoch, "future-dated note was rejected")
 }
 
 /// Sends a newcomer the victim's records with an accusation, then trickles other members' records
@@ -313,10 +424,7 @@ fn trickling_contact() -> Result<(), String> {
         seen.accusations.iter().any(|charge| charge.valid),
         "no valid accusation against the victim",
     )?;
-    check(
-        !seen.member.state.is_out(),
-        format!("victim is {:?} in the newcomer's view", seen.member.state),
-    )
+    check(!view.is_skippable(&victim_id), "victim is skippable in the newcomer's view")
 }
 
 /// R5: a member that had heavy packet loss before crashing is detected as quickly as any other.

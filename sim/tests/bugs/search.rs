@@ -1,4 +1,4 @@
-//! Tests the search: with an obsolete rule planted, it must find a way to remove a correct member.
+//! Tests the search: with a bug planted, it must find a way to remove a correct member.
 
 use crate::{lock_globals, with_bug};
 use ifrit_core::planted::Bug;
@@ -18,11 +18,6 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
 }
 
 #[test]
-fn search_finds_race_when_accusation_ages_are_kept() {
-    assert_finds(Bug::AgesStand, 1, Exclude { clocks: true, faults: true });
-}
-
-#[test]
-fn search_finds_attack_when_future_notes_are_rejected() {
-    assert_finds(Bug::DatesDecide, 1, Exclude { faults: true, ..Exclude::default() });
+fn search_finds_removal_when_one_pause_covers_a_test() {
+    assert_finds(Bug::OneVolley, 1, Exclude { clocks: true, ..Exclude::default() });
 }

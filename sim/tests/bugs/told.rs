@@ -1,7 +1,7 @@
 //! A harness that isolates one member, so that it receives only what a script sends it.
 
 use ifrit_core::{
-    MemberId, Notification,
+    MemberId,
     records::{Accusation, AccusationFields, Note},
     view::{Explanation, MemberView},
 };
@@ -130,11 +130,18 @@ impl Harness {
         self.world.sees(self.observer, subject).expect("subject is in the observer's view")
     }
 
-    /// Returns `true` if the observer has reported any member as down.
-    pub(crate) fn has_reported_down(&self) -> bool {
-        let mut seen =
-            self.world.observations().iter().filter(|seen| seen.observer == self.observer);
-        seen.any(|seen| matches!(seen.notice, Notification::Down { .. }))
+    /// Returns `true` if accusations may skip `subject` in the observer's view. An error in the
+    /// records has only this effect, because the subject still answers the observer's probes.
+    pub(crate) fn is_skippable(&self, subject: usize) -> bool {
+        self.world.member(self.observer).view().is_skippable(&self.world.id(subject))
+    }
+
+    /// Runs for `span`, and returns `true` if `subject` was skippable at any time.
+    pub(crate) fn becomes_skippable(&mut self, subject: usize, span: Duration) -> bool {
+        (0..span.as_millis()).any(|_| {
+            self.world.run_for(ms(1));
+            self.is_skippable(subject)
+        })
     }
 
     pub(crate) fn explain(&self, subject: usize) -> Explanation {

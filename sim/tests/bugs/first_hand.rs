@@ -1,0 +1,82 @@
+//! Scripts for probes, tests and their verdicts (R27 to R31).
+
+use crate::{
+    scripts::{Script, check},
+    told::{converged, s},
+};
+use ifrit_core::{MemberId, Notification, planted::Bug, view::State};
+use ifrit_sim::{
+    Setup, World,
+    world::{AdversaryCtx, Interceptor, Message},
+};
+use std::net::SocketAddr;
+
+pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
+    (Bug::AnyNonce, "replayed_answer", replayed_answer),
+    (Bug::OneVolley, "pause_during_test", pause_during_test),
+    (Bug::UpUntested, "join_after_crash", join_after_crash),
+    (Bug::NoDamping, "second_long_pause", second_long_pause),
+];
+
+/// Sends nothing over links, and replaces every packet with the first one.
+#[derive(Debug, Default)]
+struct Replayer(Option<Vec<u8>>);
+
+impl Interceptor for Replayer {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, _: Message<'_>) -> bool {
+        false
+    }
+
+    fn on_send_packet(&mut self, ctx: &mut AdversaryCtx<'_>, to: SocketAddr, bytes: &[u8]) -> bool {
+        ctx.send_packet(to, self.0.get_or_insert_with(|| bytes.to_vec()).clone());
+        false
+    }
+}
+
+/// R27: an answer passes only the test for which it was signed.
+fn replayed_answer() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    world.corrupt(3, Box::new(Replayer::default()));
+    world.accuse_to_all(world.along(0, 3, -1), 3, 0);
+    world.run_for(world.params().detection);
+    check(world.all_see(3, State::Down), "a replayed answer kept its signer up")
+}
+
+/// R28: a member that pauses for the patience passes a test that starts during the pause.
+fn pause_during_test() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    let since = world.now();
+    world.pause(3, world.params().patience);
+    world.accuse_to_all(world.along(0, 3, -1), 3, 0);
+    world.run_for(world.params().detection);
+    check(world.removals(since).is_empty(), "a tolerated pause caused a removal")
+}
+
+/// R30: a newcomer never lists a member that crashed before it started.
+fn join_after_crash() -> Result<(), String> {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
+    world.crash(3);
+    world.run_for(world.params().detection);
+    let (since, crashed) = (world.now(), world.id(3));
+    world.start(12);
+    world.run_for(s(5));
+    check(world.sees_live(12, 2), "newcomer does not list a live member")?;
+    let is_up = |notice: &Notification| matches!(notice, Notification::Up { member, .. } if *member == crashed);
+    let mut seen = world.observations_since(since).iter();
+    check(!seen.any(|seen| is_up(&seen.notice)), "newcomer listed the crashed member")
+}
+
+/// R31: a member returns promptly after its first removal, and only after a probation after its
+/// second.
+fn second_long_pause() -> Result<(), String> {
+    let mut world = converged(12, 1);
+    let pause = |world: &mut World| {
+        world.pause(3, s(8));
+        world.run_for(s(8 + 15));
+        world.sees_live(0, 3)
+    };
+    check(pause(&mut world), "member did not return after its first removal")?;
+    check(!pause(&mut world), "member returned without a probation")?;
+    let has_returned = world.run_until_condition(s(30), |world| world.sees_live(0, 3));
+    check(has_returned.is_some(), "probation never ended")
+}
