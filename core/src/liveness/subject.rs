@@ -109,6 +109,7 @@ impl Subject {
         }
         if note.leaving() {
             if was_running || previous.is_none() {
+                mark!(Left);
                 let died = |cause| Notification::Died { member, cause };
                 shared.notify(note.cause().map_or(Notification::Left { member }, died));
             }
