@@ -152,6 +152,9 @@ pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 /// Number of consecutive answers that a member needs in order to return in the same run (R31). At
 /// 80 % packet loss, this happens in one test in 400,000.
 pub const RETURN_ANSWERS: u8 = 5;
+/// Detection bounds for which such a member must not answer at all before it counts as unreachable
+/// rather than lossy (R30). At 80 % packet loss, one observer in twenty gets no answer within one.
+pub const RETURN_SILENCE: u32 = 4;
 
 /// Delay before a member that is neither listed nor skippable is tested again (R30). The budget of
 /// R28 bounds the traffic.

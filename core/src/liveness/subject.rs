@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     api::action::Notification,
-    limits::{RETEST_DELAY, RETURN_ANSWERS},
+    limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
     records::note::Note,
     time::Mono,
@@ -90,6 +90,11 @@ impl Subject {
         matches!(self.verdict, Verdict::Up | Verdict::Probation(_))
     }
 
+    /// Returns `true` if the member was reported down in its current run (R31).
+    fn is_returning(&self) -> bool {
+        self.verdict == Verdict::Down && !self.has_restarted
+    }
+
     /// Handles a note that replaces `previous`, or the member's first note.
     pub(super) fn on_note(
         &mut self,
@@ -145,7 +150,9 @@ impl Subject {
             self.list(note, shared, now);
         } else if (is_newer || !was_running) && !self.is_presumed_alive() {
             self.test_at = Some(now);
-            self.stands_at.get_or_insert(now + ctx.members.params().detection);
+            let may_be_lossy = self.is_returning() && !shared.was_outage(self.since, ctx);
+            let bounds = if may_be_lossy { RETURN_SILENCE } else { 1 };
+            self.stands_at.get_or_insert(now + ctx.members.params().detection * bounds);
         }
     }
 
@@ -171,12 +178,13 @@ impl Subject {
             }
             Some(RETEST_DELAY)
         } else {
-            // Healing samples the skippable members.
             self.stands_at = None;
             if core::mem::take(&mut self.is_new) {
                 shared.last_unsettled = now;
             }
-            None
+            // Healing samples the skippable members. A quarantined one may never hear of the
+            // accusation, which is invalid in every view, so it would not rebut.
+            members.is_quarantined(ix).then_some(RETEST_DELAY)
         };
         if self.test_at.is_none() && self.prober.next().is_none() {
             self.test_at = delay.map(|delay| now + delay);
@@ -252,8 +260,7 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        let is_returning = self.verdict == Verdict::Down && !self.has_restarted;
-        if self.prober.on_answer(probe, if is_returning { RETURN_ANSWERS } else { 1 }) {
+        if self.prober.on_answer(probe, if self.is_returning() { RETURN_ANSWERS } else { 1 }) {
             mark!(R28Passed);
             self.on_alive(ix, shared, ctx);
         }

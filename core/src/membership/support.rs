@@ -90,6 +90,7 @@ impl Membership {
                 suspicion.may_have_returned = may_have_returned;
                 self.invalidate_dependents(ix);
                 self.mark_changed(ix);
+                self.mark_unreviewed(ix);
             }
         }
     }

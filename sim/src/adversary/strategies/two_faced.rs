@@ -36,6 +36,7 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
+    input.flag(PARAMS, "leaves")?; // scenario files of 0.1.0 set it
     Ok(Box::new(TwoFaced {
         ahead: input.duration(PARAMS, "ahead")?,
         victims: input.number(PARAMS, "victims")? as usize,
