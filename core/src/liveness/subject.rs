@@ -152,7 +152,7 @@ impl Subject {
             self.test_at = Some(now);
             let may_be_lossy = self.is_returning() && !shared.was_outage(self.since, ctx);
             let bounds = if may_be_lossy { RETURN_SILENCE } else { 1 };
-            self.stands_at.get_or_insert(now + ctx.members.params().detection * bounds);
+            self.stands_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
         }
     }
 
@@ -174,7 +174,7 @@ impl Subject {
             members.evidence(ix, now).map(|_| members.params().push_time)
         } else if members.is_live(ix) {
             if self.verdict == Verdict::Unconfirmed {
-                self.stands_at.get_or_insert(now + members.params().detection);
+                self.stands_at.get_or_insert_with(|| now + members.params().detection);
             }
             Some(RETEST_DELAY)
         } else {
@@ -222,7 +222,7 @@ impl Subject {
         }
     }
 
-    fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+    fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
         let accusation = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
         if note.leaving() || self.is_presumed_alive() && accusation.is_none() {

@@ -335,11 +335,10 @@ impl Membership {
             let peer = &self.roster[*ix];
             peer.note.hash() == note.hash() && peer.certificate.hash == certificate.hash
         };
-        let ix = match stored.filter(same) {
+        match stored.filter(same) {
             Some(ix) => ix,
             None => self.apply_note(Arc::new(certificate), Arc::new(note), now).0,
-        };
-        ix
+        }
     }
 
     /// Inserts a member's first records as if they had been received at `since`.

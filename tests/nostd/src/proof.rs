@@ -78,6 +78,7 @@ fn members(signer: P256Signer) -> Proof {
     let config = Config {
         root,
         addrs: vec![],
+        has_packets: false,
         tags: vec![],
         seeds: Seeds::named(0),
         recovery: RecoveryPolicy::default(),

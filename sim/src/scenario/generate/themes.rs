@@ -312,8 +312,8 @@ fn twins(draft: &mut Draft) {
     draft.at(1, "{ twin = { count = 1 } }");
     let mut at = 1 + draft.rng.below(3);
     for _ in 0..=draft.rng.below(3) {
-        let mut ids: Vec<_> = (1..draft.members).filter(|_| draft.rng.below(2) == 0).collect();
-        ids.push(0);
+        let ids: Vec<_> =
+            (1..draft.members).filter(|_| draft.rng.below(2) == 0).chain([0]).collect();
         let span = 1 + draft.rng.below(8);
         let groups = format_args!("groups = [{{ ids = {ids:?} }}]");
         draft.at(at, &format!("{{ partition = {{ {groups}, for = \"{span}s\" }} }}"));

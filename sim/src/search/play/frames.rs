@@ -181,9 +181,10 @@ impl Playout<'_> {
                 return ("a copy of an earlier frame".into(), frame.into_iter().collect());
             }
         };
-        let subject = subject.map_or("an unknown member".into(), |subject| {
-            crate::testing::letter(subject).to_string()
-        });
+        let subject = subject.map_or_else(
+            || "an unknown member".into(),
+            |subject| crate::testing::letter(subject).to_string(),
+        );
         (
             format!("{name} (subject: {subject})"),
             frames.into_iter().map(|frame| (lane, frame)).collect(),
