@@ -90,9 +90,9 @@ impl Subject {
         matches!(self.verdict, Verdict::Up | Verdict::Probation(_))
     }
 
-    /// Returns `true` if the member was reported down in its current run (R31).
-    fn is_returning(&self) -> bool {
-        self.verdict == Verdict::Down && !self.has_restarted
+    /// Returns `true` if the member was reported down in its current run, and not in an outage (R31).
+    fn may_be_lossy(&self, shared: &Shared, ctx: &Context<'_>) -> bool {
+        self.verdict == Verdict::Down && !self.has_restarted && !shared.was_outage(self.since, ctx)
     }
 
     /// Handles a note that replaces `previous`, or the member's first note.
@@ -150,8 +150,7 @@ impl Subject {
             self.list(note, shared, now);
         } else if (is_newer || !was_running) && !self.is_presumed_alive() {
             self.test_at = Some(now);
-            let may_be_lossy = self.is_returning() && !shared.was_outage(self.since, ctx);
-            let bounds = if may_be_lossy { RETURN_SILENCE } else { 1 };
+            let bounds = if self.may_be_lossy(shared, ctx) { RETURN_SILENCE } else { 1 };
             self.stands_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
         }
     }
@@ -260,7 +259,10 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        if self.prober.on_answer(probe, if self.is_returning() { RETURN_ANSWERS } else { 1 }) {
+        if self
+            .prober
+            .on_answer(probe, if self.may_be_lossy(shared, ctx) { RETURN_ANSWERS } else { 1 })
+        {
             mark!(R28Passed);
             self.on_alive(ix, shared, ctx);
         }
