@@ -129,8 +129,8 @@ def probe(r, domain, key):
     member, nonce = r.take(8, "member"), r.take(16, "nonce")
     if domain == "probe":
         return r.take(r.left(), "padding")
-    statement = r.data[r.at : r.at + 16]
-    r.number(8, "run")
+    # The run of the note in the examples, which an answer signs but does not carry.
+    statement = (1767225599985).to_bytes(8, "big") + r.data[r.at : r.at + 8]
     r.number(8, "values")
     index, signature = r.number(1, "index"), r.take(64, "signature")
     root = sha256(b"ifrit answer leaf 1" + nonce).digest()[:16]

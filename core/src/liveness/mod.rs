@@ -266,10 +266,8 @@ impl Liveness {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let (id, peer) = (ctx.members.id(ix), ctx.members.peer(ix));
         let probe = self.subjects.get_mut(&id)?.prober().take_probe(&answer.nonce)?;
-        let signed = answer.signed(&id, ctx.network)?;
-        if answer.statement.run != peer.note.run()
-            || !trust.verify(&peer.certificate.key(), &signed)
-        {
+        let signed = answer.signed(&id, peer.note.run(), ctx.network)?;
+        if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }
         self.update(id, ctx.now.mono, |subject, shared| subject.on_answer(ix, probe, shared, ctx));

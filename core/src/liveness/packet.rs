@@ -18,9 +18,9 @@ pub(crate) type Nonce = [u8; 16];
 
 const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
 
-/// Size of the largest answer: header, id, nonce, run, values, index, signature and path. Probes
+/// Size of the largest answer: header, id, nonce, values, index, signature and path. Probes
 /// are padded to this size, so that they cannot be used for amplification.
-const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MAX;
+const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MAX;
 
 /// A parsed probe or answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,7 @@ pub(crate) enum Packet<'a> {
 /// What a member says about itself in an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Statement {
+    /// Signed but not sent, because the observer only accepts the run in its stored note.
     pub(crate) run: u64,
     /// Sequence number of the member's current value set, or 0 if it has none.
     pub(crate) values: u64,
@@ -42,7 +43,7 @@ pub(crate) struct Statement {
 pub(crate) struct Answer<'a> {
     pub(crate) member: IdPrefix,
     pub(crate) nonce: Nonce,
-    pub(crate) statement: Statement,
+    pub(crate) values: u64,
     index: u8,
     signature: &'a [u8],
     path: &'a [[u8; 16]],
@@ -60,10 +61,10 @@ impl<'a> Packet<'a> {
         match domain {
             BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe { target: member, nonce }),
             BODY_ANSWER if bytes.len() <= PROBE_LEN => {
-                let statement = Statement { run: reader.u64()?, values: reader.u64()? };
+                let values = reader.u64()?;
                 let (index, signature) = (reader.u8()?, reader.take(Signed::SIGNATURE)?);
                 let (path, []) = reader.rest().as_chunks() else { return None };
-                Some(Self::Answer(Answer { member, nonce, statement, index, signature, path }))
+                Some(Self::Answer(Answer { member, nonce, values, index, signature, path }))
             }
             _ => None,
         }
@@ -71,23 +72,25 @@ impl<'a> Packet<'a> {
 }
 
 impl Answer<'_> {
-    /// Reconstructs what `member` must have signed if this answer is genuine.
-    pub(crate) fn signed(&self, member: &MemberId, network: &NetworkParams) -> Option<Signed> {
+    /// Reconstructs what `member` must have signed if this answer is genuine and from the given run.
+    pub(crate) fn signed(
+        &self,
+        member: &MemberId,
+        run: u64,
+        network: &NetworkParams,
+    ) -> Option<Signed> {
         let root = self.path.iter().enumerate().fold(leaf(&self.nonce), |own, (level, sibling)| {
             if self.index >> level & 1 == 0 { node(&own, sibling) } else { node(sibling, &own) }
         });
-        let body = self.statement.body(member, &root, network);
+        let body = Statement { run, values: self.values }.body(member, &root, network);
         Signed::from_bytes(&[&body, self.signature].concat())
     }
 }
 
 impl Statement {
     fn body(self, member: &MemberId, root: &[u8; 16], network: &NetworkParams) -> Vec<u8> {
-        [&header(BODY_ANSWER, network)[..], &member.0, &self.encode(), root].concat()
-    }
-
-    fn encode(self) -> [u8; 16] {
-        (u128::from(self.run) << 64 | u128::from(self.values)).to_be_bytes()
+        let (run, values) = (self.run.to_be_bytes(), self.values.to_be_bytes());
+        [&header(BODY_ANSWER, network)[..], &member.0, &run, &values, root].concat()
     }
 
     /// Returns one answer for each of up to [`ANSWER_BATCH_MAX`] nonces, using a single signature.
@@ -108,7 +111,7 @@ impl Statement {
         let signature = signer.sign(&self.body(me, &level[0], network));
         let answer = |(index, nonce): (usize, &Nonce)| {
             let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
-            out.extend(self.encode());
+            out.extend(self.values.to_be_bytes());
             out.push(index as u8);
             out.extend(signature.0);
             out.extend(levels.iter().zip(0..).flat_map(|(level, depth)| level[index >> depth ^ 1]));
@@ -158,10 +161,10 @@ mod tests {
         P256Signer::from_scalar(&[7; 32]).expect("valid scalar")
     }
 
-    fn verifies(bytes: &[u8], member: u8) -> bool {
+    fn verifies(bytes: &[u8], member: u8, run: u64) -> bool {
         let network = network(RINGS);
         let Some(Packet::Answer(answer)) = Packet::parse(bytes, &network) else { return false };
-        let signed = answer.signed(&id(member), &network).expect("signature is present");
+        let signed = answer.signed(&id(member), run, &network).expect("signature is present");
         signed.verify(&P256Verifier, &signer().public_key())
     }
 
@@ -170,7 +173,7 @@ mod tests {
         let probe = probe(&id(1), &[0; 16], &network(RINGS));
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {
-                assert!(verifies(&answer, 1) && answer.len() <= probe.len());
+                assert!(verifies(&answer, 1, STATEMENT.run) && answer.len() <= probe.len());
             }
         }
         assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
@@ -179,11 +182,12 @@ mod tests {
     #[test]
     fn r27_answer_is_bound_to_its_member_nonce_run_and_values() {
         let answer = answers(3).swap_remove(2);
-        assert!(!verifies(&answer, 2));
+        assert!(!verifies(&answer, 2, STATEMENT.run));
+        assert!(!verifies(&answer, 1, STATEMENT.run + 1));
         for at in 18..answer.len() {
             let mut forged = answer.clone();
             forged[at] ^= 1;
-            assert!(!verifies(&forged, 1), "byte {at} is not covered");
+            assert!(!verifies(&forged, 1, STATEMENT.run), "byte {at} is not covered");
         }
     }
 }

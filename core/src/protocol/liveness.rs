@@ -52,7 +52,7 @@ impl Protocol {
         if self.has_packets && has_addrs && !has_used_addr {
             self.outcomes.on_action(Unreported::Packet, now.mono);
         }
-        self.values.expect(member, answer.statement.values);
+        self.values.expect(member, answer.values);
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
         }

@@ -189,9 +189,9 @@ fn reflected(members: usize) -> u64 {
         world.run_for(s(1) / 2);
     }
     let (bytes, elapsed) = (world.packet_bytes_to(victim), world.now().since(start));
-    // One test for each observer and interval, and the one at the start. A probe has 211 bytes.
+    // One test for each observer and interval, and the one at the start. A probe has 203 bytes.
     let tests = members as f64 * (elapsed.as_secs_f64() / interval.as_secs_f64() + 1.0);
-    assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 211) as f64, "{bytes} bytes");
+    assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 203) as f64, "{bytes} bytes");
     bytes / elapsed.as_secs()
 }
 
