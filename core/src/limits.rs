@@ -156,8 +156,8 @@ pub const RETURN_ANSWERS: u8 = 5;
 /// rather than lossy (R30). At 80 % packet loss, one observer in twenty gets no answer within one.
 pub const RETURN_SILENCE: u32 = 4;
 
-/// Delay before a member that is neither listed nor skippable is tested again (R30). The budget of
-/// R28 bounds the traffic.
+/// Delay before an unlisted member is tested again, unless a valid accusation keeps it skippable
+/// (R30). The budget of R28 bounds the traffic.
 pub const RETEST_DELAY: Duration = Duration::from_secs(5);
 
 /// Time after a member's return during which going down again counts as flapping (R31).

@@ -42,7 +42,7 @@ use core::net::SocketAddr;
 use packet::Answer;
 use subject::Subject;
 
-/// The way on which a probe or an answer travels.
+/// The network path of a probe or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Path {
     Addr(SocketAddr),
@@ -140,7 +140,7 @@ impl Shared {
     /// R30: returns `true` if a member that does not answer would have been accused by now, had it
     /// crashed. That takes a monitor that is up. Crashed members that hide each other are found one
     /// after another, so none may have been found lately.
-    fn is_standing(&self, ix: Ix, ctx: &Context<'_>) -> bool {
+    fn is_merely_unreachable(&self, ix: Ix, ctx: &Context<'_>) -> bool {
         let (members, now) = (ctx.members, ctx.now.mono);
         let (peer, params) = (members.peer(ix), members.params());
         let is_unrebutted = members.evidence(ix, now).is_some()

@@ -17,7 +17,7 @@ use core::time::Duration;
 /// The observer's conclusion. Only [`Verdict::Up`] is listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The member has given no sign of life, or has left.
+    /// The member has not been listed yet, or has left.
     Unconfirmed,
     Up,
     /// The member was accused and has failed a test.
@@ -34,8 +34,8 @@ pub(super) struct Subject {
     prober: Prober,
     /// Time at which the next test is due.
     test_at: Option<Mono>,
-    /// Time at which a member that never answers may be listed on the strength of its note (R30).
-    stands_at: Option<Mono>,
+    /// Time at which a member that never answers may be listed as unreachable (R30).
+    fallback_at: Option<Mono>,
     damping: Damping,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
@@ -52,7 +52,7 @@ impl Subject {
             since,
             prober: Prober::default(),
             test_at: None,
-            stands_at: None,
+            fallback_at: None,
             damping: Damping::default(),
             is_accused: false,
             has_restarted: false,
@@ -72,7 +72,7 @@ impl Subject {
     pub(super) fn next(&self) -> Option<Mono> {
         let probation =
             if let Verdict::Probation(until) = self.verdict { Some(until) } else { None };
-        let idle = || [self.test_at, self.stands_at, probation].into_iter().flatten().min();
+        let idle = || [self.test_at, self.fallback_at, probation].into_iter().flatten().min();
         self.prober.next().or_else(idle)
     }
 
@@ -151,7 +151,7 @@ impl Subject {
         } else if (is_newer || !was_running) && !self.is_presumed_alive() {
             self.test_at = Some(now);
             let bounds = if self.may_be_lossy(shared, ctx) { RETURN_SILENCE } else { 1 };
-            self.stands_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
+            self.fallback_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
         }
     }
 
@@ -173,11 +173,11 @@ impl Subject {
             members.evidence(ix, now).map(|_| members.params().push_time)
         } else if members.is_live(ix) {
             if self.verdict == Verdict::Unconfirmed {
-                self.stands_at.get_or_insert_with(|| now + members.params().detection);
+                self.fallback_at.get_or_insert_with(|| now + members.params().detection);
             }
             Some(RETEST_DELAY)
         } else {
-            self.stands_at = None;
+            self.fallback_at = None;
             if core::mem::take(&mut self.is_new) {
                 shared.last_unsettled = now;
             }
@@ -208,12 +208,12 @@ impl Subject {
             }
         } else if self.test_at.take_if(|at| *at <= now).is_some() {
             self.start_test(ix, shared, ctx);
-        } else if self.stands_at.take_if(|at| *at <= now).is_some() {
-            if shared.is_standing(ix, ctx) && !self.prober.is_validated(note) {
+        } else if self.fallback_at.take_if(|at| *at <= now).is_some() {
+            if shared.is_merely_unreachable(ix, ctx) && !self.prober.is_validated(note) {
                 shared.notify(Notification::Unreachable { member: note.id() });
                 self.on_alive(ix, shared, ctx);
             } else {
-                self.stands_at = Some(now + members.params().rebuttal_timeout);
+                self.fallback_at = Some(now + members.params().rebuttal_timeout);
             }
         } else {
             self.list(note, shared, now); // the probation has ended
@@ -281,7 +281,7 @@ impl Subject {
             (Verdict::Down, probation) => self.verdict = Verdict::Probation(now + probation),
             (Verdict::Up | Verdict::Probation(_), _) => {}
         }
-        self.stands_at = None;
+        self.fallback_at = None;
         self.test_at = members.evidence(ix, now).map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
     }
@@ -294,7 +294,7 @@ impl Subject {
         }
         shared.on_up(member, self.since);
         self.is_new = false;
-        (self.verdict, self.since, self.stands_at) = (Verdict::Up, now, None);
+        (self.verdict, self.since, self.fallback_at) = (Verdict::Up, now, None);
         shared.notify(Notification::Up { member, epoch: note.epoch() });
         if core::mem::take(&mut self.has_restarted) {
             shared.notify(Notification::Restarted { member });

@@ -46,7 +46,7 @@ impl Membership {
         }
     }
 
-    /// Returns the time at which a suspected member is skippable, or at which a skippable member's
+    /// Returns the time at which a suspected member becomes skippable, or at which a skippable member's
     /// quarantine ends.
     pub(super) fn timer_of(&self, suspicion: &Suspicion) -> Option<Mono> {
         match suspicion.rank {

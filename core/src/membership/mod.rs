@@ -80,13 +80,13 @@ pub(crate) struct Membership {
     /// Live members with a valid accusation. Derived from `suspicions` and cached because it is
     /// read often.
     suspects: BTreeSet<Ix>,
-    /// Members that are skippable, with the time at which they were marked down.
+    /// Members against which an accusation has timed out, with the time of the timeout.
     timed_out: BTreeMap<Ix, Mono>,
     /// Time at which each member was last accused or not live (R3).
     doubts: BTreeMap<Ix, Mono>,
     /// Expiry time of each member's lease or certificate.
     expiries: Sorted<(Mono, Ix)>,
-    /// Times at which suspected members are skippable or quarantines end.
+    /// Times at which suspected members become skippable or quarantines end.
     timers: BTreeSet<(Mono, Ix)>,
     /// New members waiting to be added to the rings in one batch.
     newcomers: Vec<Ix>,

@@ -186,7 +186,7 @@ pub(crate) struct Suspicion {
     /// Whether the quarantine was triggered by the return of members that may have shared a
     /// partition with this one (R6).
     pub(crate) may_have_returned: bool,
-    /// Time at which the member is skippable or its quarantine ends.
+    /// Time at which the member becomes skippable or its quarantine ends.
     pub(crate) timer: Option<Mono>,
     /// Whether the first valid accusation has been pushed (R7).
     pub(super) pushed_valid: bool,

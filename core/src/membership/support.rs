@@ -72,7 +72,7 @@ impl Membership {
         valid.any(|slot| self.between_slot(ix, slot).all(|between| !unsupported.contains(&between)))
     }
 
-    /// Keeps an unsupported member down for the detection bound plus 2Δ, so that its new monitors
+    /// Keeps an unsupported member skippable for the detection bound plus 2Δ, so that its new monitors
     /// can accuse it again (R6).
     ///
     /// If the member may have returned together with other members, its monitors ping it first.

@@ -135,7 +135,7 @@ impl Node {
         }
         self.dispatch_link_event(now)
             || self.execute_actions(now)
-|| self.wake_core(now)
+            || self.wake_core(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
