@@ -448,10 +448,15 @@ impl View<'_> {
         self.0.load()
     }
 
-    /// Returns `true` if requests and streams from the given member should be accepted. Remembered
-    /// members are accepted, because a message proves that they are alive.
+    /// Returns `true` if messages, requests and streams from the given member should be accepted.
+    /// This includes a member that has returned but has not passed the local member's test yet
+    /// (R30): its own test may finish first, and it cannot know when the other one will.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
-        self.state_of(id).is_some_and(|state| !state.is_gone())
+        let members = &self.0.membership;
+        match self.state_of(id) {
+            Some(State::Down) => members.ix(id).is_some_and(|ix| members.is_live(ix)),
+            state => state.is_some_and(|state| !state.is_gone()),
+        }
     }
 
     /// Appends the records to persist for the next run (see

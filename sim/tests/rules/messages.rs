@@ -13,6 +13,7 @@ use ifrit_sim::{
     scenario::Scenario,
     world::{AdversaryCtx, Interceptor, Message, Observation},
 };
+use std::net::SocketAddr;
 
 /// Returns the outcomes of the messages that `sender` has sent.
 fn outcomes(world: &World, sender: usize) -> Vec<Result<(), SendError>> {
@@ -137,4 +138,32 @@ fn r11_message_flood_is_rate_limited_and_starves_no_other_sender() {
     let delivered = world.observations().iter().filter(is_message).count() as u64;
     let budget = (WORK_PER_SECOND + 2 * WORK_BURST) / FRAME_WORK;
     assert!((budget / 4..=budget).contains(&delivered), "{delivered} of {budget}");
+}
+
+/// Delays the verdict on a member indefinitely, by dropping its answers on every path.
+#[derive(Debug)]
+struct NoAnswers;
+
+impl Interceptor for NoAnswers {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        matches!(message, Message::Frame(..))
+    }
+
+    fn on_send_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, _: &[u8]) -> bool {
+        false
+    }
+}
+
+#[test]
+fn r26_restarted_member_is_heard_before_it_has_passed_a_test() {
+    let mut world = converged(3, 7, 1);
+    world.crash(0);
+    world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();
+    world.corrupt(0, Box::new(NoAnswers));
+    world.restart(0);
+    world.run_until_condition(s(20), |world| world.member(0).view().joined()).unwrap();
+    world.send_message(0, 1, b"hello").unwrap();
+    world.run_until_condition(s(5), |world| !outcomes(world, 0).is_empty()).unwrap();
+    assert_eq!(world.sees(1, 0).unwrap().state, State::Down);
+    assert_eq!(outcomes(&world, 0), [Ok(())]);
 }
