@@ -38,7 +38,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 use packet::Answer;
 use subject::Subject;
 
@@ -244,7 +244,7 @@ impl Liveness {
             if previous.is_none_or(|previous| previous.hash() != peer.note.hash()) {
                 subject.on_note(ix, previous, shared, ctx);
             }
-            subject.review(ix, shared, ctx);
+            subject.review(ix, Duration::ZERO, shared, ctx);
         });
     }
 

@@ -164,7 +164,14 @@ impl Subject {
     }
 
     /// Schedules the test that the member's accusations call for, and reports changes to them.
-    pub(super) fn review(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+    /// An unlisted member that may be alive is tested after `delay`.
+    pub(super) fn review(
+        &mut self,
+        ix: Ix,
+        delay: Duration,
+        shared: &mut Shared,
+        ctx: &Context<'_>,
+    ) {
         let (members, now) = (ctx.members, ctx.now.mono);
         if members.peer(ix).note.leaving() {
             return;
@@ -175,7 +182,7 @@ impl Subject {
             if self.verdict == Verdict::Unconfirmed {
                 self.fallback_at.get_or_insert_with(|| now + members.params().detection);
             }
-            Some(RETEST_DELAY)
+            Some(delay)
         } else {
             self.fallback_at = None;
             if core::mem::take(&mut self.is_new) {
@@ -183,7 +190,7 @@ impl Subject {
             }
             // Healing samples the skippable members. A quarantined one may never hear of the
             // accusation, which is invalid in every view, so it would not rebut.
-            members.is_quarantined(ix).then_some(RETEST_DELAY)
+            members.is_quarantined(ix).then_some(delay)
         };
         if self.test_at.is_none() && self.prober.next().is_none() {
             self.test_at = delay.map(|delay| now + delay);
@@ -204,7 +211,7 @@ impl Subject {
         if self.prober.next().is_some() {
             if let Some(failed) = self.prober.poll(note, ctx) {
                 self.on_failed(failed, shared, ctx);
-                self.review(ix, shared, ctx);
+                self.review(ix, RETEST_DELAY, shared, ctx);
             }
         } else if self.test_at.take_if(|at| *at <= now).is_some() {
             self.start_test(ix, shared, ctx);
@@ -217,7 +224,7 @@ impl Subject {
             }
         } else {
             self.list(note, shared, now); // the probation has ended
-            self.review(ix, shared, ctx);
+            self.review(ix, RETEST_DELAY, shared, ctx);
         }
     }
 
@@ -283,7 +290,7 @@ impl Subject {
         }
         self.fallback_at = None;
         self.test_at = members.evidence(ix, now).map(|_| now + members.params().ping_interval());
-        self.review(ix, shared, ctx);
+        self.review(ix, RETEST_DELAY, shared, ctx);
     }
 
     /// **Reports a member up** (R30).
