@@ -3,7 +3,7 @@
 use crate::{
     codes::BODY_VERSION,
     id::NetworkId,
-    limits::{NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
+    limits::{MISSES_MAX, NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
     rate_limit::RateLimit,
 };
 use core::time::Duration;
@@ -560,7 +560,6 @@ impl Params {
         // Scale the period down for a short patience, much of which would otherwise elapse before
         // the first ping.
         let ping_period = (patience * 2 / 5).clamp(times.ping_period / 2, times.ping_period);
-        let probes = times.ping_timeout * (crate::limits::MISSES_MAX + 1);
         let params = Self {
             patience,
             rebuttal_timeout,
@@ -582,16 +581,15 @@ impl Params {
             loss_ppm: times.loss_ppm,
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
-            // Worst case: the only remaining monitor pings once every k periods, followed by the
-            // fast pings, the maximum backoff and the push.
-            detection: ping_period * u32::from(network.rings) + probes + patience + delta,
+            detection: Duration::ZERO,
             heal_period: delta * 2,
             seed_backoff: delta.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
         };
-        // Each observer then waits for a rebuttal and for its other tests, and tests the member.
+        // Once the accusation has spread, each observer waits for a rebuttal and for its other tests.
         let queue = Duration::from_secs(network.members.into()) / TESTS_PER_SECOND as u32;
-        let detection = params.detection + params.push_time + queue + params.test_duration();
+        let test = params.push_time + queue + params.test_duration();
+        let detection = params.accusation_time() + delta + test;
         Self { detection, ..params }
     }
 
@@ -614,6 +612,12 @@ impl Params {
     /// Returns the interval between pings from a single monitor when all rings are enabled (R5).
     pub fn ping_interval(&self) -> Duration {
         self.ping_period * u32::from(self.rings)
+    }
+
+    /// Returns the longest time from a crash until a monitor accuses (R5). The worst case is a single
+    /// monitor, which waits for its turn, retries, and applies the maximum backoff.
+    pub fn accusation_time(&self) -> Duration {
+        self.ping_interval() + self.ping_timeout * (MISSES_MAX + 1) + self.patience
     }
 
     /// Returns the refill interval of the per-member note limit (R12). Correct members never sign
@@ -642,11 +646,11 @@ impl Params {
     }
 
     /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m
-    /// with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`](crate::limits::MISSES_MAX).
+    /// with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`].
     pub fn misses(&self, loss_ppm: u32) -> u32 {
         const FALSE_POSITIVE_RATE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
         let mut chance: u64 = 1_000_000_000_000;
-        for misses in 1..crate::limits::MISSES_MAX {
+        for misses in 1..MISSES_MAX {
             chance = (u128::from(chance) * u128::from(loss_ppm.min(1_000_000)) / 1_000_000) as u64;
             if chance <= FALSE_POSITIVE_RATE && misses >= 3 {
                 return misses;

@@ -71,3 +71,10 @@ fn harmful(plans: &[String]) -> Vec<String> {
     };
     plans.iter().filter(harms).cloned().collect()
 }
+
+/// Found by the search: after a crash loop, the only monitor had no link and was not allowed to dial.
+#[test]
+fn r5_dial_backoff_does_not_delay_detection() {
+    let (story, harm) = show(&"570100000.00000000a0.d200000044".parse().unwrap(), false);
+    assert_eq!(harm, None, "{story}");
+}

@@ -150,6 +150,9 @@ impl Detector {
     /// counts as a miss. A rate-limited (R12) or queued dial does not, unless the previous dial has
     /// just failed; otherwise a crashed member would stay live for longer if another process
     /// responded at its address. Dials started before the member's latest note do not count.
+    ///
+    /// Returns `true` if the member must be accused, because the rate limit would otherwise delay
+    /// the accusation beyond the detection bound.
     pub(crate) fn dial_in_place_of_ping(
         &mut self,
         member: MemberId,
@@ -157,11 +160,15 @@ impl Detector {
         members: &Membership,
         out: &mut Outbox,
         now: Mono,
-    ) {
+    ) -> bool {
         mark!(R5DialMiss);
         let timeout = members.params().ping_timeout;
         planted!(NoLinkNoMiss => dialer.dial(member, members, out, now));
-        planted!(NoLinkNoMiss => return self.on_withheld(&member, now + timeout));
+        planted!(NoLinkNoMiss => self.on_withheld(&member, now + timeout));
+        planted!(NoLinkNoMiss => return false);
+        // The latest note may have been on its way for Δ.
+        let heard = self.targets.get(&member).map_or(now, |target| target.heard);
+        let due = heard + members.params().accusation_time() - members.delta();
         if let Some(started) = dialer.running_since(&member) {
             let remaining = (started + timeout * DIAL_PINGS).since(now);
             self.on_sent(&member, now, remaining.max(timeout));
@@ -179,10 +186,12 @@ impl Detector {
             self.on_sent(&member, now, timeout * pings);
         } else {
             mark!(R12Withheld);
-            let retry_at =
-                dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
-            self.on_withheld(&member, retry_at);
+            let allowed = dialer.next(&member).unwrap_or_else(|| now + members.delta());
+            let retry_at = allowed.min(if due > now { due } else { now + members.delta() });
+            self.on_withheld(&member, retry_at.max(now + timeout));
+            return due <= now;
         }
+        false
     }
 
     /// R5: handles the start of a requested dial. Time spent in the dial queue is not held against

@@ -124,6 +124,8 @@ struct Target {
     first_miss: Mono,
     /// Time of the last ping.
     pinged: Mono,
+    /// Time of the member's last response, link or new note.
+    heard: Mono,
     /// Whether the member is live. Members that are not live are expected to be unresponsive.
     is_live: bool,
     /// Estimated ping loss in ppm, or `None` before the first sample.
@@ -252,6 +254,7 @@ impl Detector {
                 misses: 0,
                 first_miss: now.mono,
                 pinged: now.mono,
+                heard: now.mono,
                 is_live: true,
                 loss: None,
                 is_escalated: false,
@@ -263,6 +266,7 @@ impl Detector {
             target.is_live = members.is_live(*ix);
             if target.epoch != note.epoch() {
                 target.epoch = note.epoch();
+                target.heard = now.mono;
                 target.misses = 0;
                 if target.is_escalated {
                     target.in_time = Some(false); // the member is alive; only its link was unresponsive
@@ -559,6 +563,7 @@ impl Detector {
         self.last_response = now.mono;
         self.update_target(id, |target| {
             target.pending = None;
+            target.heard = now.mono;
             target.misses = 0;
             target.in_time = Some(!target.is_escalated);
             target.is_escalated = false;
@@ -604,7 +609,7 @@ impl Detector {
             target.pending = None;
             target.misses = 0;
             target.is_escalated = false;
-            target.next = now;
+            (target.next, target.heard) = (now, now);
             target.missed.clear();
         });
     }
@@ -614,6 +619,7 @@ impl Detector {
         self.queue.clear();
         for (id, target) in self.targets.iter_mut() {
             target.first_miss = target.first_miss + stretch;
+            target.heard = target.heard + stretch;
             if let Some(pending) = &mut target.pending {
                 pending.missed_at = pending.missed_at + stretch;
             }

@@ -639,20 +639,23 @@ impl Protocol {
                 Step::Ping(member) if self.out.is_connected(&member) => self.ping(member, now.mono),
                 Step::Ping(member) => {
                     let Self { detector, dialer, membership, out, .. } = self;
-                    detector.dial_in_place_of_ping(member, dialer, membership, out, now.mono);
-                }
-                Step::Accuse(member) => {
-                    self.counters.probe_failures += 1;
-                    for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership)
-                    {
-                        mark!(R5Accuse);
-                        self.accuse(accused, ring, now);
+                    if detector.dial_in_place_of_ping(member, dialer, membership, out, now.mono) {
+                        self.on_unresponsive(member, now);
                     }
                 }
+                Step::Accuse(member) => self.on_unresponsive(member, now),
             }
         }
         let Self { detector, dialer, membership, burst, out, .. } = self;
         detector.connect(dialer, membership, burst, out, now.mono);
+    }
+
+    fn on_unresponsive(&mut self, member: MemberId, now: Now) {
+        self.counters.probe_failures += 1;
+        for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
+            mark!(R5Accuse);
+            self.accuse(accused, ring, now);
+        }
     }
 
     fn ping(&mut self, member: MemberId, now: Mono) {
