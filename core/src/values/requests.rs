@@ -78,7 +78,10 @@ impl Requests {
         let mut due = Vec::new();
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
             loop {
-                let next = self.offer_times(&id, delta).find(|(_, at)| *at <= now);
+                // Sets that no other peer is sending come first, so that peers share a download.
+                let offers = || self.offer_times(&id, delta).filter(|(_, at)| *at <= now);
+                let next = offers().find(|(owner, _)| !self.is_requested(owner));
+                let next = next.or_else(|| offers().next());
                 let (Some((owner, _)), Some(peer)) = (next, self.peers.get_mut(&id)) else { break };
                 let version = peer.offers.remove(&owner).and_then(|offer| offer.version);
                 if let Some(base) = base(&owner).filter(|base| version.is_none_or(|it| it > *base))
@@ -109,9 +112,15 @@ impl Requests {
             peer.offers.iter().filter(|(owner, _)| !peer.in_flight.contains_key(owner))
         });
         offers.map(move |(owner, offer)| {
-            let is_requested = self.peers.values().any(|other| other.in_flight.contains_key(owner));
-            (*owner, offer.since + if is_requested { delta / 4 } else { Duration::ZERO })
+            (
+                *owner,
+                offer.since + if self.is_requested(owner) { delta / 4 } else { Duration::ZERO },
+            )
         })
+    }
+
+    fn is_requested(&self, owner: &MemberId) -> bool {
+        self.peers.values().any(|peer| peer.in_flight.contains_key(owner))
     }
 
     pub(super) fn get(&self, owner: &MemberId, peer: &MemberId) -> Option<Request> {
@@ -185,6 +194,17 @@ mod tests {
         requests.add(id(200), id(7), None, at(1));
         assert_eq!(asked(&mut requests, 1), [id(7)]);
         assert_eq!(asked(&mut requests, 1600).len(), 5 * VALUES_ASKED_PER_PEER);
+    }
+
+    #[test]
+    fn r33_peers_share_a_long_download() {
+        let mut requests = Requests::default();
+        for (peer, owner) in (1..3).flat_map(|peer| (10..50).map(move |owner| (peer, owner))) {
+            requests.add(id(owner), id(peer), None, at(0));
+        }
+        let due = requests.due(|_| Some(SetVersion::default()), DELTA, at(1000));
+        let owners: BTreeMap<_, _> = due.iter().map(|(peer, owner, _)| (owner, peer)).collect();
+        assert_eq!(owners.len(), 2 * VALUES_ASKED_PER_PEER);
     }
 
     #[test]
