@@ -189,7 +189,7 @@ impl Detector {
             let allowed = dialer.next(&member).unwrap_or_else(|| now + members.delta());
             let retry_at = allowed.min(if due > now { due } else { now + members.delta() });
             self.on_withheld(&member, retry_at.max(now + timeout));
-            return due <= now;
+            return due <= now && dialer.is_backing_off(&member, now);
         }
         false
     }

@@ -51,6 +51,11 @@ impl Dial {
         }
     }
 
+    /// Returns `true` if the member has neither been dialled nor misbehaved.
+    fn is_first(&self) -> bool {
+        self.attempts == 0 && self.backoff == DIAL_BACKOFF_MIN
+    }
+
     /// Resets the backoff, while still allowing at most one dial per 5 s.
     fn reset_backoff(&mut self) {
         self.backoff = DIAL_BACKOFF_MIN;
@@ -151,6 +156,11 @@ impl Dialer {
     /// Returns the earliest time at which the member may be dialled again.
     pub(crate) fn next(&self, member: &MemberId) -> Option<Mono> {
         self.members.get(member).map(|dial| dial.next)
+    }
+
+    /// Returns `true` if an earlier dial or the member's misbehaviour prevents a dial now.
+    pub(crate) fn is_backing_off(&self, member: &MemberId, now: Mono) -> bool {
+        self.members.get(member).is_some_and(|dial| dial.next > now && !dial.is_first())
     }
 
     /// Records a failed dial. Returns `true` if the failure counts against the member.
