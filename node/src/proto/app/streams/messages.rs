@@ -161,7 +161,7 @@ impl Messages {
             _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
             // A link to a crashed member can take a minute to time out, and the stream's own
             // timeout no longer applies once the stream is open.
-            Ok(_) if !io.view.admits(&to) => Err(StreamError::Unreachable),
+            Ok(_) if io.view.is_gone(&to) || !io.view.admits(&to) => Err(StreamError::Unreachable),
             Ok(addrs) => Ok(addrs),
             Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
             Err(AddressError::Unreachable) => Err(StreamError::Unreachable),

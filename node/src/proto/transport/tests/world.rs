@@ -34,6 +34,7 @@ pub(crate) struct End {
 pub(crate) struct FakeView {
     limit: u8,
     pub(crate) admits: bool,
+    pub(crate) is_gone: bool,
     /// Stale addresses, which are tried first.
     pub(crate) stale: Vec<SocketAddr>,
     pub(crate) ring_neighbours: Vec<u8>,
@@ -49,7 +50,7 @@ impl Directory for FakeView {
     }
 
     fn is_gone(&self, _: &MemberId) -> bool {
-        false
+        self.is_gone
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
@@ -191,6 +192,7 @@ impl World {
             app: App::new(AppSigner::new(identity), &Limits::default(), None),
             app_events: Vec::new(),
             view: FakeView {
+                is_gone: false,
                 limit: 50,
                 admits: true,
                 stale: Vec::new(),

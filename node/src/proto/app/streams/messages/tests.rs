@@ -325,6 +325,15 @@ fn requests_still_work_when_stream_quota_is_exhausted() {
 }
 
 #[test]
+fn no_stream_is_opened_to_a_member_that_is_down_but_may_send() {
+    let mut world = World::new(2);
+    world.end(1).view.is_gone = true;
+    let stream = open(&mut world, 1, 2);
+    world.until(|world| connect_result(world, 1, stream).is_some());
+    assert_eq!(connect_result(&mut world, 1, stream), Some(Err(StreamError::Unreachable)));
+}
+
+#[test]
 fn failure_to_open_is_reported_once() {
     let mut world = World::new(3);
     let unknown = open(&mut world, 1, 99);
