@@ -7,7 +7,7 @@ use crate::{
     time::{Mono, Wall},
 };
 use alloc::{boxed::Box, sync::Arc};
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 
 /// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile
 /// error.
@@ -23,12 +23,14 @@ pub enum Action<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
-    /// Send a UDP packet that needs no link, from the address that this member advertises (R27).
+    /// Send a UDP packet that needs no link, from the port that this member advertises (R27).
     /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
     /// is `false`.
     Packet {
         /// The destination.
         to: SocketAddr,
+        /// The source address for an answer: the `local` of the probe's [`Event::Packet`](crate::Event::Packet).
+        local: Option<IpAddr>,
         /// The packet.
         bytes: &'a [u8],
     },

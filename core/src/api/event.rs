@@ -2,7 +2,10 @@
 
 use crate::{api::config::Seeds, id::MemberId};
 use alloc::{string::String, vec::Vec};
-use core::{net::SocketAddr, time::Duration};
+use core::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 use serde::{Deserialize, Serialize};
 
 /// A stream of frames between two members, with its own back-pressure.
@@ -115,6 +118,9 @@ pub enum Event<'a> {
     Packet {
         /// The source address, which is not authenticated.
         from: SocketAddr,
+        /// The destination address, or `None` if the socket has only one. An answer from any other
+        /// address would be dropped by a stateful firewall.
+        local: Option<IpAddr>,
         /// The packet.
         bytes: &'a [u8],
     },

@@ -13,13 +13,13 @@ use crate::{
     time::Mono,
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 
 /// An action that owns its bytes.
 #[derive(Debug)]
 pub(crate) enum Out {
     Datagram { to: MemberId, token: u64, bytes: Vec<u8> },
-    Packet { to: SocketAddr, bytes: Vec<u8> },
+    Packet { to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8> },
     Frame { to: MemberId, lane: Lane, bytes: Vec<u8> },
     Dial { member: MemberId, addr: SocketAddr, is_down: bool },
     DialSeed { seed: u16 },
@@ -192,7 +192,7 @@ impl Outbox {
             Out::Datagram { to, token, bytes } => {
                 Action::Datagram { to: *to, token: *token, bytes }
             }
-            Out::Packet { to, bytes } => Action::Packet { to: *to, bytes },
+            Out::Packet { to, local, bytes } => Action::Packet { to: *to, local: *local, bytes },
             Out::Frame { to, lane, bytes } => Action::Frame { to: *to, lane: *lane, bytes },
             Out::Dial { member, addr, is_down } => {
                 Action::Dial { member: *member, addr: *addr, is_down: *is_down }

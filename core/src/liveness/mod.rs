@@ -38,21 +38,25 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::{net::SocketAddr, time::Duration};
+use core::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 use packet::Answer;
 use subject::Subject;
 
 /// The network path of a probe or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Path {
-    Addr(SocketAddr),
+    /// The peer's address, and the local address at which its probe arrived.
+    Addr(SocketAddr, Option<IpAddr>),
     Link(MemberId),
 }
 
 impl Path {
     pub(crate) fn send(self, bytes: Vec<u8>, out: &mut Outbox) {
         match self {
-            Self::Addr(to) => out.push(Out::Packet { to, bytes }),
+            Self::Addr(to, local) => out.push(Out::Packet { to, local, bytes }),
             Self::Link(to) if out.is_connected(&to) => {
                 let bytes = [&[DATAGRAM_PACKET], &bytes[..]].concat();
                 out.push(Out::Datagram { to, token: 0, bytes });

@@ -132,7 +132,7 @@ impl Prober {
                     || self.unvalidated_rounds.has(1, limit(1, params), now));
             self.unvalidated_rounds.take(to_all.into(), limit(1, params), now);
             let addrs = test.addrs.iter().zip(0..).filter(|(addr, _)| to_all || is_validated(addr));
-            paths.extend(addrs.map(|(addr, index)| (Path::Addr(*addr), Some(index))));
+            paths.extend(addrs.map(|(addr, index)| (Path::Addr(*addr, None), Some(index))));
         } else {
             ctx.dialer.dial(id, ctx.members, ctx.out, now);
         }

@@ -341,10 +341,12 @@ impl Protocol {
                     self.own.on_persisted(ceiling);
                 }
             }
-            Event::Packet { from, bytes } => {
+            Event::Packet { from, local, bytes } => {
                 self.counters.received.probes += bytes.len() as u64;
                 match Packet::parse(bytes, self.trust.network()) {
-                    Some(packet) => can_skip_turn = !self.on_packet(Path::Addr(from), &packet, now),
+                    Some(packet) => {
+                        can_skip_turn = !self.on_packet(Path::Addr(from, local), &packet, now)
+                    }
                     None => self.on_will(bytes, now),
                 }
             }

@@ -43,7 +43,7 @@ impl RunningDigest {
             Action::Datagram { to, token, bytes } => {
                 self.put(&[1]).put(&to.0).number(*token).bytes(bytes);
             }
-            Action::Packet { to, bytes } => self.put(&[11]).bytes(bytes).addr(to),
+            Action::Packet { to, bytes, .. } => self.put(&[11]).bytes(bytes).addr(to),
             Action::Frame { to, lane, bytes } => {
                 self.put(&[2]).put(&to.0).put(&[*lane as u8]).bytes(bytes);
             }

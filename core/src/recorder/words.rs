@@ -30,7 +30,7 @@ pub(super) fn event(event: &Event<'_>) -> String {
             format!("{bytes} bytes written to {} on lane {lane:?}", member.short())
         }
         Event::Persisted { seq } => format!("write {seq} persisted"),
-        Event::Packet { from, bytes } => format!("{} from {from}", packet(bytes)),
+        Event::Packet { from, bytes, .. } => format!("{} from {from}", packet(bytes)),
         Event::Send { to, token, bytes } => {
             format!("send {} with token {token} to {}", with_bytes("a message", bytes), to.short())
         }
@@ -61,7 +61,7 @@ pub(super) fn action(action: &Action<'_>) -> String {
         Action::Datagram { to, token, bytes } => {
             format!("send {} with token {token} to {}", datagram(bytes), to.short())
         }
-        Action::Packet { to, bytes } => format!("send {} to {to}", packet(bytes)),
+        Action::Packet { to, bytes, .. } => format!("send {} to {to}", packet(bytes)),
         Action::Frame { to, lane, bytes } => {
             format!("send {} on lane {lane:?} to {}", frame(bytes), to.short())
         }

@@ -312,9 +312,6 @@ pub const LANE_BYTES_MAX: usize = 2 * ifrit_core::limits::LANE_QUEUE_MAX;
 /// packets.
 pub const PINGS_WAITING_MAX: usize = 4096;
 
-/// Number of recent probes for which the local address is remembered, so that the answer can be sent
-/// from it: a few batches of answers.
-pub(crate) const PROBE_SOURCES_MAX: usize = 4 * ifrit_core::limits::ANSWER_BATCH_MAX;
 /// Burst size for pings and pongs accepted from one link. A monitor sends 10 pings per second and
 /// receives as many pongs. One UDP packet can carry 40 pings, each of which needs its own pong.
 pub const PINGS_BURST: u32 = 128;

@@ -288,9 +288,7 @@ impl Node {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 // Datagrams are unreliable anyway, so a rejected one can be dropped.
-                if self.core(now, Event::Packet { from, bytes }).is_ok() {
-                    self.transport.on_core_packet(from, local);
-                }
+                _ = self.core(now, Event::Packet { from, local, bytes });
             }
             Input::Datagram { from, local, ecn, bytes } => {
                 self.transport.handle_datagram(now, from, local, ecn, bytes)

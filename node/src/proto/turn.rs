@@ -307,7 +307,9 @@ impl Node {
                 Action::Datagram { to, token, bytes } => {
                     requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
                 }
-                Action::Packet { to, bytes } => self.transport.send_core_packet(to, bytes),
+                Action::Packet { to, local, bytes } => {
+                    self.transport.send_core_packet(to, local, bytes)
+                }
                 Action::Frame { to, lane, bytes } => {
                     _ = self.transport.send_frame(now, to, lane, bytes)
                 }

@@ -62,7 +62,8 @@ impl World {
             EventKind::Link(event) => self.handle_link_event(node, event),
             EventKind::Udp { from, bytes, .. } if self.setup.stack == Stack::Core => {
                 // A rejected packet is dropped.
-                self.try_deliver_event(node, Event::Packet { from, bytes: &bytes }).ok();
+                self.try_deliver_event(node, Event::Packet { from, local: None, bytes: &bytes })
+                    .ok();
             }
             EventKind::Udp { from, ecn, bytes } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
@@ -476,7 +477,7 @@ impl World {
                     self.send_datagram(node, peer, Some(token), bytes);
                 }
             }
-            Action::Packet { to, bytes } => {
+            Action::Packet { to, bytes, .. } => {
                 if self
                     .with_adversary(node, |adversary, ctx| adversary.on_send_packet(ctx, to, bytes))
                 {
@@ -560,7 +561,9 @@ impl World {
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
         let from = self.processes[to].addr;
         match self.setup.stack {
-            Stack::Core => self.try_deliver_event(to, Event::Packet { from, bytes: will }).ok(),
+            Stack::Core => {
+                self.try_deliver_event(to, Event::Packet { from, local: None, bytes: will }).ok()
+            }
             Stack::Node => self
                 .deliver_quic_input(
                     to,
@@ -609,7 +612,7 @@ impl World {
         let (from, message) = match *event {
             Event::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
             Event::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
-            Event::Packet { from, bytes } => {
+            Event::Packet { from, bytes, .. } => {
                 return self
                     .with_adversary(node, |adversary, ctx| adversary.on_packet(ctx, from, bytes));
             }

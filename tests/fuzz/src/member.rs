@@ -329,7 +329,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let mut signer = FakeSigner(WORLD.members[of].public);
             let mut wills = note.wills(&mut signer).map(|(_, will)| will);
             if let Some(will) = wills.nth(number % 16) {
-                run.handle(Event::Packet { from: SOURCE, bytes: will.bytes() });
+                run.handle(Event::Packet { from: SOURCE, local: None, bytes: will.bytes() });
             }
         }
         // Turns a recent probe or answer into an arbitrary packet that may have a valid nonce.
@@ -343,7 +343,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let (len, padding) = (choices.below(128), choices.below(256));
             packet.extend(choices.bytes(len));
             packet.resize(packet.len() + padding, 0);
-            run.handle(Event::Packet { from: SOURCE, bytes: &packet });
+            run.handle(Event::Packet { from: SOURCE, local: None, bytes: &packet });
         }
         8 => {
             let (from, len) = (pick_member(choices).id, choices.below(64));

@@ -65,7 +65,6 @@ use ifrit_core::{DisconnectReason, Lane, MemberId, Mono, Now, RngSeed};
 use quinn_proto::{DatagramEvent, Dir};
 use rustls::crypto::CryptoProvider;
 use std::{
-    collections::VecDeque,
     fmt,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -83,8 +82,6 @@ pub(crate) struct Transport {
     lanes: Lanes,
     packets: PacketQueue,
     events: EventQueue,
-    /// Source and destination of the latest packets that were passed to the core.
-    probed_at: VecDeque<(SocketAddr, IpAddr)>,
     /// Buffer that quinn writes packets into.
     scratch: Vec<u8>,
     log: LinkLog,
@@ -120,7 +117,6 @@ impl Transport {
             lanes: Lanes::default(),
             packets: PacketQueue::default(),
             events: EventQueue::default(),
-            probed_at: VecDeque::new(),
             scratch: Vec::new(),
             log: LinkLog::default(),
             counters: TransportCounters::default(),
@@ -267,20 +263,9 @@ impl Transport {
         is_sent
     }
 
-    /// Records the local address to which `from` has sent a probe. The answer must come from that
-    /// address, or a stateful firewall drops it.
-    pub(crate) fn on_core_packet(&mut self, from: SocketAddr, local: Option<IpAddr>) {
-        let Some(local) = local else { return };
-        if self.probed_at.len() == PROBE_SOURCES_MAX {
-            self.probed_at.pop_front();
-        }
-        self.probed_at.push_back((from, local));
-    }
-
     /// Sends a probe or an answer (R27).
-    pub(crate) fn send_core_packet(&mut self, to: SocketAddr, bytes: &[u8]) {
-        let local = self.probed_at.iter().rev().find(|(from, _)| *from == to);
-        self.packets.push_raw(to, local.map(|(_, local)| *local), bytes.to_vec());
+    pub(crate) fn send_core_packet(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: &[u8]) {
+        self.packets.push_raw(to, local, bytes.to_vec());
     }
 
     /// Queues a frame. Returns `false` if there is no link, which is also reported as
