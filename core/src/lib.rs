@@ -42,7 +42,8 @@
 //!   [`FRAME_MAX`](limits::FRAME_MAX) bytes. Earlier lanes should not wait for later ones.
 //!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued.
 //! * **Send [`Action::Packet`] over UDP**, and pass in what arrives as [`Event::Packet`]. A transport with
-//!   only streams clears [`Config::has_packets`] instead.
+//!   only streams clears [`Config::has_packets`] instead. Probes to dead hosts wait for ARP in the send
+//!   buffer, at about 25 kB per host, and must not fill it.
 //! * **Report the outcome of each action**, as in the table below. The core warns with
 //!   [`Notification::Unreported`] if a kind of outcome never arrives.
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its

@@ -1,7 +1,7 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
 
 use crate::{
-    codes::BODY_VERSION,
+    codes::{BODY_PROBE, BODY_VERSION},
     id::NetworkId,
     limits::{MISSES_MAX, NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
     rate_limit::RateLimit,
@@ -212,6 +212,11 @@ impl NetworkParams {
     /// network. A QUIC packet matches with probability at most 2⁻⁷².
     pub fn is_packet(&self, bytes: &[u8]) -> bool {
         matches!(bytes, [BODY_VERSION, _, rest @ ..] if rest.starts_with(&self.id.prefix()))
+    }
+
+    /// Returns `true` if `bytes` start like a probe (R27) of this network.
+    pub fn is_probe(&self, bytes: &[u8]) -> bool {
+        self.is_packet(bytes) && bytes[1] == BODY_PROBE
     }
 
     /// Returns the maximum difference between the clocks of correct members (R9).

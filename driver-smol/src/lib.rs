@@ -166,4 +166,8 @@ impl Socket for SmolSocket {
     fn batch_max(&self) -> usize {
         self.1.batch_max()
     }
+
+    fn is_congested(&self) -> bool {
+        Udp::is_congested(self.0.get_ref())
+    }
 }

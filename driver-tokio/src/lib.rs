@@ -163,6 +163,10 @@ impl Socket for TokioSocket {
     fn batch_max(&self) -> usize {
         self.1.batch_max()
     }
+
+    fn is_congested(&self) -> bool {
+        Udp::is_congested(&self.0)
+    }
 }
 
 #[cfg(test)]

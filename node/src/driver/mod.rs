@@ -18,6 +18,7 @@ pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
 mod log;
+mod overflow;
 mod pause;
 mod persister;
 pub(crate) mod registry;
@@ -382,12 +383,16 @@ impl<R: Runtime> Driver<R> {
 
     /// Handles the node's output. Returns the updated time.
     fn drain(&mut self, mut now: Now) -> Now {
-        self.udp.flush();
+        self.udp.flush(now.mono);
+        let network = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
                 now = self.now();
             }
             match self.node.poll(now) {
+                Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
+                    self.udp.send_probe(to, bytes, now.mono);
+                }
                 Output::Datagram { to, local, segment, bytes, .. } => {
                     self.udp.send(Path { to, local }, bytes, segment);
                 }

@@ -122,4 +122,10 @@ pub trait Socket: Send + Sync + 'static {
 
     /// Returns the maximum number of datagrams that [`Socket::try_send`] accepts per call.
     fn batch_max(&self) -> usize;
+
+    /// Returns `true` if the OS's send buffer is at least half full (see
+    /// [`Udp::is_congested`](super::Udp::is_congested)). Probes then use other sockets.
+    fn is_congested(&self) -> bool {
+        false
+    }
 }

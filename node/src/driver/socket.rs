@@ -2,8 +2,10 @@
 
 use super::{
     datagrams::{Datagrams, ReadBuffer},
+    overflow::Overflow,
     runtime::Socket,
 };
+use ifrit_core::Mono;
 use std::{
     collections::VecDeque,
     io,
@@ -28,6 +30,7 @@ pub(crate) struct BufferedSocket<S> {
     family: Family,
     pub(super) send_queue: VecDeque<(Path, Vec<u8>)>,
     recv_buffer: ReadBuffer,
+    overflow: Overflow,
     /// Whether the last read drained the socket.
     is_drained: bool,
 }
@@ -54,6 +57,7 @@ impl<S: Socket> BufferedSocket<S> {
             family,
             send_queue: VecDeque::new(),
             recv_buffer: ReadBuffer::new(),
+            overflow: Overflow::default(),
             is_drained: false,
         }
     }
@@ -76,7 +80,8 @@ impl<S: Socket> BufferedSocket<S> {
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.recv_buffer.is_empty() {
             self.recv_buffer.clear();
-            if !std::mem::take(&mut self.is_drained) {
+            self.overflow.receive(&mut self.recv_buffer);
+            if self.recv_buffer.is_empty() && !std::mem::take(&mut self.is_drained) {
                 let read = self.socket.try_receive(&mut self.recv_buffer);
                 self.is_drained = !self.recv_buffer.is_empty() && read.is_err();
             }
@@ -103,8 +108,22 @@ impl<S: Socket> BufferedSocket<S> {
         }
     }
 
+    /// Sends a probe (R27), leaving half of the socket's send buffer to other traffic.
+    pub(crate) fn send_probe(&mut self, to: SocketAddr, bytes: &[u8], now: Mono) {
+        if self.socket.is_congested() {
+            let probe = Datagrams { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
+            let local = self.socket.local_addr();
+            match local.and_then(|local| self.overflow.send(&probe, local.ip(), now)) {
+                Ok(()) => return,
+                Err(error) => tracing::debug!(%to, %error, "failed to use an overflow socket"),
+            }
+        }
+        self.send(Path { to, local: None }, bytes, None);
+    }
+
     /// Sends queued datagrams until the socket would block.
-    pub(crate) fn flush(&mut self) {
+    pub(crate) fn flush(&mut self, now: Mono) {
+        self.overflow.close_idle(now);
         while let Some((path, datagram)) = self.send_queue.pop_front() {
             if !self.try_send(path, &datagram, datagram.len()) {
                 self.send_queue.push_front((path, datagram));
@@ -118,15 +137,19 @@ impl<S: Socket> BufferedSocket<S> {
         !self.send_queue.is_empty()
     }
 
-    /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no
-    /// route, message too long) the datagrams are dropped, which is equivalent to packet loss.
-    fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
-        let to = match to {
+    fn mapped(&self, addr: SocketAddr) -> SocketAddr {
+        match addr {
             SocketAddr::V4(v4) if self.family == Family::Both => {
                 SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
             }
-            _ => to,
-        };
+            _ => addr,
+        }
+    }
+
+    /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no
+    /// route, message too long) the datagrams are dropped, which is equivalent to packet loss.
+    fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
+        let to = self.mapped(to);
         match self.socket.try_send(&Datagrams { to, local, bytes, segment }) {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,

@@ -5,7 +5,7 @@
 
 use super::datagrams::{Datagrams, ReadBuffer};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
-use socket2::{Domain, Protocol, Socket as RawSocket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
 use std::{
     io,
     net::{SocketAddr, UdpSocket},
@@ -76,6 +76,18 @@ impl Udp {
         sent
     }
 
+    /// Returns `true` if `socket` is not writable, which Linux reports from half of the send buffer.
+    pub fn is_congested<'s>(socket: impl Into<SockRef<'s>>) -> bool {
+        #[cfg(unix)]
+        {
+            use rustix::event::{PollFd, PollFlags, Timespec, poll};
+            let socket = socket.into();
+            poll(&mut [PollFd::new(&*socket, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
+        }
+        #[cfg(not(unix))]
+        false
+    }
+
     /// Returns the maximum number of datagrams that [`Udp::send`] accepts per call.
     pub fn batch_max(&self) -> usize {
         self.0.max_gso_segments()
@@ -89,6 +101,7 @@ mod tests {
         Socket,
         socket::{BufferedSocket, Path, SEND_QUEUE_MAX},
     };
+    use ifrit_core::Mono;
     use std::future;
 
     /// A socket that returns `WouldBlock` after `capacity` sends.
@@ -117,6 +130,9 @@ mod tests {
         }
         fn batch_max(&self) -> usize {
             self.udp.batch_max()
+        }
+        fn is_congested(&self) -> bool {
+            self.capacity == 0 || Udp::is_congested(&self.inner)
         }
     }
 
@@ -150,9 +166,22 @@ mod tests {
         assert!(udp.is_full());
         assert_eq!(udp.send_queue.len(), SEND_QUEUE_MAX);
         udp.socket.capacity = 1_000;
-        udp.flush();
+        udp.flush(Mono(0));
         assert!(!udp.is_full());
         assert_eq!(receive(&mut peer, SEND_QUEUE_MAX + 1).concat(), bytes[..=SEND_QUEUE_MAX]);
+    }
+
+    #[test]
+    fn probes_use_another_socket_only_while_congested() {
+        let (mut udp, peer) = (bind("[::]:0", 1), UdpSocket::bind("127.0.0.1:0").unwrap());
+        for is_congested in [false, true] {
+            udp.send_probe(peer.local_addr().unwrap(), b"probe", Mono(0));
+            assert!(!udp.is_full());
+            let (_, from) = peer.recv_from(&mut [0; 9]).unwrap();
+            assert_eq!(from.port() != udp.socket.local_addr().unwrap().port(), is_congested);
+            peer.send_to(b"answer", from).unwrap();
+            assert_eq!(receive(&mut udp, 1), [b"answer"]);
+        }
     }
 
     #[test]
