@@ -9,15 +9,22 @@ pub(super) struct Damping {
     /// Time at which the member was last listed again, if that still counts.
     returned: Option<Mono>,
     probation: Duration,
+    /// Whether the probation has ended since the member last went down.
+    is_served: bool,
 }
 
 impl Damping {
     /// Records that the member was reported down.
     pub(super) fn on_down(&mut self, policy: &RecoveryPolicy, now: Mono) {
+        self.is_served = false;
         self.probation = match self.is_remembered(now) {
             true => (self.probation * 2).max(policy.first).min(policy.longest),
             false => Duration::ZERO,
         };
+    }
+
+    pub(super) fn on_served(&mut self) {
+        self.is_served = true;
     }
 
     pub(super) fn on_returned(&mut self, now: Mono) {
@@ -27,7 +34,7 @@ impl Damping {
     /// Returns the time for which the member must not fail a test before it is listed again.
     pub(super) fn probation(&self) -> Duration {
         planted!(NoDamping => return Duration::ZERO);
-        self.probation
+        if self.is_served { Duration::ZERO } else { self.probation }
     }
 
     pub(super) fn is_remembered(&self, now: Mono) -> bool {

@@ -43,6 +43,7 @@ use core::{
     time::Duration,
 };
 use packet::Answer;
+use prober::Prober;
 use subject::Subject;
 
 /// The network path of a probe or an answer.
@@ -84,6 +85,8 @@ pub(crate) struct Liveness {
     /// A known member without an entry is up, so the size follows the changes, not the cluster.
     subjects: BTreeMap<MemberId, Subject>,
     timers: BTreeSet<(Mono, MemberId)>,
+    /// The budgets of removed members, which could otherwise reset them by letting a note expire.
+    removed: BTreeMap<MemberId, Prober>,
     shared: Shared,
 }
 
@@ -97,8 +100,8 @@ struct Shared {
     starts: TokenBucket,
     /// Members that went down within the last detection bound and have not returned.
     recent_downs: BTreeSet<(Mono, MemberId)>,
-    /// Last time at which so many members were down that the cause was not theirs (R31).
-    last_outage: Option<Mono>,
+    /// Members that went down together with so many others that the cause was not theirs (R31).
+    in_outage: BTreeSet<MemberId>,
     /// Last time at which a new member turned out to have crashed, or the observer missed accusations.
     last_unsettled: Mono,
     notifications: Vec<Notification>,
@@ -159,6 +162,7 @@ impl Shared {
 
     fn on_up(&mut self, member: MemberId, down_since: Mono) {
         self.unlisted.remove(&member);
+        self.in_outage.remove(&member);
         self.recent_downs.remove(&(down_since, member));
     }
 
@@ -170,13 +174,9 @@ impl Shared {
         self.unlisted.insert(member);
         let others = (ctx.members.len() - self.unlisted.len()).saturating_sub(1);
         if self.recent_downs.len() > others.div_ceil(OUTAGE_DOWN_SHARE) {
-            self.last_outage = Some(now);
+            let members = self.recent_downs.iter().map(|(_, id)| *id);
+            self.in_outage.extend(members.filter(|id| self.unlisted.contains(id)));
         }
-    }
-
-    /// R31: returns `true` if a member that went down at `since` may have been part of an outage.
-    fn was_outage(&self, since: Mono, ctx: &Context<'_>) -> bool {
-        self.last_outage.is_some_and(|at| at + ctx.members.params().detection >= since)
     }
 }
 
@@ -188,11 +188,16 @@ impl Liveness {
             unlisted: BTreeSet::new(),
             starts: TokenBucket::default(),
             recent_downs: BTreeSet::new(),
-            last_outage: None,
+            in_outage: BTreeSet::new(),
             last_unsettled: now.mono,
             notifications: Vec::new(),
         };
-        Self { subjects: BTreeMap::new(), timers: BTreeSet::new(), shared }
+        Self {
+            subjects: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            removed: BTreeMap::new(),
+            shared,
+        }
     }
 
     /// Returns the verdict on a known member and its time, or `None` if it has long been up.
@@ -243,7 +248,9 @@ impl Liveness {
         let id = peer.note.id();
         let verdict = if previous.is_some() { Verdict::Up } else { Verdict::Unconfirmed };
         let since = ctx.members.status_since(ix);
-        self.subjects.entry(id).or_insert_with(|| Subject::new(verdict, since));
+        self.subjects.entry(id).or_insert_with(|| {
+            Subject::new(verdict, since, self.removed.remove(&id).unwrap_or_default())
+        });
         self.update(id, ctx.now.mono, |subject, shared| {
             if previous.is_none_or(|previous| previous.hash() != peer.note.hash()) {
                 subject.on_note(ix, previous, shared, ctx);
@@ -286,10 +293,14 @@ impl Liveness {
 
     /// Forgets a member that has expired or was revoked.
     pub(crate) fn remove(&mut self, id: &MemberId) {
-        if let Some(at) = self.subjects.remove(id).and_then(|subject| subject.next()) {
+        let Some(mut subject) = self.subjects.remove(id) else { return };
+        if let Some(at) = subject.next() {
             self.timers.remove(&(at, *id));
         }
+        subject.prober().cancel();
+        self.removed.insert(*id, core::mem::take(subject.prober()));
         self.shared.unlisted.remove(id);
+        self.shared.in_outage.remove(id);
     }
 
     /// Starts, continues and ends the tests that are due.
@@ -314,6 +325,7 @@ impl Liveness {
     /// Drops the entries whose budget has refilled.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.subjects.retain(|_, subject| !subject.is_default(now));
+        self.removed.retain(|_, prober| !prober.is_idle(now));
     }
 
     /// Modifies a subject, and updates the indices that are derived from it.
@@ -331,3 +343,6 @@ impl Liveness {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

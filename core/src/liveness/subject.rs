@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     api::action::Notification,
+    id::MemberId,
     limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
     records::note::Note,
@@ -19,10 +20,13 @@ use core::time::Duration;
 pub(crate) enum Verdict {
     /// The member has not been listed yet, or has left.
     Unconfirmed,
+    /// The member has not been listed yet, and has failed a test.
+    Silent,
     Up,
     /// The member was accused and has failed a test.
     Down,
-    /// The member was down and has answered. It is up at this time unless it fails a test (R31).
+    /// The member was down and has answered. Unless it fails a test before this time, its next pass
+    /// lists it (R31).
     Probation(Mono),
 }
 
@@ -46,11 +50,11 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub(super) fn new(verdict: Verdict, since: Mono) -> Self {
+    pub(super) fn new(verdict: Verdict, since: Mono, prober: Prober) -> Self {
         Self {
             verdict,
             since,
-            prober: Prober::default(),
+            prober,
             test_at: None,
             fallback_at: None,
             damping: Damping::default(),
@@ -90,9 +94,14 @@ impl Subject {
         matches!(self.verdict, Verdict::Up | Verdict::Probation(_))
     }
 
+    /// Returns `true` if the member has not been listed since it became known or last left.
+    fn is_unconfirmed(&self) -> bool {
+        matches!(self.verdict, Verdict::Unconfirmed | Verdict::Silent)
+    }
+
     /// Returns `true` if the member was reported down in its current run, and not in an outage (R31).
-    fn may_be_lossy(&self, shared: &Shared, ctx: &Context<'_>) -> bool {
-        self.verdict == Verdict::Down && !self.has_restarted && !shared.was_outage(self.since, ctx)
+    fn may_be_lossy(&self, member: &MemberId, shared: &Shared) -> bool {
+        self.verdict == Verdict::Down && !self.has_restarted && !shared.in_outage.contains(member)
     }
 
     /// Handles a note that replaces `previous`, or the member's first note.
@@ -118,11 +127,9 @@ impl Subject {
                 let died = |cause| Notification::Died { member, cause };
                 shared.notify(note.cause().map_or(Notification::Left { member }, died));
             }
-            *self = Self {
-                prober: core::mem::take(&mut self.prober),
-                is_new: false,
-                ..Self::new(Verdict::Unconfirmed, now)
-            };
+            let prober = core::mem::take(&mut self.prober);
+            *self = Self { is_new: false, ..Self::new(Verdict::Unconfirmed, now, prober) };
+            shared.in_outage.remove(&member);
             return;
         }
         if self.verdict == Verdict::Up {
@@ -140,8 +147,10 @@ impl Subject {
             return;
         }
         if has_restarted {
-            self.has_restarted |= self.verdict != Verdict::Unconfirmed || !was_running;
+            self.has_restarted |= !self.is_unconfirmed() || !was_running;
             self.damping = Damping::default();
+            // A new run may have a shorter wait, but restarting must not postpone it.
+            self.fallback_at = self.fallback_at.min(Some(now + ctx.members.params().detection));
             if let Verdict::Probation(_) = self.verdict {
                 self.verdict = Verdict::Down;
             }
@@ -150,7 +159,7 @@ impl Subject {
             self.list(note, shared, now);
         } else if (is_newer || !was_running) && !self.is_presumed_alive() {
             self.test_at = Some(now);
-            let bounds = if self.may_be_lossy(shared, ctx) { RETURN_SILENCE } else { 1 };
+            let bounds = if self.may_be_lossy(&member, shared) { RETURN_SILENCE } else { 1 };
             self.fallback_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
         }
     }
@@ -179,7 +188,7 @@ impl Subject {
         let delay = if self.is_presumed_alive() {
             members.evidence(ix, now).map(|_| members.params().push_time)
         } else if members.is_live(ix) {
-            if self.verdict == Verdict::Unconfirmed {
+            if self.is_unconfirmed() {
                 self.fallback_at.get_or_insert_with(|| now + members.params().detection);
             }
             Some(delay)
@@ -223,8 +232,9 @@ impl Subject {
                 self.fallback_at = Some(now + members.params().rebuttal_timeout);
             }
         } else {
-            self.list(note, shared, now); // the probation has ended
-            self.review(ix, RETEST_DELAY, shared, ctx);
+            // The probation has ended, but the last answer may be an hour old.
+            self.damping.on_served();
+            (self.verdict, self.test_at, self.fallback_at) = (Verdict::Down, Some(now), Some(now));
         }
     }
 
@@ -247,6 +257,9 @@ impl Subject {
     fn on_failed(&mut self, Failed(accusation): Failed, shared: &mut Shared, ctx: &Context<'_>) {
         let Some(accusation) = accusation else {
             self.test_at = None;
+            if self.verdict == Verdict::Unconfirmed {
+                self.verdict = Verdict::Silent;
+            }
             return;
         };
         if core::mem::replace(&mut self.verdict, Verdict::Down) == Verdict::Up {
@@ -266,10 +279,8 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        if self
-            .prober
-            .on_answer(probe, if self.may_be_lossy(shared, ctx) { RETURN_ANSWERS } else { 1 })
-        {
+        let is_lossy = self.may_be_lossy(&ctx.members.id(ix), shared);
+        if self.prober.on_answer(probe, if is_lossy { RETURN_ANSWERS } else { 1 }) {
             mark!(R28Passed);
             self.on_alive(ix, shared, ctx);
         }
@@ -277,12 +288,12 @@ impl Subject {
 
     fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (members, now) = (ctx.members, ctx.now.mono);
-        if self.verdict == Verdict::Down && shared.was_outage(self.since, ctx) {
+        if self.verdict == Verdict::Down && shared.in_outage.contains(&members.id(ix)) {
             self.damping = Damping::default();
             self.verdict = Verdict::Unconfirmed;
         }
         match (self.verdict, self.damping.probation()) {
-            (Verdict::Unconfirmed, _) | (Verdict::Down, Duration::ZERO) => {
+            (Verdict::Unconfirmed | Verdict::Silent, _) | (Verdict::Down, Duration::ZERO) => {
                 self.list(&members.peer(ix).note, shared, now)
             }
             (Verdict::Down, probation) => self.verdict = Verdict::Probation(now + probation),
@@ -296,7 +307,7 @@ impl Subject {
     /// **Reports a member up** (R30).
     fn list(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
         let member = note.id();
-        if self.verdict != Verdict::Unconfirmed && !self.has_restarted {
+        if !self.is_unconfirmed() && !self.has_restarted {
             self.damping.on_returned(now);
         }
         shared.on_up(member, self.since);

@@ -13,7 +13,7 @@ use crate::{
     records::{accusation::Accusation, mask::Mask},
     time::Mono,
 };
-use alloc::{collections::BTreeSet, sync::Arc};
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
 /// The result of checking everything about an accusation except its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -362,6 +362,16 @@ impl Membership {
         };
         let valid = slots.iter().find(|slot| slot.valid);
         valid.or_else(|| slots.iter().find(is_valid_elsewhere)).map(|slot| &slot.accusation)
+    }
+
+    /// Has the live members reviewed against which only R32 yields [`Membership::evidence`]. Such
+    /// evidence can appear through time alone.
+    pub(crate) fn review_parked(&mut self, now: Mono) {
+        let parked = self.suspicions.iter().filter(|(_, it)| it.rank.is_none() && !it.is_valid());
+        let due = parked.map(|(ix, _)| *ix).filter(|ix| self.evidence(*ix, now).is_some());
+        for ix in due.collect::<Vec<_>>() {
+            self.mark_unreviewed(ix);
+        }
     }
 
     /// Returns the live members with a valid accusation against them.

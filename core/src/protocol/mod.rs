@@ -558,6 +558,7 @@ impl Protocol {
         }
         self.next_sweep = now.mono + self.membership.delta() * 4;
         self.membership.settle_timing(now.mono);
+        self.membership.review_parked(now.mono);
         self.dialer.sweep(now.mono);
         self.out.quota().sweep(now.mono);
         self.work.sweep(self.links.len(), now.mono);

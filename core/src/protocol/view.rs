@@ -530,8 +530,9 @@ impl View<'_> {
             _ if !is_me && !self.0.has_view => State::Remembered,
             Verdict::Up if members.is_suspected(ix) => State::Accused,
             Verdict::Up => State::Live,
-            Verdict::Unconfirmed if members.is_live(ix) => State::Remembered,
-            Verdict::Unconfirmed | Verdict::Down | Verdict::Probation(_) => State::Down,
+            Verdict::Unconfirmed => State::Remembered,
+            Verdict::Silent if members.is_live(ix) => State::Remembered,
+            Verdict::Silent | Verdict::Down | Verdict::Probation(_) => State::Down,
         }
     }
 }

@@ -1,0 +1,190 @@
+//! Tests of one observer's verdicts, without a network.
+
+use super::{packet::Packet, *};
+use crate::{
+    api::action::{Action, WaitReason},
+    certificate::Certificate,
+    limits::VOLLEY,
+    membership::fixture::{MEMBERS, accuse, before, id, ix, network, note, now, world},
+    seed::RngSeed,
+    time::Wall,
+};
+use alloc::sync::Arc;
+
+/// An observer with a link to every member, all of which are up and answer at first.
+struct Observer {
+    liveness: Liveness,
+    members: Membership,
+    network: NetworkParams,
+    out: Outbox,
+    rng: Rng,
+    ms: u64,
+    silent: BTreeSet<MemberId>,
+    probes: usize,
+}
+
+impl Observer {
+    fn new() -> Self {
+        let (network, mut out) = (network(35), Outbox::default());
+        let mut members = world(&network);
+        members.take_unreviewed();
+        (0..MEMBERS).for_each(|member| out.link_up(id(member)));
+        let (liveness, rng) = (Liveness::new(Default::default(), now(0)), RngSeed([1; 32]).rng());
+        Self { liveness, members, network, out, rng, ms: 0, silent: BTreeSet::new(), probes: 0 }
+    }
+
+    fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
+        let Self { liveness, members, network, out, rng, ms, .. } = self;
+        let (dialer, now) = (&mut Dialer::default(), now(*ms));
+        call(liveness, &mut Context { members, network, has_packets: true, dialer, out, rng, now });
+    }
+
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds * 100 {
+            self.ms += 10;
+            self.members.review_parked(now(self.ms).mono);
+            for (ix, previous) in self.members.take_unreviewed() {
+                self.call(|liveness, ctx| liveness.on_changed(ix, previous.as_deref(), ctx));
+            }
+            self.call(Liveness::poll);
+            self.liveness.sweep(now(self.ms).mono);
+            while let Action::Datagram { to, bytes, .. } = self.out.poll(None, WaitReason::Idle) {
+                let Some(Packet::Probe { nonce, .. }) = Packet::parse(&bytes[1..], &self.network)
+                else {
+                    panic!("expected a probe")
+                };
+                self.probes += 1;
+                if !self.silent.contains(&to) {
+                    self.answer(to, &nonce);
+                }
+            }
+        }
+    }
+
+    fn answer(&mut self, member: MemberId, nonce: &packet::Nonce) {
+        self.call(|liveness, ctx| {
+            liveness.update(member, ctx.now.mono, |subject, shared| {
+                let probe = subject.prober().take_probe(nonce).unwrap();
+                subject.on_answer(ctx.members.ix(&member).unwrap(), probe, shared, ctx);
+            });
+        });
+    }
+
+    /// Silences a member, and has the predecessor at `distance` accuse it.
+    fn accuse(&mut self, member: u8, distance: usize) {
+        self.silent.insert(id(member));
+        let accuser = before(&self.members, member, 0)[distance];
+        let accusation = accuse(&self.network, accuser, member, 0, 1);
+        self.members.accuse(accusation, now(self.ms).mono);
+    }
+
+    fn set_leaving(&mut self, member: u8, leaving: bool) {
+        let peer = self.members.by_id(&id(member)).unwrap();
+        let note = note(&self.network, member, peer.note.epoch() + 1, &[], leaving);
+        self.members.apply_note(peer.certificate.clone(), note, now(self.ms));
+    }
+
+    fn verdict(&self, member: u8) -> Verdict {
+        self.liveness.verdict(&id(member)).map_or(Verdict::Up, |(verdict, _)| verdict)
+    }
+
+    /// Runs until the member has this verdict.
+    fn wait_for(&mut self, member: u8, is_expected: impl Fn(Verdict) -> bool) {
+        let deadline = self.ms + 60_000;
+        while !is_expected(self.verdict(member)) {
+            assert!(self.ms < deadline, "still {:?}", self.verdict(member));
+            self.run(1);
+        }
+    }
+
+    /// Makes a member go down for the second time, so that its return needs a probation.
+    fn relapse(&mut self, member: u8) {
+        self.accuse(member, 0);
+        self.wait_for(member, |verdict| verdict == Verdict::Down);
+        self.silent.clear();
+        self.wait_for(member, |verdict| verdict == Verdict::Up);
+        self.silent.insert(id(member));
+        self.wait_for(member, |verdict| verdict == Verdict::Down);
+    }
+}
+
+#[test]
+fn r28_expiry_does_not_reset_the_budget() {
+    let mut observer = Observer::new();
+    observer.silent.insert(id(1));
+    observer.run(120);
+    let member = ix(&observer.members, 1);
+    for _ in 0..10 {
+        observer.liveness.remove(&id(1));
+        observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
+        observer.run(3);
+    }
+    // A burst of two tests, and one for each of two ping intervals.
+    assert!((1..=4 * 2 * VOLLEY).contains(&observer.probes), "{} probes", observer.probes);
+}
+
+#[test]
+fn r30_member_is_unconfirmed_until_it_fails_a_test() {
+    let mut observer = Observer::new();
+    observer.accuse(1, 0);
+    observer.members.take_unreviewed();
+    let member = ix(&observer.members, 1);
+    observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
+    observer.run(2);
+    assert_eq!(observer.verdict(1), Verdict::Unconfirmed);
+    observer.run(1);
+    assert_eq!(observer.verdict(1), Verdict::Silent);
+}
+
+#[test]
+fn r31_later_outage_does_not_end_damping() {
+    let mut observer = Observer::new();
+    observer.relapse(1);
+    observer.run(60);
+    for other in [2, 3, 4] {
+        observer.accuse(other, 0);
+    }
+    observer.wait_for(4, |verdict| verdict == Verdict::Down);
+    observer.silent.clear();
+    observer.wait_for(1, |verdict| verdict != Verdict::Down);
+    assert!(matches!(observer.verdict(1), Verdict::Probation(_)));
+}
+
+#[test]
+fn r31_probation_ends_with_a_test() {
+    for has_crashed in [false, true] {
+        let mut observer = Observer::new();
+        observer.relapse(1);
+        observer.silent.clear();
+        observer.wait_for(1, |verdict| verdict != Verdict::Down);
+        observer.run(28);
+        observer.silent.extend(has_crashed.then_some(id(1)));
+        observer.liveness.take_notifications();
+        observer.run(30);
+        let notifications = observer.liveness.take_notifications();
+        assert_eq!(notifications.is_empty(), has_crashed, "{notifications:?}");
+    }
+}
+
+#[test]
+fn r32_parked_accusation_starts_a_test_once_the_skipped_member_is_close_to_expiry() {
+    let mut observer = Observer::new();
+    let skipped = before(&observer.members, 1, 0)[0];
+    observer.members = Membership::new(&observer.network, Mono(0));
+    for member in 0..MEMBERS {
+        let expiry = Wall(if member == skipped { 100_000 } else { u64::MAX / 2 });
+        let certificate = Arc::new(Certificate::unsigned(id(member), expiry));
+        let note = note(&observer.network, member, 1, &[], false);
+        observer.members.apply_note(certificate, note, now(0));
+    }
+    observer.members.add_newcomers(Mono(0));
+    // The accusation arrives while the skipped member is away.
+    observer.set_leaving(skipped, true);
+    observer.accuse(1, 1);
+    observer.set_leaving(skipped, false);
+    observer.members.take_unreviewed();
+    observer.run(60);
+    assert_eq!(observer.probes, 0);
+    observer.run(1200);
+    assert_eq!(observer.verdict(1), Verdict::Down);
+}
