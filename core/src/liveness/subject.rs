@@ -10,9 +10,10 @@ use crate::{
     id::MemberId,
     limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
-    records::note::Note,
+    records::{accusation::Accusation, note::Note},
     time::Mono,
 };
+use alloc::sync::Arc;
 use core::time::Duration;
 
 /// The observer's conclusion. Only [`Verdict::Up`] is listed.
@@ -38,6 +39,9 @@ pub(super) struct Subject {
     prober: Prober,
     /// Time at which the next test is due.
     test_at: Option<Mono>,
+    /// An accusation against the current note that has been valid since the last test started. It causes
+    /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R29).
+    accusation: Option<Arc<Accusation>>,
     /// Time at which a member that never answers may be listed as unreachable (R30).
     fallback_at: Option<Mono>,
     damping: Damping,
@@ -56,6 +60,7 @@ impl Subject {
             since,
             prober,
             test_at: None,
+            accusation: None,
             fallback_at: None,
             damping: Damping::default(),
             is_accused: false,
@@ -119,7 +124,7 @@ impl Subject {
         let was_running = previous.is_some_and(|previous| !previous.leaving());
         if is_newer || note.leaving() {
             self.prober.cancel();
-            self.test_at = None;
+            (self.test_at, self.accusation) = (None, None);
         }
         if note.leaving() {
             if was_running || previous.is_none() {
@@ -186,7 +191,8 @@ impl Subject {
             return;
         }
         let delay = if self.is_presumed_alive() {
-            members.evidence(ix, now).map(|_| members.params().push_time)
+            self.accusation = members.evidence(ix, now).cloned().or(self.accusation.take());
+            self.accusation.as_ref().map(|_| members.params().push_time)
         } else if members.is_live(ix) {
             if self.is_unconfirmed() {
                 self.fallback_at.get_or_insert_with(|| now + members.params().detection);
@@ -240,7 +246,8 @@ impl Subject {
 
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
-        let accusation = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
+        let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
+        let accusation = evidence.or(self.accusation.as_ref().filter(|_| self.is_presumed_alive()));
         if note.leaving() || self.is_presumed_alive() && accusation.is_none() {
             return;
         }
@@ -251,6 +258,7 @@ impl Subject {
             return;
         }
         self.prober.start(accusation.cloned(), note, shared.reserve_start(now));
+        self.accusation = evidence.cloned();
     }
 
     /// **Reports a member down** (R29), if the test was caused by an accusation.
@@ -262,6 +270,7 @@ impl Subject {
             }
             return;
         };
+        self.accusation = None;
         if core::mem::replace(&mut self.verdict, Verdict::Down) == Verdict::Up {
             mark!(R29Down);
             (self.since, self.is_accused) = (ctx.now.mono, false);
@@ -300,7 +309,8 @@ impl Subject {
             (Verdict::Up | Verdict::Probation(_), _) => {}
         }
         self.fallback_at = None;
-        self.test_at = members.evidence(ix, now).map(|_| now + members.params().ping_interval());
+        let accusation = members.evidence(ix, now).or(self.accusation.as_ref());
+        self.test_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, RETEST_DELAY, shared, ctx);
     }
 

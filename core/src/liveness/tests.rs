@@ -124,6 +124,19 @@ fn r28_expiry_does_not_reset_the_budget() {
 }
 
 #[test]
+fn r29_test_runs_although_its_accusation_has_become_invalid() {
+    let mut observer = Observer::new();
+    let skipped = before(&observer.members, 1, 0)[0];
+    observer.set_leaving(skipped, true);
+    observer.accuse(1, 1);
+    observer.silent.clear();
+    observer.run(1);
+    observer.silent.insert(id(1));
+    observer.set_leaving(skipped, false);
+    observer.wait_for(1, |verdict| verdict == Verdict::Down);
+}
+
+#[test]
 fn r30_member_is_unconfirmed_until_it_fails_a_test() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
