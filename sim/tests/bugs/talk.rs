@@ -161,6 +161,9 @@ fn flapping_links() -> Result<(), String> {
     let (mut world, every) = (converged(20, 1), s(20));
     world.corrupt(3, Box::new(LinkFlapper(every)));
     world.run_for(every * 6 + s(8));
+    // A monitor that may not dial accuses, and the rebuttal resets its backoff too.
+    let is_accused = |notice: &Notification| matches!(notice, Notification::Accused { .. });
+    check(!world.observations().iter().any(|seen| is_accused(&seen.notice)), "member was accused")?;
     check(world.all_linked(), "links were not re-established within 8 s")
 }
 
