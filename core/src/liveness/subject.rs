@@ -191,7 +191,7 @@ impl Subject {
             return;
         }
         let delay = if self.is_presumed_alive() {
-            self.accusation = members.evidence(ix, now).cloned().or(self.accusation.take());
+            self.accusation = members.evidence(ix, now).cloned().or_else(|| self.accusation.take());
             self.accusation.as_ref().map(|_| members.params().push_time)
         } else if members.is_live(ix) {
             if self.is_unconfirmed() {
@@ -247,7 +247,8 @@ impl Subject {
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
         let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
-        let accusation = evidence.or(self.accusation.as_ref().filter(|_| self.is_presumed_alive()));
+        let earlier = self.accusation.as_ref().filter(|_| self.is_presumed_alive());
+        let accusation = evidence.or(earlier);
         if note.leaving() || self.is_presumed_alive() && accusation.is_none() {
             return;
         }
