@@ -1,5 +1,5 @@
 //! State that two members exchange when a link is established, and when one of them considers the
-//! other down (R3).
+//! other skippable (R3).
 
 use crate::{
     api::event::Lane,
@@ -44,9 +44,9 @@ struct Peer {
     /// Earliest time at which the peer's next clock query is answered.
     next_clock: Mono,
     /// Epoch for which the peer was last notified that it is skippable in the local view.
-    reported_down_at: u64,
-    /// Epoch at which the peer considers this member down, or 0 if it does not.
-    sees_down_at: u64,
+    notified_at: u64,
+    /// Epoch at which the peer considers this member skippable, or 0 if it does not.
+    skips_us_at: u64,
     /// Hash of the accusations against the peer that were last sent to it.
     sent_accusations: Option<ShortHash>,
 }
@@ -85,8 +85,8 @@ impl Handshakes {
     /// Sends the first frame on a link, which states whether the peer is skippable in the local view.
     pub(crate) fn send_hello(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let is_later = self.speaks_later_version();
-        let down_at = down_at(&peer, members);
-        let hello = Hello { minor: self.minor, features: u64::from(is_later), down_at };
+        let skippable_at = skippable_at(&peer, members);
+        let hello = Hello { minor: self.minor, features: u64::from(is_later), skippable_at };
         let mut hello = Frame::Hello(hello).encode();
         if is_later {
             hello.extend([0xff; 4]); // simulates fields appended by a later version
@@ -111,11 +111,11 @@ impl Handshakes {
         // The TLS handshake already presented the certificate, unless it has been renewed since.
         let mine = frames::bundle(members, me, self.is_renewed, true, &[]);
         out.send(peer, Lane::Urgent, Frame::Records(alloc::vec![mine]).encode());
-        let down_at = down_at(&peer, members);
+        let skippable_at = skippable_at(&peer, members);
         match self.peers.get_mut(&peer) {
-            Some(known) if down_at > 0 => {
+            Some(known) if skippable_at > 0 => {
                 known.next_notice = now + members.delta();
-                known.reported_down_at = down_at;
+                known.notified_at = skippable_at;
             }
             _ => self.send_accusations(peer, members, out, now),
         }
@@ -164,7 +164,7 @@ impl Handshakes {
     /// per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations
     /// against it. The accusations themselves, up to a page per ring, are sent only if no such note
     /// arrives. Returns `true` if the peer was notified.
-    pub(crate) fn notify_down(
+    pub(crate) fn notify_skippable(
         &mut self,
         peer: MemberId,
         members: &Membership,
@@ -172,14 +172,14 @@ impl Handshakes {
         now: Mono,
     ) -> bool {
         planted!(DownUntold => return false);
-        let down_at = down_at(&peer, members);
-        if down_at == 0 || !self.try_acquire_notice(&peer, members, now) {
+        let skippable_at = skippable_at(&peer, members);
+        if skippable_at == 0 || !self.try_acquire_notice(&peer, members, now) {
             return false;
         }
         self.send_hello(peer, members, out);
         let known = self.peers.get_mut(&peer);
-        let reported = known.map(|known| core::mem::replace(&mut known.reported_down_at, down_at));
-        if reported == Some(down_at) {
+        let reported = known.map(|known| core::mem::replace(&mut known.notified_at, skippable_at));
+        if reported == Some(skippable_at) {
             self.send_accusations(peer, members, out, now);
         }
         true
@@ -197,11 +197,11 @@ impl Handshakes {
     pub(crate) fn on_hello(&mut self, from: &MemberId, hello: Hello) {
         if let Some(known) = self.peers.get_mut(from) {
             known.minor = Some(hello.minor);
-            known.sees_down_at = hello.down_at;
+            known.skips_us_at = hello.skippable_at;
         }
     }
 
-    /// Sends the local note to a peer that lacks it and therefore considers this member down.
+    /// Sends the local note to a peer that lacks it and therefore considers this member skippable.
     pub(crate) fn send_note(
         &self,
         peer: MemberId,
@@ -215,7 +215,7 @@ impl Handshakes {
         }
     }
 
-    /// Sends the new note directly to all peers that consider this member down at `epoch`. Those
+    /// Sends the new note directly to all peers that consider this member skippable at `epoch`. Those
     /// peers may be skippable in the local view too, and pushes skip members that are skippable. The note
     /// counts against their quotas (R13).
     pub(crate) fn send_note_to_all(
@@ -226,7 +226,7 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) {
-        let recipients = self.peers.iter().filter(|(_, known)| known.sees_down_at == epoch);
+        let recipients = self.peers.iter().filter(|(_, known)| known.skips_us_at == epoch);
         for (peer, _) in recipients {
             self.send_note(*peer, me, members, out, now);
         }
@@ -279,7 +279,7 @@ impl Handshakes {
 }
 
 /// Returns the epoch at which `peer` is skippable in the local view, or 0 if it is not skippable.
-fn down_at(peer: &MemberId, members: &Membership) -> u64 {
+fn skippable_at(peer: &MemberId, members: &Membership) -> u64 {
     if members.is_timed_out(peer) {
         members.by_id(peer).map_or(0, |peer| peer.note.epoch())
     } else {
@@ -311,20 +311,20 @@ mod tests {
     }
 
     /// Drains the outbox. Returns the number of accusations sent, and the epoch at which the peer
-    /// was reported down.
+    /// is skippable.
     fn drain_sent(out: &mut Outbox) -> (usize, Option<u64>) {
-        let (mut accusations, mut down_at) = (0, None);
+        let (mut accusations, mut skippable_at) = (0, None);
         while let Action::Frame { bytes, .. } = out.poll(None, WaitReason::Idle) {
             match Frame::decode(bytes) {
                 Ok(Frame::Records(bundles)) => {
                     accusations +=
                         bundles.iter().map(|bundle| bundle.accusations.len()).sum::<usize>();
                 }
-                Ok(Frame::Hello(hello)) => down_at = Some(hello.down_at),
+                Ok(Frame::Hello(hello)) => skippable_at = Some(hello.skippable_at),
                 other => panic!("{other:?}"),
             }
         }
-        (accusations, down_at)
+        (accusations, skippable_at)
     }
 
     #[test]
@@ -338,13 +338,13 @@ mod tests {
     }
 
     #[test]
-    fn r3_down_peer_is_notified_before_accusations_are_sent() {
+    fn r3_skippable_peer_is_notified_before_accusations_are_sent() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
         let down = members.next_timer().expect("peer should be accused");
         members.on_timeout(ix(&members, PEER), down);
         let mut notify = |at| {
-            handshakes.notify_down(id(PEER), &members, &mut out, at);
+            handshakes.notify_skippable(id(PEER), &members, &mut out, at);
             drain_sent(&mut out)
         };
         assert_eq!(notify(down), (0, Some(1)));
@@ -353,11 +353,11 @@ mod tests {
     }
 
     #[test]
-    fn r3_new_note_is_sent_to_peers_that_report_member_down() {
+    fn r3_new_note_is_sent_to_peers_that_skip_the_member() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let me = ix(&members, ME);
-        let mut notes = |down_at| {
-            handshakes.on_hello(&id(PEER), Hello { minor: MINOR, features: 0, down_at });
+        let mut notes = |skippable_at| {
+            handshakes.on_hello(&id(PEER), Hello { minor: MINOR, features: 0, skippable_at });
             handshakes.send_note_to_all(7, me, &members, &mut out, now(2).mono);
             core::iter::from_fn(|| {
                 matches!(out.poll(None, WaitReason::Idle), Action::Frame { .. }).then_some(())

@@ -50,7 +50,7 @@ pub const DATAGRAM_MAX: usize = 256;
 /// Maximum number of summaries in an `Announce` frame.
 pub const ANNOUNCE_MAX: usize = 256;
 /// Maximum number of members along a ring that a push examines to find a healthy one (R7). If half
-/// of all members are down, one push in 65,000 finds none and falls back to random members.
+/// of all members are skippable, one push in 65,000 finds none and falls back to random members.
 pub const RING_SEARCH_MAX: usize = 16;
 /// Size from which a burst of new members counts as bulk: announcements are batched for longer
 /// (R7), and new ring neighbours are dialled only after the burst ends (R16).
@@ -79,7 +79,7 @@ pub const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
 /// Maximum number of signature verifications per event. The rest are deferred to the next wake,
 /// which is due immediately.
 pub const VERIFIES_PER_EVENT: u32 = 64;
-/// Number of valid accusations that keep a member down (R6), if it has enough rings, so that two
+/// Number of valid accusations that keep a member skippable (R6), if it has enough rings, so that two
 /// can be invalidated at the same time. One accusation per ring would account for most of the
 /// records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
@@ -233,7 +233,7 @@ pub const RING_MEMORY: Duration = Duration::from_secs(600);
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
 /// Maximum time for which a ring is disabled (R3).
 pub const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Maximum number of consecutive new notes that a peer can trigger by reporting this member as down
+/// Maximum number of consecutive new notes that a peer can trigger by skipping this member
 /// (R3). The second note covers the loss of the first while a partition heals.
 pub const RENEWAL_BURST: u8 = 2;
 /// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R3).
@@ -283,13 +283,13 @@ pub const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
-/// Maximum interval between attempts to reach a member that is down: half the time allowed for
+/// Maximum interval between attempts to reach a member that is skippable: half the time allowed for
 /// healing. An unanswered dial costs six padded packets, or 7.4 kB.
 pub const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time after a down member returns, in multiples of Δ, during which every member dials two other
-/// down members per Δ.
+/// Time after a skippable member returns, in multiples of Δ, during which every member dials two other
+/// skippable members per Δ.
 pub const HEAL_DELTAS: u32 = 8;
-/// Number of members that dial a given down member in each heal interval: enough that they are not
+/// Number of members that dial a given skippable member in each heal interval: enough that they are not
 /// all Byzantine.
 pub const HEAL_DIALERS: u64 = 8;
 /// Maximum total size in bytes of one member's values, including keys (R18). Every member stores

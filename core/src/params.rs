@@ -38,7 +38,7 @@ pub struct NetworkParams {
     /// Deployment environment.
     pub preset: Preset,
     /// Longest pause that a healthy member can survive without being reported down, in milliseconds
-    /// (R4).
+    /// (R28).
     pub patience_ms: u32,
     /// Lease duration of a note, in seconds (R9).
     pub lease_s: u32,
@@ -203,7 +203,7 @@ impl NetworkParams {
     }
 
     /// Returns the longest pause that a healthy member can survive without being reported down
-    /// (R4).
+    /// (R28).
     pub fn patience(&self) -> Duration {
         Duration::from_millis(self.patience_ms.into())
     }
@@ -509,7 +509,7 @@ impl Timings {
 /// the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
-    /// Longest pause that a healthy member can survive without being reported down (R4).
+    /// Longest pause that a healthy member can survive without being reported down (R28).
     pub patience: Duration,
     /// Time that an accused member has to rebut (R4). At least 2Δ.
     pub rebuttal_timeout: Duration,

@@ -164,7 +164,7 @@ impl Records {
         };
         let advertised = AdvertisedSet { id: ME.prefix(), version: self.values.head().version() };
         let frames = [
-            ("frame hello", Frame::Hello(Hello { minor: 0, features: 0, down_at: EPOCH })),
+            ("frame hello", Frame::Hello(Hello { minor: 0, features: 0, skippable_at: EPOCH })),
             ("frame records", Frame::Records(vec![note, accusation])),
             ("frame announce", Frame::Announce(vec![summary])),
             ("frame want", Frame::Want(vec![want])),

@@ -193,7 +193,7 @@ def pairs(r):
 def frame(r):
     kind = FRAMES[r.number(1, "frame", FRAMES)]
     if kind == "hello":
-        for name in ["minor", "features", "down-at"]:
+        for name in ["minor", "features", "skippable-at"]:
             r.varint(name)
     elif kind == "records":
         for _ in r.items():

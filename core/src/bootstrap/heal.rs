@@ -39,7 +39,7 @@ impl Heal {
         self.backoff = period;
     }
 
-    /// Handles members going down. Returns the time of the next dial.
+    /// Handles members becoming skippable. Returns the time of the next dial.
     pub(crate) fn on_down(&mut self, period: Duration, now: Mono) -> Mono {
         if self.next_dial <= now {
             self.next_dial = now + period;
@@ -71,7 +71,7 @@ impl Heal {
         }
         planted!(NoHeal => return (attempts, None));
         if self.next_dial <= now {
-            // Once the network has recovered, members that are still down in this view may have no
+            // Once the network has recovered, members that are still skippable in this view may have no
             // other way to learn that they are considered skippable.
             let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
             self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
@@ -92,7 +92,7 @@ impl Heal {
         }
         if self.next_ping <= now {
             self.next_ping = now + params.delta;
-            let mut linked = linked_down_members(members, out);
+            let mut linked = linked_skippable_members(members, out);
             rng.sample(&mut linked, 1);
             attempts.ping = linked.pop();
         }
@@ -113,13 +113,13 @@ impl Heal {
         if members.has_reconnected(members.delta() * 4, now) {
             return Vec::new();
         }
-        let mut others = linked_down_members(members, out);
+        let mut others = linked_skippable_members(members, out);
         others.retain(|id| id != from);
         others
     }
 }
 
 /// Returns the members that are skippable but still have a link.
-fn linked_down_members(members: &Membership, out: &Outbox) -> Vec<MemberId> {
+fn linked_skippable_members(members: &Membership, out: &Outbox) -> Vec<MemberId> {
     out.peers().filter(|id| members.is_timed_out(id)).copied().collect()
 }

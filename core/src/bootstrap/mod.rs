@@ -2,7 +2,7 @@
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
 //! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
-//! joined, and [`heal`] retries members that are down.
+//! joined, and [`heal`] retries members that are skippable.
 
 mod heal;
 mod join;

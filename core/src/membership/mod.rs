@@ -106,7 +106,7 @@ pub(crate) struct Membership {
     /// Time at which a skippable member was last reached (R6).
     reconnected: Option<Mono>,
     /// Time at which a skippable member last signed a note, and the earliest time at which any recently
-    /// returned member went down (R6).
+    /// returned member became skippable (R6).
     returned: Option<(Mono, Mono)>,
     /// Whether the local member is joining, in which case accusations that skip live members are
     /// parked too (see [`joining`]).
@@ -540,7 +540,7 @@ impl Membership {
         }
     }
 
-    /// Returns the last time at which peers may have considered the member down, because it was
+    /// Returns the last time at which peers may have considered the member skippable, because it was
     /// accused, not live or unknown in the local view (R3).
     fn last_doubt(&self, ix: Ix) -> Mono {
         self.doubts.get(&ix).copied().unwrap_or_else(|| self.roster[ix].known_since)

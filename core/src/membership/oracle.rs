@@ -87,7 +87,7 @@ impl Membership {
             && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
     }
 
-    /// Computes the least fixpoint of R2: the smallest set containing every down member with a
+    /// Computes the least fixpoint of R2: the smallest set containing every skippable member with a
     /// valid accusation that skips only members that are in the set or have left.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.timed_out().collect();

@@ -1,14 +1,14 @@
 //! Determines which skippable members stay skippable (R2, R6).
 //!
 //! R2 requires the least fixpoint: a member is skippable only for reasons that can be derived from a
-//! state in which no member is skippable. This module maintains the fixpoint incrementally. Each down
+//! state in which no member is skippable. This module maintains the fixpoint incrementally. Each skippable
 //! member has a *rank*, its position in the derivation order. Its *support* is a valid accusation
 //! that skips only members of lower rank, so two members cannot keep each other skippable. If a member
 //! loses its support but still has valid accusations, the fixpoint is recomputed. This is rare,
 //! because most accusations skip no members.
 //!
 //! A skippable member without support is quarantined and cannot support any other member. Otherwise,
-//! three members with accusations that skip each other would flap between down and live forever.
+//! three members with accusations that skip each other would flap between skippable and live forever.
 
 use super::{Ix, Membership, Suspicion};
 use crate::{id::MemberId, time::Mono};
@@ -77,8 +77,8 @@ impl Membership {
     ///
     /// If the member may have returned together with other members, its monitors ping it first.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
-        // The members on the far side of a partition go down within a few rounds of accusations.
-        let is_related = |down: Mono| down <= self.status_since(ix) + self.params.detection * 2;
+        // The members on the far side of a partition become skippable within a few rounds of accusations.
+        let is_related = |since: Mono| since <= self.status_since(ix) + self.params.detection * 2;
         let may_have_returned = self.recently_returned(now).is_some_and(is_related);
         let duration = self.params.detection + self.params.delta * 2;
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
@@ -95,17 +95,17 @@ impl Membership {
         }
     }
 
-    /// Records that a member that had been skippable since `down` has signed a new note (R6).
-    pub(super) fn on_returned(&mut self, down: Mono, now: Mono) {
+    /// Records that a member that had been skippable since `since` has signed a new note (R6).
+    pub(super) fn on_returned(&mut self, since: Mono, now: Mono) {
         self.returned =
-            Some((now, self.recently_returned(now).map_or(down, |earlier| earlier.min(down))));
+            Some((now, self.recently_returned(now).map_or(since, |earlier| earlier.min(since))));
     }
 
-    /// Returns the earliest time at which any recently returned member went down.
+    /// Returns the earliest time at which any recently returned member became skippable.
     fn recently_returned(&self, now: Mono) -> Option<Mono> {
         self.returned
             .filter(|(at, _)| now.since(*at) <= self.params.detection)
-            .map(|(_, down)| down)
+            .map(|(_, since)| since)
     }
 
     /// Returns `true` if only a quarantine keeps the member skippable (R6).

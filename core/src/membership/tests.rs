@@ -223,7 +223,7 @@ fn r1_suspected_member_cannot_be_skipped() {
 }
 
 #[test]
-fn r4_member_goes_down_exactly_at_rebuttal_timeout() {
+fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -311,7 +311,7 @@ fn r4_new_note_from_skipped_member_restarts_age() {
 }
 
 /// Ages also restart transitively: an accusation that skips the attacker keeps a second member
-/// down, and an accusation on another ring skips that second member.
+/// skippable, and an accusation on another ring skips that second member.
 #[test]
 fn r4_transitive_dependency_change_restarts_age() {
     let network = network(RINGS);

@@ -146,7 +146,7 @@ impl Membership {
 
     /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a
     /// quarantined member; otherwise two unresponsive members with accusations that skip each other
-    /// would alternate between quarantined and down forever. Nor does it age once the accuser may have
+    /// would alternate between quarantined and skippable forever. Nor does it age once the accuser may have
     /// expired elsewhere: it could then stop a monitor without starting the others' tests (R32).
     fn is_ageing(&self, accused: Ix, slot: &Slot, now: Mono) -> bool {
         !self.may_have_expired(slot.accuser, now)
@@ -384,7 +384,7 @@ impl Membership {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
     }
 
-    /// Returns `true` if the stored accusations suggest that peers may consider the member down
+    /// Returns `true` if the stored accusations suggest that peers may consider the member skippable
     /// (R3): there is a valid accusation, or a parked one that the member should have rebutted by
     /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
@@ -393,9 +393,9 @@ impl Membership {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
-    /// Returns `true` if peers may consider the member down (R3): it is close to expiry, or it has
+    /// Returns `true` if peers may consider the member skippable (R3): it is close to expiry, or it has
     /// been in doubt or not live in the local view at some point in the last two rebuttal timeouts.
-    pub(crate) fn may_be_down_elsewhere(&self, ix: Ix, now: Mono) -> bool {
+    pub(crate) fn may_be_skippable_elsewhere(&self, ix: Ix, now: Mono) -> bool {
         !self.is_live(ix)
             || self.is_in_doubt(ix, now)
             || now.since(self.last_doubt(ix))

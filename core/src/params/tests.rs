@@ -105,7 +105,7 @@ fn r17_small_clusters_tolerate_one_or_two_attackers() {
         let byzantine = if members < 5 { 1 } else { 2 };
         let max = if members <= 5 { 4e-7 } else { 1e-3 };
         assert!(network.risk_with(members, byzantine) <= max, "{members}");
-        // Degraded attackers lower the live count, which must never raise the limit.
+        // Attackers that leave lower the live count, which must never raise the limit.
         assert!(
             params.disabled_rings_max(members as usize - 1)
                 <= params.disabled_rings_max(members as usize)

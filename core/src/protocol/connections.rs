@@ -40,7 +40,8 @@ impl Protocol {
         // The driver may replace a link without closing the old one first, so drop any state kept
         // for it.
         self.remove_link(&member);
-        let was_down = self.membership.ix(&member).is_some_and(|ix| !self.membership.is_live(ix));
+        let was_skippable =
+            self.membership.ix(&member).is_some_and(|ix| !self.membership.is_live(ix));
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
@@ -54,11 +55,11 @@ impl Protocol {
             // R22: the last change may have been pushed before this link existed.
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
         }
-        if was_down {
+        if was_skippable {
             self.membership.on_reconnected(now.mono);
             self.heal.on_link_up(self.membership.params().heal_period);
         }
-        if dialed && (was_down || self.bootstrap.is_known(&member)) {
+        if dialed && (was_skippable || self.bootstrap.is_known(&member)) {
             self.start_sync(member, now.mono);
         }
         if !self.bootstrap.has_joined() {

@@ -106,7 +106,7 @@ impl Protocol {
                 let bytes = self.encode(&pong);
                 self.out.push(Out::Datagram { to: from, token: 0, bytes });
             }
-            self.handshakes.notify_down(from, &self.membership, &mut self.out, now.mono);
+            self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now.mono);
             return;
         }
         let params = self.membership.params();
@@ -125,7 +125,7 @@ impl Protocol {
         }
         self.liveness.on_contact(from, now.mono);
         if self.membership.is_timed_out(&from) {
-            self.on_pong_from_down(from, now.mono);
+            self.on_pong_from_skippable(from, now.mono);
         }
     }
 
@@ -151,11 +151,11 @@ impl Protocol {
         }
     }
 
-    /// Handles a pong from a member that is down in the local view, which suggests that a partition
+    /// Handles a pong from a member that is skippable in the local view, which suggests that a partition
     /// has healed.
-    fn on_pong_from_down(&mut self, member: MemberId, now: Mono) {
+    fn on_pong_from_skippable(&mut self, member: MemberId, now: Mono) {
         let was_notified =
-            self.handshakes.notify_down(member, &self.membership, &mut self.out, now);
+            self.handshakes.notify_skippable(member, &self.membership, &mut self.out, now);
         // A quarantined member was not partitioned (R6), so notifying it is enough.
         if !was_notified || !self.membership.is_cut_off(&member) {
             return;
@@ -164,7 +164,7 @@ impl Protocol {
         self.start_sync(member, now);
     }
 
-    /// Handles a sign of life from a connected member that is down in the local view. Other down
+    /// Handles a sign of life from a connected member that is skippable in the local view. Other skippable
     /// members may be alive too.
     pub(super) fn on_connectivity_restored(&mut self, member: MemberId, now: Mono) {
         let others = self.heal.on_response(&member, &self.membership, &self.out, now);
@@ -174,15 +174,20 @@ impl Protocol {
         self.membership.on_reconnected(now);
     }
 
-    /// Handles a hello, which states whether the peer considers this member down. It is the first
-    /// frame on a link, and is resent to members that are down.
+    /// Handles a hello, which states whether the peer considers this member skippable. It is the first
+    /// frame on a link, and is resent to members that are skippable.
     fn on_hello(&mut self, from: MemberId, hello: Hello, now: Mono) {
         self.handshakes.on_hello(&from, hello);
-        if hello.down_at == 0 {
+        if hello.skippable_at == 0 {
             return;
         }
-        self.own.on_reported_down(from, self.detector.is_neighbour(&from), hello.down_at, now);
-        if hello.down_at < self.own.epoch() {
+        self.own.on_skipped_by_peer(
+            from,
+            self.detector.is_neighbour(&from),
+            hello.skippable_at,
+            now,
+        );
+        if hello.skippable_at < self.own.epoch() {
             self.handshakes.send_note(from, self.my_ix, &self.membership, &mut self.out, now);
         }
     }

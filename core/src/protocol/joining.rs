@@ -1,4 +1,4 @@
-//! Joins the network and reconnects to members that are down (R16).
+//! Joins the network and reconnects to members that are skippable (R16).
 
 use super::Protocol;
 use crate::{
@@ -36,7 +36,7 @@ impl Protocol {
         }
         next[1] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
         if self.bootstrap.has_joined() {
-            next[2] = self.reach_down(now);
+            next[2] = self.reach_skippable(now);
         }
         self.bootstrap.sleep(next.into_iter().flatten().min());
     }
@@ -127,8 +127,8 @@ impl Protocol {
         }
     }
 
-    /// Tries to reach members that are down. Returns the time of the next attempt.
-    fn reach_down(&mut self, now: Mono) -> Option<Mono> {
+    /// Tries to reach members that are skippable. Returns the time of the next attempt.
+    fn reach_skippable(&mut self, now: Mono) -> Option<Mono> {
         let (attempts, next) = self.heal.poll(&self.membership, &self.out, &mut self.rng, now);
         if let Some(member) = attempts.dial {
             self.dialer.dial(member, &self.membership, &mut self.out, now);

@@ -567,7 +567,7 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
-        // Links to down members help to heal a partition. Dead links close on their own.
+        // Links to skippable members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| {
             self.detector.is_neighbour(id)
                 || self.membership.is_timed_out(id)
@@ -718,7 +718,7 @@ impl Protocol {
         self.new_records += 1;
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
         // R7: the accuser also sends the accusation and all its dependencies to the accused, even
-        // if another accuser's accusation is being pushed. A member that is down is notified when
+        // if another accuser's accusation is being pushed. A member that is skippable is notified when
         // it responds again.
         if self.membership.is_live(accused) {
             self.push().send_to_accused(&accusation, now.mono);

@@ -122,7 +122,7 @@ pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
     /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is
-    /// not down.
+    /// not skippable.
     pub quarantined_until: Option<Mono>,
     /// Time at which the member becomes skippable unless it sends a rebuttal (R4). If it answers no
     /// probe either, it is reported down shortly afterwards.

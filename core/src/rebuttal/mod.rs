@@ -78,8 +78,8 @@ pub(crate) struct LocalNote {
     late: BTreeSet<u8>,
     /// Whether a new note is needed for a reason other than an accusation.
     is_stale: bool,
-    /// Whether a peer has reported this member as down. The next note rebuts the report.
-    is_reported_down: bool,
+    /// Whether a peer considers this member skippable or dead. The next note is then a rebuttal.
+    is_skipped_by_peer: bool,
     /// Time of the next check for whether a note is due.
     next: Option<Mono>,
     /// Time at which to renew the lease.
@@ -87,7 +87,7 @@ pub(crate) struct LocalNote {
     /// Mirror of the rate limit that peers apply to this member's notes (R12).
     notes: TokenBucket,
     last_signed: Option<Mono>,
-    /// Number of notes triggered by each peer's down reports, and the time at which that count
+    /// Number of notes triggered by each peer that skips this member, and the time at which that count
     /// expires.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
 }
@@ -130,7 +130,7 @@ impl LocalNote {
             accusations: BTreeMap::new(),
             late: BTreeSet::new(),
             is_stale: true,
-            is_reported_down: false,
+            is_skipped_by_peer: false,
             next: Some(now),
             renew_at: Mono::NEVER,
             notes: TokenBucket::default(),
@@ -268,16 +268,16 @@ impl LocalNote {
     pub(crate) fn on_will(&mut self, note: &Note, now: Mono) -> bool {
         let is_will = note.cause().is_some() && self.epochs.is_will(note.epoch());
         if is_will {
-            self.is_reported_down = true;
+            self.is_skipped_by_peer = true;
             self.renew(now);
         }
         is_will
     }
 
-    /// Schedules a new note when a connected peer reports this member as down at `epoch` (R3). Each
+    /// Schedules a new note when a connected peer considers this member skippable at `epoch` (R3). Each
     /// ring neighbour may trigger only a few notes, and all other peers share one such quota,
     /// because many of them may be Byzantine and every member has to process each note.
-    pub(crate) fn on_reported_down(
+    pub(crate) fn on_skipped_by_peer(
         &mut self,
         peer: MemberId,
         is_neighbour: bool,
@@ -298,7 +298,7 @@ impl LocalNote {
         *count += 1;
         *until = now + RENEW_FOR_PEER;
         mark!(R3ShownOut);
-        self.is_reported_down = true;
+        self.is_skipped_by_peer = true;
         self.wake(now);
     }
 
@@ -311,15 +311,15 @@ impl LocalNote {
         planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
-            && members.between(accusation).all(|ix| members.may_be_down_elsewhere(ix, now))
+            && members.between(accusation).all(|ix| members.may_be_skippable_elsewhere(ix, now))
     }
 
     /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid
-    /// in another view or a peer has reported this member as down.
+    /// in another view or a peer skips this member.
     pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
         let is_accused =
             || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
-        self.is_reported_down || (!self.is_leaving && is_accused())
+        self.is_skipped_by_peer || (!self.is_leaving && is_accused())
     }
 
     /// Returns the next note if one is due.
@@ -365,7 +365,7 @@ impl LocalNote {
     pub(crate) fn draft(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Draft {
         let previous = self.epoch();
         let rebutted = self.rebutted(members, now.mono);
-        let is_rebuttal = !rebutted.is_empty() || self.is_reported_down;
+        let is_rebuttal = !rebutted.is_empty() || self.is_skipped_by_peer;
         if rebutted.is_empty()
             && let Some(at) = self.rings.due(&self.me, members, now.mono)
         {
@@ -385,7 +385,7 @@ impl LocalNote {
         // The new note rebuts all accusations for older epochs.
         self.accusations.clear();
         self.is_stale = false;
-        self.is_reported_down = false;
+        self.is_skipped_by_peer = false;
         self.notes.take(1, members.params().note_limit(), now.mono);
         self.last_signed = Some(now.mono);
         self.renew_at = now.mono + renewal_delay(members.params(), rng);

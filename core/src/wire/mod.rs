@@ -122,13 +122,13 @@ pub(crate) struct AdvertisedSet {
     pub(crate) version: SetVersion,
 }
 
-/// The first frame on a link. It is sent again to a peer that is down in the local view.
+/// The first frame on a link. It is sent again to a peer that is skippable in the local view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) minor: u16,
     pub(crate) features: u64,
-    /// Epoch at which the receiver is down in the sender's view (R3), or 0 if it is not down.
-    pub(crate) down_at: u64,
+    /// Epoch at which the receiver is skippable in the sender's view (R3), or 0 if it is not skippable.
+    pub(crate) skippable_at: u64,
 }
 
 /// A frame on a lane.

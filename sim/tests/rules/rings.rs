@@ -46,7 +46,7 @@ fn r3_flapping_attacker_regains_its_ring_only_once() {
     }
     let before = notes(&world, victim);
     for round in 0..120 {
-        // The attacker alternates between degraded and live, so the closest live predecessor
+        // The attacker alternates between left and live, so the closest live predecessor
         // changes every round.
         send_puppet_note(&mut world, near, round + 1, round % 2 == 0);
         world.run_for(s(1) / 20);
