@@ -67,12 +67,12 @@ fn describe(row: &ExplainRow) -> String {
         field("protocol", format!("minor version {minor}"));
     }
     if let Some(ms) = row.down_in_ms {
-        field("timer", format!("goes down in {} unless it sends a rebuttal", format_ms(ms)));
+        field("timer", format!("goes down in {} unless it answers or rebuts", format_ms(ms)));
     }
     if let Some(ms) = row.stays_down_ms {
         field(
             "timer",
-            format!("stays down for another {} while a new monitor pings it", format_ms(ms)),
+            format!("answers again, but is flapping: stays down for another {}", format_ms(ms)),
         );
     }
     section(

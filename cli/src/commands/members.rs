@@ -24,7 +24,7 @@ Examples:
   ifrit members --dir node1 --role db --tag zone=eu
   ifrit members --dir node1 --json | jq -r 'select(.state == \"down\").id'
 
-States: `live`; `accused` (still live, but must rebut an accusation); `down`; `left`; `expired`; \
+States: `live`; `accused` (still live, and being probed); `down`; `left`; `expired`; \
 `revoked`; `remembered` (known, but has not answered this agent yet).
 
 The CA attests the roles, and the names marked `(attested)`. Any member can declare any other name or \

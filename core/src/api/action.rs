@@ -187,7 +187,7 @@ pub enum Notification {
     },
     /// A member is down: it was accused, and did not answer the local member's probes (R29).
     Down {
-        /// The signed accusation that was not rebutted.
+        /// The signed accusation that caused the test.
         accusation: Arc<Accusation>,
     },
     /// A member does not answer the local member's probes, but no monitor has accused it for a

@@ -27,7 +27,7 @@ use crate::{
     limits::{BULK, OUTAGE_DOWN_SHARE, TESTS_PER_SECOND, YOUNG_RUN},
     links::{Dialer, Out, Outbox},
     membership::{Ix, Membership},
-    params::NetworkParams,
+    params::{NetworkParams, Params},
     rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
     seed::Rng,
@@ -203,6 +203,11 @@ impl Liveness {
     /// Returns the verdict on a known member and its time, or `None` if it has long been up.
     pub(crate) fn verdict(&self, id: &MemberId) -> Option<(Verdict, Mono)> {
         self.subjects.get(id).map(Subject::verdict)
+    }
+
+    /// See [`Subject::timers`].
+    pub(crate) fn timers(&self, id: &MemberId, params: &Params) -> (Option<Mono>, Option<Mono>) {
+        self.subjects.get(id).map(|subject| subject.timers(params)).unwrap_or_default()
     }
 
     /// Returns the known members that are not up.

@@ -98,6 +98,10 @@ impl Prober {
         self.test.as_ref().map(|test| test.schedule.next())
     }
 
+    pub(super) fn fails_at(&self, params: &Params) -> Option<Mono> {
+        self.test.as_ref().map(|test| test.schedule.fails_at(params))
+    }
+
     /// Returns `true` if no test is running, or if it waits for its second volley.
     pub(super) fn is_quiet(&self) -> bool {
         self.test.as_ref().is_none_or(|test| test.schedule.is_between_volleys())

@@ -30,6 +30,12 @@ impl Schedule {
         self.next
     }
 
+    /// Returns the time at which the test fails, if the observer is not stalled until then.
+    pub(super) fn fails_at(&self, params: &Params) -> Mono {
+        let start = self.sent.first().copied().unwrap_or(self.next);
+        self.next.max(start + params.test_duration())
+    }
+
     /// Returns `true` while the test waits for its second volley.
     pub(super) fn is_between_volleys(&self) -> bool {
         self.sent.len() == VOLLEY

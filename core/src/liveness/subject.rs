@@ -10,6 +10,7 @@ use crate::{
     id::MemberId,
     limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
+    params::Params,
     records::{accusation::Accusation, note::Note},
     time::Mono,
 };
@@ -83,6 +84,16 @@ impl Subject {
             if let Verdict::Probation(until) = self.verdict { Some(until) } else { None };
         let idle = || [self.test_at, self.fallback_at, probation].into_iter().flatten().min();
         self.prober.next().or_else(idle)
+    }
+
+    /// Returns the times at which a listed member fails its next test, and at which a probation ends.
+    pub(super) fn timers(&self, params: &Params) -> (Option<Mono>, Option<Mono>) {
+        let scheduled = || Some(self.test_at? + params.test_duration());
+        match self.verdict {
+            Verdict::Up => (self.prober.fails_at(params).or_else(scheduled), None),
+            Verdict::Probation(until) => (None, Some(until)),
+            Verdict::Unconfirmed | Verdict::Silent | Verdict::Down => (None, None),
+        }
     }
 
     /// Returns `true` if the member is up, and nothing else about it needs to be remembered.

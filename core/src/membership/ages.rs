@@ -125,22 +125,18 @@ impl Membership {
         Some(suspicion)
     }
 
-    /// Returns the time from which a live member's oldest valid accusation ages, which may be in
+    /// Returns the time from which a member's oldest valid accusation ages, which may be in
     /// the future.
     pub(crate) fn suspected_since(&self, ix: Ix) -> Option<Mono> {
-        let suspicion = self.suspicion(ix)?;
-        if !self.suspects.contains(&ix) {
-            return None;
-        }
-        suspicion.oldest().and_then(|slot| slot.since)
+        self.suspicion(ix)?.oldest()?.since
     }
 
     /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so
     /// all members have received it. Always `false` for members that have left,
     /// since they are never accused.
     pub(crate) fn is_accusation_propagated(&self, ix: Ix, now: Mono) -> bool {
-        let since = self.suspicion(ix).and_then(Suspicion::oldest).and_then(|slot| slot.since);
-        since.is_some_and(|since| now.since(since) >= self.params.rebuttal_timeout)
+        self.suspected_since(ix)
+            .is_some_and(|since| now.since(since) >= self.params.rebuttal_timeout)
     }
 
     /// Reduces all accusation ages by a period during which no rebuttal could have been received

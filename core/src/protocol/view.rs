@@ -124,8 +124,7 @@ pub struct Suspicion {
     /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is
     /// not skippable.
     pub quarantined_until: Option<Mono>,
-    /// Time at which the member becomes skippable unless it sends a rebuttal (R4). If it answers no
-    /// probe either, it is reported down shortly afterwards.
+    /// Time at which the member becomes skippable unless it sends a rebuttal (R4).
     pub deadline: Option<Mono>,
     /// All stored accusations for the member's current epoch.
     pub accusations: Vec<StoredAccusation>,
@@ -136,6 +135,10 @@ pub struct Suspicion {
 pub struct Explanation {
     /// The member and the accusations against it.
     pub suspicion: Suspicion,
+    /// Time at which the member is reported down, unless it answers a probe or rebuts (R29).
+    pub down_at: Option<Mono>,
+    /// Time until which the member stays down although it answers, because it is flapping (R31).
+    pub probation_until: Option<Mono>,
     /// The member's monitors: its closest live predecessor on each enabled ring.
     pub monitors: Vec<(u8, MemberId)>,
     /// The member's minor protocol version, or `None` if it is not connected.
@@ -409,7 +412,9 @@ impl View<'_> {
             })
             .collect();
         let minor = self.0.handshakes.minor(id);
-        Some(Explanation { suspicion: self.suspicion_of(ix), monitors, minor })
+        let (down_at, probation_until) = self.0.liveness.timers(id, members.params());
+        let suspicion = self.suspicion_of(ix);
+        Some(Explanation { suspicion, down_at, probation_until, monitors, minor })
     }
 
     /// Returns the accusations against a member, or `None` if it is unknown. Cheaper than

@@ -45,7 +45,7 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member has been accused of being down. It still has time to rebut the accusation.
+    /// A live member has been accused of being down. It stays live if it answers a probe or rebuts.
     Accused {
         /// The member.
         member: Member,
@@ -197,7 +197,7 @@ pub enum Event {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum DownReason {
-    /// The member did not rebut this signed accusation.
+    /// The member did not answer the probes that followed this signed accusation.
     Evidence(Evidence),
     /// The member's host reported that its process exited (see
     /// [`publish_will`](crate::store::publish_will)).

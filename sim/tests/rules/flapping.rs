@@ -76,6 +76,34 @@ fn r31_flapping_is_damped_and_recovers_within_a_minute() {
 }
 
 #[test]
+fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
+    let mut world = converged(12, 7, 1);
+    let explain = |world: &World| world.member(0).view().explain(&world.id(1)).unwrap();
+    for is_relapse in [false, true] {
+        world.net.conditions.member_loss_ppm[1] = 1_000_000;
+        world.run_until_condition(s(30), |world| explain(world).down_at.is_some()).unwrap();
+        let accused = explain(&world);
+        let remaining = accused.down_at.unwrap().since(world.clocks(0).mono);
+        world.run_for(remaining - world.params().ping_timeout);
+        let member = explain(&world).suspicion.member;
+        assert_eq!(member.state, State::Accused);
+        assert!(member.since >= accused.suspicion.member.since, "the state's age must not jump");
+        world.run_for(world.params().ping_timeout * 2);
+        assert_eq!(explain(&world).suspicion.member.state, State::Down);
+
+        world.net.conditions.member_loss_ppm[1] = 0;
+        if is_relapse {
+            world.run_until_condition(s(30), |it| explain(it).probation_until.is_some()).unwrap();
+            let remaining = explain(&world).probation_until.unwrap().since(world.clocks(0).mono);
+            world.run_for(remaining - s(1));
+            assert_eq!(explain(&world).suspicion.member.state, State::Down);
+        }
+        world.converge_within(s(30));
+        world.run_for(world.params().ping_interval() * 2);
+    }
+}
+
+#[test]
 fn r31_repeated_network_outages_damp_no_members() {
     for members in [2, 3, 5, 9] {
         let mut world = converged(members, 23, 1);

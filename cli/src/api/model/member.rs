@@ -98,10 +98,9 @@ pub(crate) struct ExplainRow {
     pub(crate) member: MemberRow,
     /// Number of rings in the network.
     pub(crate) rings: u8,
-    /// Remaining quarantine, during which the member stays down while its new monitor pings it
-    /// (R6).
+    /// Remaining probation, during which a flapping member stays down although it answers (R31).
     pub(crate) stays_down_ms: Option<u64>,
-    /// Time until the member goes down, unless it sends a rebuttal.
+    /// Time until the member goes down, unless it answers a probe or sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
     pub(crate) watchers: Vec<MonitorRow>,
     /// All accusations against the member's current epoch.
@@ -130,8 +129,8 @@ impl ExplainRow {
         Self {
             member: MemberRow::new(&explanation.suspicion.member, view, now),
             rings,
-            stays_down_ms: explanation.suspicion.quarantined_until.map(|until| ms(until, now)),
-            down_in_ms: explanation.suspicion.deadline.map(|deadline| ms(deadline, now)),
+            stays_down_ms: explanation.probation_until.map(|until| ms(until, now)),
+            down_in_ms: explanation.down_at.map(|at| ms(at, now)),
             watchers: explanation.monitors.iter().map(watcher).collect(),
             accusations: explanation
                 .suspicion

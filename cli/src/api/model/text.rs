@@ -86,11 +86,17 @@ pub(crate) fn plain_event(row: &EventRow) -> String {
     anstream::adapter::strip_str(&event(row)).to_string()
 }
 
+/// Returns the words before an accuser's name. An accuser only causes the test that a down member fails.
+pub(crate) fn evidence_prefix(row: &EventRow) -> &'static str {
+    if row.event == "down" { "(no answer to probes), accused by" } else { "by" }
+}
+
 pub(crate) fn event_summary(row: &EventRow) -> String {
     let mut parts = vec![paint(style_of(&row.event), &row.event)];
     match &row.evidence {
         Some(evidence) => parts.push(format!(
-            "by {} on ring {}, epoch {}",
+            "{} {} on ring {}, epoch {}",
+            evidence_prefix(row),
             evidence.accuser.short(),
             evidence.ring,
             evidence.epoch

@@ -1,7 +1,10 @@
 //! Timeline of accusations and rebuttals, with one row per member.
 
 use crate::{
-    api::model::{EventRow, PastRow, text::short},
+    api::model::{
+        EventRow, PastRow,
+        text::{evidence_prefix, short},
+    },
     output::format_ms,
 };
 use maud::{Markup, html};
@@ -89,10 +92,14 @@ pub(super) fn truncate(name: &str, max: usize) -> String {
 
 pub(super) fn describe(row: &PastRow, member: &str) -> String {
     let event = &row.event;
-    let by = event
-        .evidence
-        .as_ref()
-        .map(|evidence| format!(" by {} on ring {}", evidence.accuser.short(), evidence.ring));
+    let by = event.evidence.as_ref().map(|evidence| {
+        format!(
+            " {} {} on ring {}",
+            evidence_prefix(event),
+            evidence.accuser.short(),
+            evidence.ring
+        )
+    });
     format!(
         "{} {}{}, {} ago",
         short(member),
