@@ -169,7 +169,7 @@ fn metrics_reflect_crash_and_traffic() {
     // without a missed ping because the member is already down (R6).
     for name in [
         "ifrit_pings_missed_total",
-        "ifrit_probe_failures_total",
+        "ifrit_ping_failures_total",
         "ifrit_accusations_made_total",
         "ifrit_accusations_received_total{outcome=\"accepted\"}",
     ] {

@@ -31,7 +31,7 @@ pub struct Counters {
     /// Pings that timed out.
     pub pings_missed: u64,
     /// Number of times that a monitored member missed enough consecutive pings to be accused.
-    pub probe_failures: u64,
+    pub ping_failures: u64,
     /// Accusations signed.
     pub accusations: u64,
     /// Signatures created to answer probes (R27).

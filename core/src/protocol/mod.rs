@@ -654,7 +654,7 @@ impl Protocol {
     }
 
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
-        self.counters.probe_failures += 1;
+        self.counters.ping_failures += 1;
         for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
             mark!(R5Accuse);
             self.accuse(accused, ring, now);

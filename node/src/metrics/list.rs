@@ -216,10 +216,10 @@ pub const METRICS: &[Metric] = &[
     counter("pings_sent", "", "Pings sent", |s| count(s.core.pings)),
     counter("pings_missed", "", "Pings that timed out", |s| count(s.core.pings_missed)),
     counter(
-        "probe_failures",
+        "ping_failures",
         "",
         "Number of times a member missed enough consecutive pings to be accused",
-        |s| count(s.core.probe_failures),
+        |s| count(s.core.ping_failures),
     ),
     Metric {
         kind: MetricType::Histogram,
