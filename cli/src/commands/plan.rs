@@ -291,8 +291,9 @@ impl Plan {
                 format!("{:.0} B/s idle", other.idle_bytes()),
             ]
         });
-        let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size. The \
-                        limits above apply only to hiding a crash (completeness).";
+        let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size, if round \
+                        trips stay within the ping timeout and loss within 20 %. The limits above apply only to \
+                        hiding a crash (completeness).";
         let table = columns(fewer);
         let fewer = (!self.tolerance_at_smaller_sizes().is_empty())
             .then(|| [paint(BOLD, "With fewer live members"), table]);

@@ -112,7 +112,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         number(
             "tolerance",
             params.tolerance,
-            "a member is safe with Byzantine monitors on at most this many rings",
+            "a crash is detected with Byzantine monitors on at most this many rings",
         ),
         time("ping_period_ms", params.ping_period, "interval between pings to a member"),
         time("ping_interval_ms", params.ping_interval(), "interval between pings on the same ring"),

@@ -66,6 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let addrs = vec![listener.local_addr()?];
     let config = Config {
         addrs,
+        // Without UDP, members are probed over links, so a slow handshake can look like a crash.
         has_packets: false,
         seeds: Seeds::named(seeds.len().try_into()?),
         ..Config::new(root)
@@ -120,7 +121,7 @@ impl Member {
                         self.handle(Event::SendFailed { token })?;
                     }
                 }
-                Action::Packet { .. } => unreachable!("`has_packets` is not set"),
+                Action::Packet { .. } => unreachable!("`has_packets` is false"),
                 Action::Frame { to, lane, bytes } => {
                     if let Some(link) = self.links.get_mut(&to) {
                         link.send_frame(lane, bytes);

@@ -14,16 +14,16 @@ use core::net::{IpAddr, SocketAddr};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Action<'a> {
-    /// Send an unreliable packet.
+    /// Send an unreliable datagram over a link.
     Datagram {
         /// The destination, whose link is up.
         to: MemberId,
-        /// Identifies the packet in [`Event::SendFailed`](crate::Event::SendFailed).
+        /// Identifies the datagram in [`Event::SendFailed`](crate::Event::SendFailed).
         token: u64,
-        /// The packet.
+        /// The datagram.
         bytes: &'a [u8],
     },
-    /// Send a UDP packet that needs no link, from the port that this member advertises (R27).
+    /// Send a UDP packet that needs no link (R27). An answer must leave from the port that got the probe.
     /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
     /// is `false`.
     Packet {
