@@ -373,6 +373,7 @@ impl Membership {
 
     /// Replaces a known member's certificate with a later one (R14).
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
+        self.add_newcomers(now.mono);
         let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
         mark!(R14Renewed);
         self.set_certificate(ix, certificate, now.mono);
@@ -406,6 +407,7 @@ impl Membership {
     /// Applies to every certificate if `all` is set, and otherwise only to those already marked.
     /// O(N), but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, now: Now) {
+        self.add_newcomers(now.mono);
         let is_affected = |ix: &Ix| all || self.roster[*ix].certificate.is_issued_by_former();
         let all: Vec<Ix> = self.roster.iter().map(|(_, ix)| ix).filter(is_affected).collect();
         for ix in all {

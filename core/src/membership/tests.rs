@@ -453,3 +453,12 @@ fn r6_accusation_ages_once_quarantined_member_leaves() {
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), back);
     assert!(is_ageing(&state));
 }
+
+#[test]
+fn r14_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
+    let network = network(RINGS);
+    let mut state = world(&network);
+    state.apply_note(certificate(MEMBERS), note(&network, MEMBERS, 1, &[], false), now(1));
+    state.replace_certificate(ix(&state, 0), certificate(0), now(1));
+    assert!(state.newcomers.is_empty());
+}

@@ -248,6 +248,7 @@ impl Membership {
 
     /// Re-evaluates all marked accusations until the state converges.
     pub(super) fn judge_pending(&mut self, now: Mono) {
+        debug_assert!(self.newcomers.is_empty(), "newcomers must be added to the rings first");
         loop {
             while let Some(ix) = self.unjudged.pop_first() {
                 self.judge(ix, now);
