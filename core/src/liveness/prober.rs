@@ -31,7 +31,7 @@ pub(super) struct Prober {
 
 #[derive(Debug)]
 struct Test {
-    /// The cause of a test that can report its subject down. Such a test skips no round.
+    /// The cause of a test that can report its subject down. Such a test skips no round and no address.
     accusation: Option<Arc<Accusation>>,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
@@ -67,7 +67,11 @@ impl Prober {
         let params = ctx.members.params();
         let needed = if is_decisive { ROUNDS } else { RETURN_ANSWERS.into() };
         let ready = self.rounds.ready_at(needed, limit(2, params));
-        if self.is_validated(note) || !is_decisive && ctx.out.is_connected(&note.id()) {
+        let is_covered = match is_decisive {
+            true => note.addrs().iter().all(|addr| Some(*addr) == self.validated),
+            false => self.is_validated(note) || ctx.out.is_connected(&note.id()),
+        };
+        if is_covered {
             return ready;
         }
         ready.max(self.unvalidated_rounds.ready_at(needed, limit(1, params)))
@@ -132,8 +136,7 @@ impl Prober {
         if ctx.has_packets {
             let is_validated = |addr: &SocketAddr| Some(*addr) == self.validated;
             let to_all = !test.addrs.iter().all(is_validated)
-                && (is_decisive && !test.addrs.iter().any(is_validated)
-                    || self.unvalidated_rounds.has(1, limit(1, params), now));
+                && (is_decisive || self.unvalidated_rounds.has(1, limit(1, params), now));
             self.unvalidated_rounds.take(to_all.into(), limit(1, params), now);
             let addrs = test.addrs.iter().zip(0..).filter(|(addr, _)| to_all || is_validated(addr));
             paths.extend(addrs.map(|(addr, index)| (Path::Addr(*addr, None), Some(index))));

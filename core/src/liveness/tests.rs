@@ -5,7 +5,10 @@ use crate::{
     api::action::{Action, WaitReason},
     certificate::Certificate,
     limits::VOLLEY,
-    membership::fixture::{MEMBERS, accuse, before, id, ix, network, note, now, world},
+    membership::fixture::{
+        DummySigner, MEMBERS, accuse, before, id, ix, network, note, note_fields, now, world,
+    },
+    records::note::NoteFields,
     seed::RngSeed,
     time::Wall,
 };
@@ -49,10 +52,7 @@ impl Observer {
             self.call(Liveness::poll);
             self.liveness.sweep(now(self.ms).mono);
             while let Action::Datagram { to, bytes, .. } = self.out.poll(None, WaitReason::Idle) {
-                let Some(Packet::Probe { nonce, .. }) = Packet::parse(&bytes[1..], &self.network)
-                else {
-                    panic!("expected a probe")
-                };
+                let nonce = nonce(&bytes[1..], &self.network);
                 self.probes += 1;
                 if !self.silent.contains(&to) {
                     self.answer(to, &nonce);
@@ -108,6 +108,13 @@ impl Observer {
     }
 }
 
+fn nonce(probe: &[u8], network: &NetworkParams) -> packet::Nonce {
+    match Packet::parse(probe, network) {
+        Some(Packet::Probe { nonce, .. }) => nonce,
+        other => panic!("expected a probe, got {other:?}"),
+    }
+}
+
 #[test]
 fn r28_expiry_does_not_reset_the_budget() {
     let mut observer = Observer::new();
@@ -121,6 +128,36 @@ fn r28_expiry_does_not_reset_the_budget() {
     }
     // A burst of two tests, and one for each of two ping intervals.
     assert!((1..=4 * 2 * VOLLEY).contains(&observer.probes), "{} probes", observer.probes);
+}
+
+/// The address that answered last may have stopped working.
+#[test]
+fn r28_decisive_test_sends_every_round_to_every_address() {
+    let (mut observer, mut prober) = (Observer::new(), Prober::default());
+    let addrs = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 1)));
+    let fields = NoteFields { addrs: addrs.into(), ..note_fields(&observer.network, 1, 1) };
+    let note = fields.sign(&observer.network, &mut DummySigner);
+    let accusation = accuse(&observer.network, 2, 1, 0, 1);
+    for _ in 0..2 {
+        observer.call(|_, ctx| {
+            let start = prober.ready_at(true, &note, ctx).max(ctx.now.mono);
+            prober.start(Some(accusation.clone()), &note, start);
+        });
+        let mut nonces = [Vec::new(), Vec::new()];
+        while nonces[0].len() < 2 * VOLLEY {
+            observer.ms = prober.next().unwrap().0.div_ceil(1_000_000);
+            observer.call(|_, ctx| assert!(prober.poll(&note, ctx).is_none()));
+            while !observer.out.is_empty() {
+                if let Action::Packet { to, bytes, .. } = observer.out.poll(None, WaitReason::Idle)
+                {
+                    nonces[usize::from(to == addrs[1])].push(nonce(bytes, &observer.network));
+                }
+            }
+        }
+        assert_eq!(nonces[1].len(), 2 * VOLLEY);
+        let probe = prober.take_probe(&nonces[0][0]).unwrap();
+        assert!(prober.on_answer(probe, 1));
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) const RINGS: u8 = 3;
 
 /// Signatures are irrelevant here, because the membership state only receives verified records.
 #[derive(Debug)]
-struct DummySigner;
+pub(crate) struct DummySigner;
 
 impl Signer for DummySigner {
     fn sign(&mut self, _message: &[u8]) -> Signature {
@@ -62,18 +62,22 @@ pub(crate) fn note(
     for ring in disabled.iter().take(usize::from(network.tolerance())) {
         mask.disable(ring % network.rings);
     }
-    let fields = note::NoteFields {
+    let fields = note::NoteFields { leaving, mask, ..note_fields(network, member, epoch) };
+    Arc::new(fields.sign(network, &mut DummySigner))
+}
+
+pub(crate) fn note_fields(network: &NetworkParams, member: u8, epoch: u64) -> note::NoteFields {
+    note::NoteFields {
         id: id(member),
         epoch,
-        leaving,
+        leaving: false,
         rebuttal: false,
-        mask,
+        mask: Mask::all(network.rings),
         addrs: Vec::new(),
         tags: Vec::new(),
         run: None,
         values: None,
-    };
-    Arc::new(fields.sign(network, &mut DummySigner))
+    }
 }
 
 pub(crate) fn accuse(
