@@ -204,9 +204,9 @@ impl Records {
 
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), values };
-    let probe = packet::probe(&ME, &[5; 16], &network());
-    let statement = packet::Statement { run: EPOCH - 15, values: EPOCH + 1 };
-    let mut answers = statement.answer(&ME, &[[4; 16], [5; 16]], &network(), &mut signer());
+    let challenges = [4, 5].map(|byte| packet::Challenge { nonce: [byte; 16], run: EPOCH - 15 });
+    let probe = packet::probe(&ME, &challenges[1], &network());
+    let mut answers = packet::answers(&ME, EPOCH + 1, &challenges, &network(), &mut signer());
     vec![
         ("record probe", probe),
         ("datagram packet", [&[DATAGRAM_PACKET], &answers[1][..]].concat()),

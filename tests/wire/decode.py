@@ -128,12 +128,13 @@ def record(r, key):
 def probe(r, domain, key):
     member, nonce = r.take(8, "member"), r.take(16, "nonce")
     if domain == "probe":
+        r.number(8, "run")
         return r.take(r.left(), "padding")
-    # The run of the note in the examples, which an answer signs but does not carry.
-    statement = (1767225599985).to_bytes(8, "big") + r.data[r.at : r.at + 8]
+    # The run in the example probe, which an answer signs but does not carry.
+    run, statement = (1767225599985).to_bytes(8, "big"), r.data[r.at : r.at + 8]
     r.number(8, "values")
     index, signature = r.number(1, "index"), r.take(64, "signature")
-    root = sha256(b"ifrit answer leaf 1" + nonce).digest()[:16]
+    root = sha256(b"ifrit answer leaf 1" + nonce + run).digest()[:16]
     while r.left():
         sibling = r.take(16, "sibling")
         root = sha256(b"ifrit answer node 1" + (sibling + root if index & 1 else root + sibling)).digest()[:16]

@@ -282,7 +282,7 @@ impl Liveness {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let (id, peer) = (ctx.members.id(ix), ctx.members.peer(ix));
         let probe = self.subjects.get_mut(&id)?.prober().take_probe(&answer.nonce)?;
-        let signed = answer.signed(&id, peer.note.run(), ctx.network)?;
+        let signed = answer.signed(&id, probe.run, ctx.network)?;
         if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }

@@ -16,6 +16,16 @@ use alloc::vec::Vec;
 /// A random challenge, long enough that answers cannot be collected in advance.
 pub(crate) type Nonce = [u8; 16];
 
+/// What a probe asks its target to sign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Challenge {
+    pub(crate) nonce: Nonce,
+    /// The only run that may answer, or [`ANY_RUN`].
+    pub(crate) run: u64,
+}
+
+pub(crate) const ANY_RUN: u64 = 0;
+
 const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
 
 /// Size of the largest answer: header, id, nonce, values, index, signature and path. Probes
@@ -25,17 +35,8 @@ const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MA
 /// A parsed probe or answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Packet<'a> {
-    Probe { target: IdPrefix, nonce: Nonce },
+    Probe { target: IdPrefix, challenge: Challenge },
     Answer(Answer<'a>),
-}
-
-/// What a member says about itself in an answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Statement {
-    /// Signed but not sent, because the observer only accepts the run in its stored note.
-    pub(crate) run: u64,
-    /// Sequence number of the member's current value set, or 0 if it has none.
-    pub(crate) values: u64,
 }
 
 /// An answer whose signature has not been verified.
@@ -43,6 +44,7 @@ pub(crate) struct Statement {
 pub(crate) struct Answer<'a> {
     pub(crate) member: IdPrefix,
     pub(crate) nonce: Nonce,
+    /// Sequence number of the member's current value set, or 0 if it has none.
     pub(crate) values: u64,
     index: u8,
     signature: &'a [u8],
@@ -59,7 +61,10 @@ impl<'a> Packet<'a> {
         }
         let (member, nonce) = (reader.array()?, reader.array()?);
         match domain {
-            BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe { target: member, nonce }),
+            BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe {
+                target: member,
+                challenge: Challenge { nonce, run: reader.u64()? },
+            }),
             BODY_ANSWER if bytes.len() <= PROBE_LEN => {
                 let values = reader.u64()?;
                 let (index, signature) = (reader.u8()?, reader.take(Signed::SIGNATURE)?);
@@ -72,59 +77,58 @@ impl<'a> Packet<'a> {
 }
 
 impl Answer<'_> {
-    /// Reconstructs what `member` must have signed if this answer is genuine and from the given run.
+    /// Reconstructs what `member` must have signed if this answer is genuine, and its probe named `run`.
     pub(crate) fn signed(
         &self,
         member: &MemberId,
         run: u64,
         network: &NetworkParams,
     ) -> Option<Signed> {
-        let root = self.path.iter().enumerate().fold(leaf(&self.nonce), |own, (level, sibling)| {
+        let leaf = leaf(&Challenge { nonce: self.nonce, run });
+        let root = self.path.iter().enumerate().fold(leaf, |own, (level, sibling)| {
             if self.index >> level & 1 == 0 { node(&own, sibling) } else { node(sibling, &own) }
         });
-        let body = Statement { run, values: self.values }.body(member, &root, network);
+        let body = body(member, self.values, &root, network);
         Signed::from_bytes(&[&body, self.signature].concat())
     }
 }
 
-impl Statement {
-    fn body(self, member: &MemberId, root: &[u8; 16], network: &NetworkParams) -> Vec<u8> {
-        let (run, values) = (self.run.to_be_bytes(), self.values.to_be_bytes());
-        [&header(BODY_ANSWER, network)[..], &member.0, &run, &values, root].concat()
-    }
+fn body(member: &MemberId, values: u64, root: &[u8; 16], network: &NetworkParams) -> Vec<u8> {
+    [&header(BODY_ANSWER, network)[..], &member.0, &values.to_be_bytes(), root].concat()
+}
 
-    /// Returns one answer for each of up to [`ANSWER_BATCH_MAX`] nonces, using a single signature.
-    pub(crate) fn answer(
-        self,
-        me: &MemberId,
-        nonces: &[Nonce],
-        network: &NetworkParams,
-        signer: &mut dyn Signer,
-    ) -> Vec<Vec<u8>> {
-        let mut level: Vec<[u8; 16]> = nonces.iter().map(leaf).collect();
-        level.resize(nonces.len().next_power_of_two(), [0; 16]);
-        let mut levels = Vec::new();
-        while level.len() > 1 {
-            let parents = level.chunks(2).map(|pair| node(&pair[0], &pair[1])).collect();
-            levels.push(core::mem::replace(&mut level, parents));
-        }
-        let signature = signer.sign(&self.body(me, &level[0], network));
-        let answer = |(index, nonce): (usize, &Nonce)| {
-            let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
-            out.extend(self.values.to_be_bytes());
-            out.push(index as u8);
-            out.extend(signature.0);
-            out.extend(levels.iter().zip(0..).flat_map(|(level, depth)| level[index >> depth ^ 1]));
-            out
-        };
-        nonces.iter().enumerate().map(answer).collect()
+/// Returns one answer for each of up to [`ANSWER_BATCH_MAX`] challenges, using a single signature.
+pub(crate) fn answers(
+    me: &MemberId,
+    values: u64,
+    challenges: &[Challenge],
+    network: &NetworkParams,
+    signer: &mut dyn Signer,
+) -> Vec<Vec<u8>> {
+    let mut level: Vec<[u8; 16]> = challenges.iter().map(leaf).collect();
+    level.resize(challenges.len().next_power_of_two(), [0; 16]);
+    let mut levels = Vec::new();
+    while level.len() > 1 {
+        let parents = level.chunks(2).map(|pair| node(&pair[0], &pair[1])).collect();
+        levels.push(core::mem::replace(&mut level, parents));
     }
+    let signature = signer.sign(&body(me, values, &level[0], network));
+    let answer = |(index, Challenge { nonce, .. }): (usize, &Challenge)| {
+        let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
+        out.extend(values.to_be_bytes());
+        out.push(index as u8);
+        out.extend(signature.0);
+        out.extend(levels.iter().zip(0..).flat_map(|(level, depth)| level[index >> depth ^ 1]));
+        out
+    };
+    challenges.iter().enumerate().map(answer).collect()
 }
 
 /// Encodes a probe.
-pub(crate) fn probe(target: &MemberId, nonce: &Nonce, network: &NetworkParams) -> Vec<u8> {
+pub(crate) fn probe(target: &MemberId, challenge: &Challenge, network: &NetworkParams) -> Vec<u8> {
     let mut out = Vec::with_capacity(PROBE_LEN);
-    out.extend(header(BODY_PROBE, network).iter().chain(&target.prefix()).chain(nonce));
+    out.extend(header(BODY_PROBE, network).iter().chain(&target.prefix()).chain(&challenge.nonce));
+    out.extend(challenge.run.to_be_bytes());
     out.resize(PROBE_LEN, 0);
     out
 }
@@ -134,8 +138,8 @@ fn header(domain: u8, network: &NetworkParams) -> [u8; 10] {
     [BODY_VERSION, domain, a, b, c, d, e, f, g, h]
 }
 
-fn leaf(nonce: &Nonce) -> [u8; 16] {
-    ShortHash::from(hash(HASH_ANSWER_LEAF, &[nonce])).0
+fn leaf(challenge: &Challenge) -> [u8; 16] {
+    ShortHash::from(hash(HASH_ANSWER_LEAF, &[&challenge.nonce, &challenge.run.to_be_bytes()])).0
 }
 
 fn node(left: &[u8; 16], right: &[u8; 16]) -> [u8; 16] {
@@ -150,11 +154,12 @@ mod tests {
         membership::fixture::{RINGS, id, network},
     };
 
-    const STATEMENT: Statement = Statement { run: 5, values: 6 };
+    const RUN: u64 = 5;
 
     fn answers(count: usize) -> Vec<Vec<u8>> {
-        let nonces: Vec<Nonce> = (0..count).map(|at| [at as u8; 16]).collect();
-        STATEMENT.answer(&id(1), &nonces, &network(RINGS), &mut signer())
+        let challenges: Vec<_> =
+            (0..count).map(|at| Challenge { nonce: [at as u8; 16], run: RUN }).collect();
+        super::answers(&id(1), 6, &challenges, &network(RINGS), &mut signer())
     }
 
     fn signer() -> P256Signer {
@@ -170,10 +175,10 @@ mod tests {
 
     #[test]
     fn r27_answers_verify_and_are_no_larger_than_probes() {
-        let probe = probe(&id(1), &[0; 16], &network(RINGS));
+        let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, &network(RINGS));
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {
-                assert!(verifies(&answer, 1, STATEMENT.run) && answer.len() <= probe.len());
+                assert!(verifies(&answer, 1, RUN) && answer.len() <= probe.len());
             }
         }
         assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
@@ -182,12 +187,12 @@ mod tests {
     #[test]
     fn r27_answer_is_bound_to_its_member_nonce_run_and_values() {
         let answer = answers(3).swap_remove(2);
-        assert!(!verifies(&answer, 2, STATEMENT.run));
-        assert!(!verifies(&answer, 1, STATEMENT.run + 1));
+        assert!(!verifies(&answer, 2, RUN));
+        assert!(!verifies(&answer, 1, RUN + 1));
         for at in 18..answer.len() {
             let mut forged = answer.clone();
             forged[at] ^= 1;
-            assert!(!verifies(&forged, 1, STATEMENT.run), "byte {at} is not covered");
+            assert!(!verifies(&forged, 1, RUN), "byte {at} is not covered");
         }
     }
 }

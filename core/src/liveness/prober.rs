@@ -2,7 +2,7 @@
 
 use super::{
     Context, Path,
-    packet::{self, Nonce},
+    packet::{self, ANY_RUN, Challenge, Nonce},
     schedule::{Schedule, Step},
 };
 use crate::{
@@ -33,6 +33,9 @@ pub(super) struct Prober {
 struct Test {
     /// The cause of a test that can report its subject down. Such a test skips no round and no address.
     accusation: Option<Arc<Accusation>>,
+    /// Any run keeps a member up, because attackers may withhold its new note. Only the known run
+    /// gets it listed, or the values of a previous run would reappear (R24).
+    run: u64,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
     /// Each unanswered probe: its nonce, its round, and its index in `addrs` unless it used the link.
@@ -49,6 +52,7 @@ pub(super) struct Matched {
     round: u8,
     path: usize,
     pub(super) addr: Option<SocketAddr>,
+    pub(super) run: u64,
 }
 
 /// A test that has failed.
@@ -84,6 +88,7 @@ impl Prober {
 
     pub(super) fn start(&mut self, accusation: Option<Arc<Accusation>>, note: &Note, at: Mono) {
         self.test = Some(Test {
+            run: if accusation.is_some() { ANY_RUN } else { note.run() },
             accusation,
             addrs: note.addrs(),
             schedule: Schedule::new(at),
@@ -154,7 +159,10 @@ impl Prober {
             let nonce = (u128::from(ctx.rng.next_u64()) << 64 | u128::from(ctx.rng.next_u64()))
                 .to_be_bytes();
             test.outstanding.push((nonce, test.rounds_sent, index));
-            path.send(packet::probe(&id, &nonce, ctx.network), ctx.out);
+            path.send(
+                packet::probe(&id, &Challenge { nonce, run: test.run }, ctx.network),
+                ctx.out,
+            );
         }
         test.rounds_sent += 1;
         self.rounds.take(1, limit(2, params), now);
@@ -163,13 +171,14 @@ impl Prober {
     /// Spends an outstanding nonce, which entitles one answer to a signature check.
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Matched> {
         let test = self.test.as_mut()?;
-        planted!(AnyNonce => return Some(Matched { round: 0, path: 0, addr: None }));
+        planted!(AnyNonce => return Some(Matched { round: 0, path: 0, addr: None, run: test.run }));
         let at = test.outstanding.iter().position(|(sent, ..)| sent == nonce)?;
         let (_, round, index) = test.outstanding.swap_remove(at);
         Some(Matched {
             round,
             path: index.map_or(ADDRS_MAX, usize::from),
             addr: index.map(|index| test.addrs[usize::from(index)]),
+            run: test.run,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Batches the probes that the local member must answer (R27).
 
-use super::{Path, packet::Nonce};
+use super::{Path, packet::Challenge};
 use crate::{
     limits::{ANSWER_BATCH_MAX, ANSWER_BATCH_WINDOW},
     time::Mono,
@@ -11,18 +11,18 @@ use alloc::vec::Vec;
 /// flood cannot displace another observer's probe.
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
-    pending: Vec<(Path, Nonce)>,
+    pending: Vec<(Path, Challenge)>,
     /// Earliest time for the next signature, unless the batch is full.
     next: Mono,
 }
 
 impl Responder {
-    pub(crate) fn on_probe(&mut self, from: Path, nonce: Nonce) {
-        self.pending.push((from, nonce));
+    pub(crate) fn on_probe(&mut self, from: Path, challenge: Challenge) {
+        self.pending.push((from, challenge));
     }
 
     /// Takes the batch if it is due.
-    pub(crate) fn poll(&mut self, now: Mono) -> Option<(Vec<Path>, Vec<Nonce>)> {
+    pub(crate) fn poll(&mut self, now: Mono) -> Option<(Vec<Path>, Vec<Challenge>)> {
         if self.next()? > now && self.pending.len() < ANSWER_BATCH_MAX {
             return None;
         }

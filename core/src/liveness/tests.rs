@@ -110,7 +110,7 @@ impl Observer {
 
 fn nonce(probe: &[u8], network: &NetworkParams) -> packet::Nonce {
     match Packet::parse(probe, network) {
-        Some(Packet::Probe { nonce, .. }) => nonce,
+        Some(Packet::Probe { challenge, .. }) => challenge.nonce,
         other => panic!("expected a probe, got {other:?}"),
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     id::MemberId,
     liveness::{
         Context, Liveness, Path,
-        packet::{Packet, Statement},
+        packet::{self, ANY_RUN, Packet},
     },
     params::NetworkParams,
     time::{Mono, Now},
@@ -34,10 +34,11 @@ impl Protocol {
     /// Handles a probe or an answer (R27). Returns `true` if a turn must follow.
     pub(super) fn on_packet(&mut self, from: Path, packet: &Packet<'_>, now: Now) -> bool {
         let answer = match packet {
-            Packet::Probe { target, nonce } => {
+            Packet::Probe { target, challenge } => {
                 let deadline = self.responder.next();
-                if *target == self.me.prefix() {
-                    self.responder.on_probe(from, *nonce);
+                if *target == self.me.prefix() && [ANY_RUN, self.own.run()].contains(&challenge.run)
+                {
+                    self.responder.on_probe(from, *challenge);
                     self.answer_probes(now.mono);
                 }
                 return self.responder.next() != deadline;
@@ -60,11 +61,11 @@ impl Protocol {
     }
 
     pub(super) fn answer_probes(&mut self, now: Mono) {
-        let Some((paths, nonces)) = self.responder.poll(now) else { return };
+        let Some((paths, challenges)) = self.responder.poll(now) else { return };
         self.counters.signed += 1;
         self.counters.answer_batches += 1;
-        let statement = Statement { run: self.own.run(), values: self.values.number(&self.me) };
-        let answers = statement.answer(&self.me, &nonces, self.trust.network(), &mut *self.signer);
+        let (values, network) = (self.values.number(&self.me), self.trust.network());
+        let answers = packet::answers(&self.me, values, &challenges, network, &mut *self.signer);
         for (path, answer) in paths.into_iter().zip(answers) {
             path.send(answer, &mut self.out);
         }

@@ -241,3 +241,28 @@ fn r27_loop_that_ignores_packets_is_told() {
         assert_eq!(is_told, ignores);
     }
 }
+
+#[test]
+fn r29_restarted_member_stays_up_although_its_new_note_is_withheld() {
+    let mut world = converged(12, 7, 1);
+    let (observer, victim) = (1, 0);
+    let run = world.sees(observer, victim).unwrap().run;
+    world.corrupt(victim, Box::new(NoGossip));
+    world.restart(victim);
+    world.run_for(s(1));
+    accuse(&mut world, victim);
+    world.run_for(world.params().detection);
+    assert_eq!(world.sees(observer, victim).unwrap().run, run, "gossip should have failed");
+    assert!(!reported_down(&world).contains(&victim));
+}
+
+#[test]
+fn r30_new_run_is_not_listed_under_the_note_of_the_previous_one() {
+    let mut world = converged(12, 7, 1);
+    world.crash(0);
+    world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();
+    world.corrupt(0, Box::new(NoGossip));
+    world.start(0);
+    world.run_for(world.params().detection);
+    assert!(!world.linked(0).is_empty() && world.all_see(0, State::Down), "{}", world.explain());
+}
