@@ -62,6 +62,11 @@ impl TokenBucket {
         self.full_at = self.full_at.max(now) + limit.refill_time(tokens);
     }
 
+    /// Adds `tokens`, up to the capacity.
+    pub(crate) fn refund(&mut self, tokens: u64, limit: RateLimit) {
+        self.full_at = self.full_at - limit.refill_time(tokens);
+    }
+
     /// Takes one token if available. Returns `true` on success.
     pub fn try_take(&mut self, limit: RateLimit, now: Mono) -> bool {
         let has_token = self.has(1, limit, now);

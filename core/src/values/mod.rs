@@ -123,16 +123,11 @@ impl SetStore {
 }
 
 impl ValuesContext<'_> {
-    /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four
-    /// times the peer's share of the changes that correct members may make.
+    /// Returns the rate limit for serving a peer (R22): its comparisons, and twice all stored data.
+    /// [`Values::put`] adds each change.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
-        let members = self.members.len() as u64;
-        let shares = self.members.byzantine_max() * self.neighbours.len().max(1) as u64;
-        RateLimit {
-            tokens: VALUES_RATE * 2 * members,
-            period: Duration::from_secs(shares),
-            burst: VALUES_BURST + stored_bytes as u64 * 2,
-        }
+        let walks = self.walk_limit();
+        RateLimit { burst: walks.burst + stored_bytes as u64 * 2, ..walks }
     }
 
     /// Returns the rate limit for comparisons (R22).
@@ -235,8 +230,17 @@ impl Values {
         } else {
             self.local.on_withdrawn(cost, limit, now);
         }
-        self.store.put(me, set, cost, limit, now);
+        self.put(set, cost, limit, ctx);
         Some((hash, size))
+    }
+
+    /// Stores a set, and lets each peer download the change. With a fixed rate instead, the changes
+    /// of some owners could use up the budget for those of others (R33).
+    fn put(&mut self, set: ValueSet, cost: usize, limit: RateLimit, ctx: &ValuesContext<'_>) {
+        self.store.put(set.head().owner(), set, cost, limit, ctx.now);
+        for served in self.served.values_mut() {
+            served.refund(cost as u64, ctx.walk_limit());
+        }
     }
 
     // ---- announcements and requests ----
@@ -456,7 +460,7 @@ impl Values {
         }
         let size = set.update_size(self.store.get(&id));
         let limit = owner_limit(ctx.members);
-        self.store.put(id, set, VALUES_CHANGE + size, limit, ctx.now);
+        self.put(set, VALUES_CHANGE + size, limit, ctx);
         if self.required.get(&id).is_some_and(|required| number >= *required) {
             self.required.remove(&id);
         }

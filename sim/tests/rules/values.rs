@@ -484,3 +484,35 @@ fn r20_relays_cannot_withhold_or_modify_values() {
     }
     assert!(reports > 0, "tampering relay should be reported");
 }
+
+/// Exchanges no values with one member.
+#[derive(Debug)]
+struct Shuns(MemberId);
+
+impl Interceptor for Shuns {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        to != self.0 || !matches!(message, Message::Frame(Lane::Sync, _))
+    }
+}
+
+/// The reader can get the attackers' changes only from the one other correct member.
+#[test]
+fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
+    let (owner, reader, attackers) = (0, 1, 2..10);
+    let mut world = converged(10, 35, 1);
+    for attacker in attackers.clone() {
+        world.corrupt(attacker, Box::new(Shuns(world.id(reader))));
+    }
+    for second in 1..=200 {
+        for attacker in attackers.clone() {
+            world.publish(attacker, "key", Some(&[second; 8000]));
+        }
+        if second % 20 == 1 {
+            world.publish(owner, "key", Some(&[second; 1000]));
+        }
+        world.run_for(s(1));
+        if second % 20 == 0 {
+            assert!(world.values(reader, owner) == world.values(owner, owner), "after {second} s");
+        }
+    }
+}
