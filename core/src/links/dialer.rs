@@ -208,6 +208,13 @@ impl Dialer {
         was_dialing
     }
 
+    /// Allows a dial 5 s after the previous one. The caller must limit how often it does this.
+    pub(crate) fn reset_backoff(&mut self, member: &MemberId) {
+        if let Some(dial) = self.members.get_mut(member) {
+            dial.reset_backoff();
+        }
+    }
+
     /// Applies the maximum backoff to a member that misbehaved.
     pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
         let next = now + DIAL_BACKOFF_MAX;

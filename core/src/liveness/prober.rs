@@ -146,6 +146,11 @@ impl Prober {
             let addrs = test.addrs.iter().zip(0..).filter(|(addr, _)| to_all || is_validated(addr));
             paths.extend(addrs.map(|(addr, index)| (Path::Addr(*addr, None), Some(index))));
         } else {
+            // The test's budget replaces the dial backoff, or a test could fail without any dial.
+            if is_decisive && !ctx.out.is_connected(&id) {
+                self.unvalidated_rounds.take(1, limit(1, params), now);
+                ctx.dialer.reset_backoff(&id);
+            }
             ctx.dialer.dial(id, ctx.members, ctx.out, now);
         }
         // The addresses get a head start, so that one of them is validated.

@@ -6,7 +6,8 @@ use crate::{
     certificate::Certificate,
     limits::VOLLEY,
     membership::fixture::{
-        DummySigner, MEMBERS, accuse, before, id, ix, network, note, note_fields, now, world,
+        DummySigner, MEMBERS, accuse, before, certificate, id, ix, network, note, note_fields, now,
+        world,
     },
     records::note::NoteFields,
     seed::RngSeed,
@@ -158,6 +159,24 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
         assert!(prober.on_answer(probe, 1));
     }
+}
+
+#[test]
+fn r28_test_without_packets_dials_despite_the_backoff() {
+    let Observer { mut members, network, mut rng, .. } = Observer::new();
+    let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
+    let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
+    members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
+    let (mut dialer, mut out, mut prober) =
+        (Dialer::default(), Outbox::default(), Prober::default());
+    dialer.back_off(id(1), Mono(0));
+    let (members, network, now) = (&members, &network, now(6_000));
+    let (dialer, out, rng) = (&mut dialer, &mut out, &mut rng);
+    let mut ctx = Context { members, network, has_packets: false, dialer, out, rng, now };
+    prober.start(Some(accuse(network, 2, 1, 0, 2)), &note, now.mono);
+    prober.poll(&note, &mut ctx);
+    assert!(ctx.dialer.is_queued(&id(1)));
+    assert!(prober.ready_at(true, &note, &ctx) > now.mono, "the dial must be charged");
 }
 
 #[test]
