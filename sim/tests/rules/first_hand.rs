@@ -4,6 +4,7 @@ use super::{converged, s};
 use ifrit_core::{Command, MemberId, Mono, Notification, Unreported, limits::VOLLEY, view::State};
 use ifrit_sim::{
     Setup, World,
+    wire::Bundle,
     world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
@@ -265,4 +266,22 @@ fn r30_new_run_is_not_listed_under_the_note_of_the_previous_one() {
     world.start(0);
     world.run_for(world.params().detection);
     assert!(!world.linked(0).is_empty() && world.all_see(0, State::Down), "{}", world.explain());
+}
+
+/// The notes were signed before the crash, but only the attacker received them.
+#[test]
+fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
+    let (victim, attacker) = (0, 1);
+    let mut world = converged(5, 35, 1);
+    world.mark_byzantine(attacker);
+    let notes = [100, 200, 300, 400].map(|above| world.note(victim, above, |_| {}));
+    world.crash(victim);
+    for note in notes {
+        world.run_until_condition(s(30), |world| world.all_see(victim, State::Accused)).unwrap();
+        world.run_for(s(1));
+        world.send_records_to_all(attacker, &[Bundle::of(world.id(victim)).note(&note)]);
+        world.run_for(s(1) / 10);
+    }
+    let is_down = |world: &World| world.all_see(victim, State::Down);
+    assert!(world.run_until_condition(world.params().detection, is_down).is_some());
 }
