@@ -25,7 +25,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - format supply deploy lint versions crates no_std
+          - format supply deploy lint versions compare crates no_std
           - bugs
           - test slow
           - sims
