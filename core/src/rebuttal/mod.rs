@@ -19,9 +19,8 @@
 //! joins or leaves:
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are
 //!   disabled, all by valid accusations, they are exactly the bad rings, so no further valid
-//!   accusation can re-enable one. A ring is re-enabled after 10 min, and at most once earlier than
-//!   that. This costs 2 rebuttals per bad ring initially, then one each time the ring is
-//!   re-enabled.
+//!   accusation can re-enable one. A ring is re-enabled after 10 min, so this costs one
+//!   rebuttal per bad ring, and another each time the ring is re-enabled.
 //! * An accusation that skips attackers is also on a bad ring. Attackers can stay suspected
 //!   forever, so such accusations could require rebuttals forever, but the second one disables the
 //!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
@@ -354,7 +353,7 @@ impl LocalNote {
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
-        if self.rings.due(&self.me, members, now).is_some() {
+        if self.rings.due(members, now).is_some() {
             return Some(later);
         }
         let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
@@ -367,18 +366,18 @@ impl LocalNote {
         let rebutted = self.rebutted(members, now.mono);
         let is_rebuttal = !rebutted.is_empty() || self.is_skipped_by_peer;
         if rebutted.is_empty()
-            && let Some(at) = self.rings.due(&self.me, members, now.mono)
+            && let Some(at) = self.rings.due(members, now.mono)
         {
             mark!(R3RingBack);
             self.rings.enable(at);
         }
         self.rings.enforce_limit(members);
         for accusation in &rebutted {
-            self.rings.on_rebutted(accusation, &self.me, members, now.mono);
+            self.rings.on_rebutted(accusation, members, now.mono);
         }
         for ring in core::mem::take(&mut self.late) {
             if self.rings.is_enabled(ring) {
-                self.rings.disable(ring, true, &self.me, members, now.mono);
+                self.rings.disable(ring, true, members, now.mono);
             }
         }
         let reservation = self.epochs.advance(now, members.delta());

@@ -7,13 +7,9 @@
 //! there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is
 //! valid.
 //!
-//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time it
-//! is disabled, a ring is also re-enabled when the closest predecessor changes. This applies only
-//! once, because two adjacent attackers could change the predecessor at will by toggling the
-//! leaving flag.
+//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h.
 
 use crate::{
-    id::MemberId,
     limits::{RING_DISABLE_MAX, RING_DISABLE_MIN, RING_MEMORY},
     membership::Membership,
     records::{accusation::Accusation, mask::Mask},
@@ -37,9 +33,6 @@ struct DisabledRing {
     ring: u8,
     /// Whether the ring was disabled by a valid accusation.
     is_valid: bool,
-    is_first: bool,
-    /// Closest predecessor at the time the ring was disabled.
-    predecessor: Option<MemberId>,
     until: Mono,
 }
 
@@ -61,20 +54,17 @@ impl DisabledRings {
         self.mask.enabled(ring)
     }
 
-    /// Returns the time at which the next ring is re-enabled, unless a predecessor changes first.
+    /// Returns the time at which the next ring is re-enabled.
     pub(super) fn next(&self) -> Option<Mono> {
         self.disabled.iter().map(|disabled| disabled.until).min()
     }
 
     /// Returns the index of a disabled ring that is due to be re-enabled.
-    pub(super) fn due(&self, me: &MemberId, members: &Membership, now: Mono) -> Option<usize> {
+    pub(super) fn due(&self, members: &Membership, now: Mono) -> Option<usize> {
         if !self.disabled.is_empty() && self.disabled.len() > limit(members) {
             return Some(0);
         }
-        let has_changed = |disabled: &DisabledRing| {
-            disabled.is_first && predecessor(members, disabled.ring, me) != disabled.predecessor
-        };
-        self.disabled.iter().position(|disabled| disabled.until <= now || has_changed(disabled))
+        self.disabled.iter().position(|disabled| disabled.until <= now)
     }
 
     /// Re-enables rings until the limit for the current cluster size is met.
@@ -91,13 +81,7 @@ impl DisabledRings {
 
     /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the
     /// second invalid one within [`RING_MEMORY`].
-    pub(super) fn on_rebutted(
-        &mut self,
-        accusation: &Accusation,
-        me: &MemberId,
-        members: &Membership,
-        now: Mono,
-    ) {
+    pub(super) fn on_rebutted(&mut self, accusation: &Accusation, members: &Membership, now: Mono) {
         let is_valid = members.is_valid_against_me(accusation);
         if !is_valid {
             mark!(R3Wide);
@@ -107,17 +91,10 @@ impl DisabledRings {
             }
             mark!(R3DisableTwice);
         }
-        self.disable(accusation.ring, is_valid, me, members, now);
+        self.disable(accusation.ring, is_valid, members, now);
     }
 
-    pub(super) fn disable(
-        &mut self,
-        ring: u8,
-        is_valid: bool,
-        me: &MemberId,
-        members: &Membership,
-        now: Mono,
-    ) {
+    pub(super) fn disable(&mut self, ring: u8, is_valid: bool, members: &Membership, now: Mono) {
         planted!(NoDisabling => return);
         if !self.free_slot(is_valid, limit(members)) {
             return;
@@ -125,18 +102,10 @@ impl DisabledRings {
         let times_disabled = self.times_disabled.entry(ring).or_insert(0);
         let delay =
             RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
-        let is_first = *times_disabled == 0;
         *times_disabled += 1;
         mark!(R3Disable);
         self.mask.disable(ring);
-        let predecessor = predecessor(members, ring, me);
-        self.disabled.push(DisabledRing {
-            ring,
-            is_valid,
-            is_first,
-            predecessor,
-            until: now + delay,
-        });
+        self.disabled.push(DisabledRing { ring, is_valid, until: now + delay });
     }
 
     /// Frees a slot for one more disabled ring. Returns `false` if that is impossible, which is
@@ -161,26 +130,22 @@ fn limit(members: &Membership) -> usize {
     max
 }
 
-fn predecessor(members: &Membership, ring: u8, me: &MemberId) -> Option<MemberId> {
-    members.predecessor(ring, me).map(|ix| members.id(ix))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, id, network, world};
+    use crate::membership::fixture::{RINGS, network, world};
 
     const RING: u8 = 1;
 
     #[test]
     fn r3_ring_is_reenabled_with_exponential_backoff() {
-        let (me, members) = (id(0), world(&network(RINGS)));
+        let members = world(&network(RINGS));
         let (mut rings, mut now) = (DisabledRings::new(RINGS), Mono(0));
         for delay in [RING_DISABLE_MIN, RING_DISABLE_MIN * 2] {
-            rings.disable(RING, true, &me, &members, now);
-            assert!(!rings.is_enabled(RING) && rings.due(&me, &members, now + delay / 2).is_none());
+            rings.disable(RING, true, &members, now);
+            assert!(!rings.is_enabled(RING) && rings.due(&members, now + delay / 2).is_none());
             now = now + delay;
-            let entry = rings.due(&me, &members, now).expect("delay has elapsed");
+            let entry = rings.due(&members, now).expect("delay has elapsed");
             rings.enable(entry);
             assert!(rings.is_enabled(RING));
         }

@@ -37,7 +37,7 @@ fn notes(world: &World, member: usize) -> u64 {
 }
 
 #[test]
-fn r3_flapping_attacker_regains_its_ring_only_once() {
+fn r3_flapping_attacker_does_not_regain_its_ring() {
     let mut world = converged(20, 7, 1);
     let (victim, ring) = (3, 2);
     let (near, far) = (world.along(ring, victim, -1), world.along(ring, victim, -2));
