@@ -22,7 +22,8 @@ impl Backoff {
         let decayed = now.since(self.raised).as_millis() * params.patience.as_millis()
             / BACKOFF_DECAY.as_millis();
         let decayed = Duration::from_millis(u64::try_from(decayed).unwrap_or(u64::MAX));
-        self.delay.saturating_sub(decayed).min(params.patience)
+        // The patience may have been lowered since the last increase.
+        self.delay.min(params.patience).saturating_sub(decayed)
     }
 
     pub(super) fn raise(&mut self, by: Duration, params: &Params, now: Mono) {
@@ -48,5 +49,7 @@ mod tests {
             [0, 1, 2].map(|halves| after(BACKOFF_DECAY / 2 * halves)),
             [2, 1, 0].map(|halves| params.patience / 2 * halves)
         );
+        let shorter = Params { patience: params.patience / 4, ..params };
+        assert_eq!(backoff.delay(&shorter, Mono(0) + BACKOFF_DECAY), Duration::ZERO);
     }
 }
