@@ -156,6 +156,7 @@ impl World {
         let alive = round_trip.map(|round_trip| Event::PeerAlive { member: from, round_trip });
         self.net.end_outage(&mut self.schedule, node, link, packet.acks);
         let sent_before = self.net.packets_sent(node, link);
+        let is_datagram = matches!(packet.payload, Payload::Datagram(_));
         match packet.payload {
             Payload::Ack { .. } => {
                 if let Some(alive) = alive {
@@ -188,7 +189,7 @@ impl World {
             }
         }
         if self.net.packets_sent(node, link) == sent_before {
-            self.net.acknowledge(&mut self.schedule, node, link, packet.sent);
+            self.net.acknowledge(&mut self.schedule, node, link, (packet.sent, is_datagram));
         }
     }
 

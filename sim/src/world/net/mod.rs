@@ -53,7 +53,8 @@ const PROBES: u32 = 6;
 ///
 /// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
 /// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to
-///   send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::Event::PeerAlive)
+///   send emits an ACK-only packet: at once for a datagram, as `ifrit-node` does, and otherwise after 25 ms.
+///   [`Event::PeerAlive`](ifrit_core::Event::PeerAlive)
 ///   fires once per ping, when the ping or any later packet is acknowledged. If a ping or its
 ///   acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with
 ///   exponential backoff.
@@ -312,7 +313,7 @@ impl Net {
         schedule: &mut Schedule,
         node: usize,
         link: Link,
-        sent: Mono,
+        (sent, is_datagram): (Mono, bool),
     ) {
         if self.end(node, link).is_none() {
             return;
@@ -338,8 +339,9 @@ impl Net {
         if self.conditions.loses(node, link.peer, count) {
             return self.schedule_probe(schedule, link.peer, back);
         }
-        let at = now + ACK_DELAY + self.conditions.transit_time(node, link.peer, count);
-        let payload = Payload::Ack { ack_delay: ACK_DELAY };
+        let ack_delay = if is_datagram { Duration::ZERO } else { ACK_DELAY };
+        let at = now + ack_delay + self.conditions.transit_time(node, link.peer, count);
+        let payload = Payload::Ack { ack_delay };
         deliver(schedule, link.peer, at, back, Packet { sent: now, acks: sent, payload });
     }
 
