@@ -384,10 +384,14 @@ impl World {
         self.by_id.get(id).copied()
     }
 
+    pub(crate) fn twin_of(&self, member: usize) -> Option<usize> {
+        self.twins.get(&member).copied()
+    }
+
     /// Returns the process that `node` knows as `id`. Of two twins, that is the one it is linked to.
     fn find_peer(&self, node: usize, id: &MemberId) -> Option<usize> {
         let member = self.find(id)?;
-        let twin = self.twins.get(&member).copied();
+        let twin = self.twin_of(member);
         Some(twin.filter(|twin| self.net.is_linked(node, *twin)).unwrap_or(member))
     }
 

@@ -177,6 +177,16 @@ fn past_counterexamples_pass() {
     }
 }
 
+/// The checks failed on these correct runs.
+#[test]
+fn past_false_alarms_pass() {
+    for seed in [1_000_509] {
+        let scenario = Scenario::read(format!("generated:{seed}").as_ref(), None).unwrap();
+        let outcome = run(&scenario, seed, Options::default()).expect("scenario can be run");
+        assert!(outcome.passed(), "{seed}: {:?}", outcome.violations);
+    }
+}
+
 #[test]
 fn member_crashed_before_start_does_not_start() {
     let at = "[[at]]\nt = \"0s\"\ndo = { crash = { ids = [2] } }";

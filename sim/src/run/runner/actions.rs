@@ -203,6 +203,9 @@ impl Runner<'_> {
         self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
         world.crash(member);
+        if let Some(twin) = world.twin_of(member) {
+            world.crash(twin);
+        }
     }
 
     fn kill(&mut self, member: usize, now: Mono) {
