@@ -1,7 +1,7 @@
 //! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such
 //! an accusation targets the member's current epoch on that ring, and skips only members that are
-//! not live in the accused's view, are themselves accused (validly or not), or have recently
-//! started or changed state.
+//! not live in the accused's view, are themselves accused (validly or not), are close to
+//! expiry, or have recently started or changed state.
 //!
 //! The condition is checked when the accusation arrives, and then every second until a newer note
 //! supersedes the accusation.
@@ -9,6 +9,7 @@
 use super::{
     Findings, Invariant,
     ring_order::{RingOrder, state},
+    spread::is_ending,
 };
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
@@ -163,7 +164,9 @@ impl RingsOff {
         let accuser = snapshot.world.index(&accusation.accuser);
         let mut between = self.ring_order.between(accusation.ring, accuser, accused);
         between.all(|member| {
-            state(snapshot.world, &view, member) != Some(State::Live) || changed_recently(member)
+            state(snapshot.world, &view, member) != Some(State::Live)
+                || changed_recently(member)
+                || is_ending(snapshot, &view, &snapshot.world.id(member))
         })
     }
 }

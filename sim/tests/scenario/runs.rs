@@ -180,7 +180,7 @@ fn past_counterexamples_pass() {
 /// The checks failed on these correct runs.
 #[test]
 fn past_false_alarms_pass() {
-    for seed in [1_000_509] {
+    for seed in [1_000_473, 1_000_509] {
         let scenario = Scenario::read(format!("generated:{seed}").as_ref(), None).unwrap();
         let outcome = run(&scenario, seed, Options::default()).expect("scenario can be run");
         assert!(outcome.passed(), "{seed}: {:?}", outcome.violations);
