@@ -164,12 +164,15 @@ impl World {
     }
 
     /// Pauses a member's machine for `span`. Incoming events are queued. The clocks keep running,
-    /// so the first event after resuming is an overdue wake-up.
-    pub fn pause(&mut self, node: usize, span: Duration) {
-        if self.schedule.is_running(node) {
+    /// so the first event after resuming is an overdue wake-up. Returns `false`, and does nothing, if
+    /// the member is stopped or already paused.
+    pub fn pause(&mut self, node: usize, span: Duration) -> bool {
+        let is_running = self.schedule.is_running(node);
+        if is_running {
             self.schedule.pause(node);
             self.schedule.enqueue(node, self.now() + span, EventKind::Resume);
         }
+        is_running
     }
 
     pub(super) fn resume(&mut self, node: usize) {

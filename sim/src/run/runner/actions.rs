@@ -74,9 +74,9 @@ impl Runner<'_> {
             }
             Action::Heal {} => self.heal(),
             Action::Pause { members, span } => {
-                let members = self.choose(members, occurrence, 0)?;
-                for member in &members {
-                    self.state.world.pause(*member, *span);
+                let mut members = self.choose(members, occurrence, 0)?;
+                for member in members.extract_if(.., |it| !self.state.world.pause(*it, *span)) {
+                    self.chooser.release(member);
                 }
                 if *span <= self.state.params.patience {
                     // R4: a pause no longer than the patience is not a disturbance, so these
