@@ -10,7 +10,7 @@
 
 use super::{
     Findings, Invariant,
-    lost::{Components, is_confirmed, is_lost},
+    lost::{are_strangers, is_lost},
     overdue::Overdue,
 };
 use crate::world::{
@@ -68,10 +68,7 @@ impl Invariant for NeverOut {
             let bound = snapshot.bound() + hold;
             missing_for > bound
                 && truth.history.could_talk(observer, subject, snapshot.now() - bound - truth.grace)
-                && (is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject)
-                    || !components
-                        .get_or_insert_with(|| Components::of(snapshot))
-                        .are_disconnected(observer, subject))
+                && !are_strangers(snapshot, &mut components, observer, subject)
         };
         let missing = |word: usize, row: u64| present[word] & !row;
         for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {

@@ -9,7 +9,7 @@
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
 //! views.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, lost::are_strangers};
 use crate::world::snapshot::Snapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
@@ -86,7 +86,7 @@ impl Sample {
             return Vec::new();
         };
         let linked_since = self.taken - snapshot.truth.grace;
-        let mut missing = Vec::new();
+        let (mut missing, mut components) = (Vec::new(), None);
         for observer in snapshot.round_robin(SAMPLE) {
             let Some(view) = steady_view(snapshot, observer, self.taken) else { continue };
             if !snapshot.truth.history.could_talk(observer, self.source, linked_since) {
@@ -102,7 +102,11 @@ impl Sample {
                 } else {
                     !has_note(snapshot, &view, id, note)
                 };
-                if is_missing && !is_ending(snapshot, &source, id) && !is_revoked(&view, id) {
+                if is_missing
+                    && !is_ending(snapshot, &source, id)
+                    && !is_revoked(&view, id)
+                    && !are_strangers(snapshot, &mut components, observer, self.source)
+                {
                     missing.push((observer, *id));
                 }
             }
