@@ -185,7 +185,7 @@ impl World {
 
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
-        self.schedule.limit_cpu(cpu);
+        self.schedule.limit_cpu(cpu, self.params().ping_timeout);
         // No event is being handled, so this only records the work done so far as a baseline.
         for (node, process) in self.processes.iter().enumerate() {
             let work = match &process.program {

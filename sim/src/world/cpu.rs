@@ -85,7 +85,8 @@ type Priority = (usize, u64, u64);
 struct ProcessQueue {
     /// Time at which the last event completes.
     busy_until: Mono,
-    waiting: BTreeMap<Priority, SimEvent>,
+    /// The queued events, with their arrival times.
+    waiting: BTreeMap<Priority, (Mono, SimEvent)>,
     /// Number of UDP packets in `waiting`.
     packets: usize,
     /// Last round-robin turn assigned to each (priority class, peer) pair.
@@ -100,10 +101,12 @@ struct ProcessQueue {
     counted: u64,
     /// Total CPU time charged, in nanoseconds.
     worked: u64,
+    /// Last time at which a packet was dropped, or handled too late.
+    overloaded_at: Option<Mono>,
 }
 
 impl ProcessQueue {
-    fn push(&mut self, event: SimEvent, sequence: u64) {
+    fn push(&mut self, event: SimEvent, sequence: u64, now: Mono) {
         self.packets += usize::from(event.kind.is_packet());
         let (class, turn) = match event.kind.frame() {
             Some((lane, peer)) => {
@@ -114,14 +117,14 @@ impl ProcessQueue {
             }
             None => (0, 0),
         };
-        self.waiting.insert((class, turn, sequence), event);
+        self.waiting.insert((class, turn, sequence), (now, event));
     }
 
-    fn pop(&mut self) -> Option<SimEvent> {
-        let ((class, turn, _), event) = self.waiting.pop_first()?;
+    fn pop(&mut self) -> Option<(Mono, SimEvent)> {
+        let ((class, turn, _), (arrived, event)) = self.waiting.pop_first()?;
         self.reached[class] = turn;
         self.packets -= usize::from(event.kind.is_packet());
-        Some(event)
+        Some((arrived, event))
     }
 }
 
@@ -135,12 +138,16 @@ struct CurrentEvent {
     began: Mono,
     /// Nanoseconds spent so far.
     spent: u64,
+    /// If the event is a packet, the time at which it arrived.
+    arrived: Option<Mono>,
 }
 
 /// The processors of all members, and their queued events.
 #[derive(Debug)]
 pub(super) struct Processors {
     cpu: Cpu,
+    /// The longest time to answer a packet that the guarantees allow (R17).
+    answer_time_max: Duration,
     /// Time at which each core of the shared machine becomes free. Empty if each member has its own
     /// core.
     cores: Vec<Mono>,
@@ -154,12 +161,13 @@ pub(super) struct Processors {
 }
 
 impl Processors {
-    pub(super) fn new(cpu: Cpu, members: usize) -> Self {
+    pub(super) fn new(cpu: Cpu, members: usize, answer_time_max: Duration) -> Self {
         let cores =
             if let Cpu::Cores(cores) = cpu { vec![Mono(0); cores.max(1)] } else { Vec::new() };
         let processes = (0..members).map(|_| ProcessQueue::default()).collect();
         Self {
             cpu,
+            answer_time_max,
             cores,
             processes,
             ready: BTreeSet::new(),
@@ -175,11 +183,24 @@ impl Processors {
             self.ready.insert((process.busy_until.max(now), event.node));
         }
         self.sequence += 1;
-        process.push(event, self.sequence);
+        process.push(event, self.sequence, now);
     }
 
-    pub(super) fn is_socket_full(&self, node: usize) -> bool {
-        self.processes[node].packets >= SOCKET_CAPACITY
+    /// Returns `true` if a packet that arrives now is dropped.
+    pub(super) fn overflows(&mut self, node: usize, now: Mono) -> bool {
+        let process = &mut self.processes[node];
+        let is_full = process.packets >= SOCKET_CAPACITY;
+        process.overloaded_at = process.overloaded_at.max(is_full.then_some(now));
+        is_full
+    }
+
+    /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
+    /// CPU for longer than the guarantees allow.
+    pub(super) fn overloaded_at(&self, node: usize, now: Mono) -> Option<Mono> {
+        let process = &self.processes[node];
+        let mut packets = process.waiting.values().filter(|(_, event)| event.kind.is_packet());
+        let is_late = packets.any(|(arrived, _)| now.since(*arrived) > self.answer_time_max);
+        process.overloaded_at.max(is_late.then_some(now))
     }
 
     /// Returns `true` if packets are queued for a busy process.
@@ -202,19 +223,25 @@ impl Processors {
         let (since, node) = place;
         let process = &mut self.processes[node];
         let continues = process.busy_until == now && (self.cores.is_empty() || process.slice > 0);
-        self.working = Some(CurrentEvent { node, since, began: now, spent: 0 });
-        let event = process.pop();
+        let (arrived, event) = process.pop()?;
+        let arrived = event.kind.is_packet().then_some(arrived);
+        self.working = Some(CurrentEvent { node, since, began: now, spent: 0, arrived });
         if !continues {
             self.charge(WAKE);
         }
-        event
+        Some(event)
     }
 
     /// Finishes the event currently being handled.
     pub(super) fn end(&mut self, now: Mono) {
-        let Some(CurrentEvent { node, since, spent, .. }) = self.working.take() else { return };
+        let Some(CurrentEvent { node, since, spent, arrived, .. }) = self.working.take() else {
+            return;
+        };
         let process = &mut self.processes[node];
         process.busy_until = now + Duration::from_nanos(spent);
+        if arrived.is_some_and(|at| process.busy_until.since(at) > self.answer_time_max) {
+            process.overloaded_at = Some(process.busy_until);
+        }
         process.slice += spent;
         let keeps_core = !process.waiting.is_empty() && process.slice < SLICE;
         if !keeps_core {
@@ -303,7 +330,7 @@ mod tests {
 
     #[test]
     fn frames_are_served_last_in_round_robin_order() {
-        let mut processors = Processors::new(Cpu::Share(1.0), 1);
+        let mut processors = Processors::new(Cpu::Share(1.0), 1, Duration::MAX);
         let frames = [
             (5, Lane::Sync),
             (6, Lane::Records),
@@ -321,9 +348,25 @@ mod tests {
     }
 
     #[test]
+    fn member_is_overloaded_only_while_packets_wait_too_long() {
+        let overloaded_at = |packets| {
+            let mut processors = Processors::new(Cpu::Share(1.0), 1, Duration::from_millis(5));
+            for _ in 0..packets {
+                let from = ([127, 0, 0, 1], 1).into();
+                let packet = EventKind::Udp { from, ecn: None, bytes: [0].as_slice().into() };
+                processors.enqueue(event(0, packet), Mono(0));
+            }
+            serve(&mut processors, 10);
+            processors.overloaded_at(0, Mono(10_000_000))
+        };
+        assert_eq!(overloaded_at(5), None);
+        assert_eq!(overloaded_at(6), Some(Mono(6_000_000)));
+    }
+
+    #[test]
     fn quota_throttles_process_and_cores_limit_parallelism() {
         let at = |cpu| {
-            let mut processors = Processors::new(cpu, 3);
+            let mut processors = Processors::new(cpu, 3, Duration::MAX);
             for node in 0..3 {
                 processors.enqueue(event(node, EventKind::Wake), Mono(0));
             }
@@ -335,7 +378,7 @@ mod tests {
                 .map(|(ms, node, _)| (ms, node))
                 .collect::<Vec<_>>()
         };
-        let mut processors = Processors::new(Cpu::Share(0.1), 1);
+        let mut processors = Processors::new(Cpu::Share(0.1), 1, Duration::MAX);
         for _ in 0..13 {
             processors.enqueue(event(0, EventKind::Wake), Mono(0));
         }

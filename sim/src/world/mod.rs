@@ -551,6 +551,12 @@ impl World {
         self.processes[index].uptime.total(self.now())
     }
 
+    /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
+    /// CPU for longer than the longest round trip.
+    pub fn overloaded_at(&self, index: usize) -> Option<Mono> {
+        self.schedule.overloaded_at(index)
+    }
+
     /// Returns the CPU time that a member has used since [`World::limit_cpu`] was called.
     pub fn cpu_time(&self, index: usize) -> Duration {
         self.schedule.cpu_time(index)

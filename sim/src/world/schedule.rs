@@ -138,8 +138,8 @@ impl Schedule {
 
 /// CPU accounting. These methods are no-ops unless CPU time is limited.
 impl Schedule {
-    pub(super) fn limit_cpu(&mut self, cpu: Cpu) {
-        self.cpu = Some(Box::new(Processors::new(cpu, self.incarnations.len())));
+    pub(super) fn limit_cpu(&mut self, cpu: Cpu, answer_time_max: Duration) {
+        self.cpu = Some(Box::new(Processors::new(cpu, self.incarnations.len(), answer_time_max)));
     }
 
     pub(super) fn is_cpu_limited(&self) -> bool {
@@ -161,7 +161,7 @@ impl Schedule {
             }
             EventKind::Start => cpu.enqueue(event, self.now),
             _ if !is_running => return Admission::Handle(event),
-            _ if event.kind.is_packet() && cpu.is_socket_full(event.node) => {
+            _ if event.kind.is_packet() && cpu.overflows(event.node, self.now) => {
                 return Admission::Drop(event);
             }
             _ => cpu.enqueue(event, self.now),
@@ -211,6 +211,10 @@ impl Schedule {
     /// Returns `true` if packets are queued because the process is busy.
     pub(super) fn is_behind(&self, node: usize) -> bool {
         self.cpu.as_ref().is_some_and(|cpu| cpu.is_behind(node))
+    }
+
+    pub(super) fn overloaded_at(&self, node: usize) -> Option<Mono> {
+        self.cpu.as_ref()?.overloaded_at(node, self.now)
     }
 
     pub(super) fn cpu_time(&self, node: usize) -> Duration {

@@ -309,6 +309,7 @@ impl<'a> Runner<'a> {
             self.expected.changed(observer, subject, live, now);
         }
         if let Notification::Down { accusation } = &observed.notice {
+            truth.facts[subject].overloaded_at = world.overloaded_at(subject);
             self.stats.down(observer, subject, accusation.epoch, truth, now);
         }
         if changed {

@@ -21,6 +21,8 @@ pub enum Excuse {
     Loss,
     /// Their mean round trip took longer than the preset's maximum ping timeout.
     SlowNetwork,
+    /// The member's socket overflowed, or a packet waited for its CPU for longer than that timeout.
+    Overload,
 }
 
 impl fmt::Display for Excuse {
@@ -30,6 +32,7 @@ impl fmt::Display for Excuse {
             Self::LongPause => "long pause",
             Self::Loss => "loss",
             Self::SlowNetwork => "slow network",
+            Self::Overload => "overload",
         })
     }
 }

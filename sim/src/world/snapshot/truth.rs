@@ -31,6 +31,8 @@ pub struct MemberFacts {
     /// End time of the member's last pause within the network's patience. Such a pause is not a
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
+    /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal.
+    pub overloaded_at: Option<Mono>,
     /// Expiry time of the member's certificate, if it was issued during the run.
     pub expires: Option<Wall>,
     /// End time of the last partition that includes the member.
@@ -109,6 +111,7 @@ impl GroundTruth {
             left: None,
             disturbed_until: Mono(0),
             paused_until: Mono(0),
+            overloaded_at: None,
             expires: None,
             partitioned_until: Mono(0),
             group: 0,
@@ -173,7 +176,9 @@ impl GroundTruth {
         {
             return Removal::Legitimate;
         }
-        let excuse = self.history.excuse(observer, subject, now - self.test_window);
+        let since = now - self.test_window;
+        let overload = (subject_facts.overloaded_at >= Some(since)).then_some(Excuse::Overload);
+        let excuse = self.history.excuse(observer, subject, since).or(overload);
         excuse.map_or(Removal::False, Removal::Excused)
     }
 
