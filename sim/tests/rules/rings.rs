@@ -54,6 +54,7 @@ fn r3_flapping_attacker_does_not_regain_its_ring() {
             world.accuse_to_all(attacker, victim, ring);
         }
         world.run_for(s(1) / 2);
+        assert!(world.own_mask(victim).is_some_and(|mask| !mask.enabled(ring)), "round {round}");
     }
     assert!(notes(&world, victim) - before <= 5, "{} notes", notes(&world, victim) - before);
     assert_eq!(world.removals(Mono(0)), []);
