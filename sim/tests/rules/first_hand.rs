@@ -186,6 +186,8 @@ fn reflected(members: usize) -> u64 {
         world.command(attacker, Command::SetAddrs(vec![victim])).unwrap();
         world.run_for(s(1) / 2);
         let ring = world.own_mask(attacker).unwrap().rings().next().unwrap();
+        // A prompt rebuttal would cancel the tests before they start.
+        world.pause(attacker, s(2) / 5);
         world.accuse_to_all(world.along(ring, attacker, -1), attacker, ring);
         world.run_for(s(1) / 2);
     }
