@@ -173,11 +173,11 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
     let since = world.now();
     world.record_messages();
     world.heal();
-    assert!(
-        world.run_until_condition(s(60), |world| list_sequence(world, 9) == 5).is_some(),
-        "{}",
-        world.explain()
-    );
+    // The list may reach member 9 through member 2 before any other member greets it.
+    let is_back = |world: &World| {
+        list_sequence(world, 9) == 5 && world.sees(0, 9).is_some_and(|it| it.state.is_live())
+    };
+    assert!(world.run_until_condition(s(60), is_back).is_some(), "{}", world.explain());
     let frames = world
         .messages_since(since)
         .iter()
