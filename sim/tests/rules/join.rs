@@ -38,7 +38,9 @@ fn booted() -> World {
 
 #[test]
 fn r16_bootstrap_load_is_spread_across_members() {
-    let world = booted();
+    let mut world = booted();
+    // The cost of a join includes the links that are opened at their first ping (R5).
+    world.run_for(world.params().ping_interval());
     let mean = (0..100).map(|node| world.sent(node)).sum::<u64>() / 100;
     assert!(world.sent(0) < 6 * mean, "seed sent {} bytes, mean is {mean}", world.sent(0));
     // R7: duplicates occur only in the greeting on a new link, once per link.
