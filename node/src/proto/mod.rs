@@ -117,6 +117,8 @@ pub struct Node {
     needs_drain: bool,
     /// Whether the core's timers have yet to be checked in this turn.
     may_wake: bool,
+    /// The same for the timers of the links.
+    may_wake_links: bool,
     /// Whether the core rejected a link event in this turn, in which case all later events are
     /// deferred.
     is_blocked: bool,
@@ -251,6 +253,7 @@ impl Node {
             core_reason: WaitReason::Idle,
             needs_drain: true,
             may_wake: false,
+            may_wake_links: false,
             is_blocked: false,
             retry_at: Mono(0),
             budget: TURN_WORK,

@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// Begins a turn: resets the work budget, retries deferred input and fires the expired timers of
-    /// the links and requests.
+    /// the requests.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
         if let Some(due) = self.core_deadline.into_iter().chain(self.transport.deadline()).min() {
@@ -53,11 +53,10 @@ impl Node {
         if self.retry_at <= now.mono {
             self.transport.retry_frames();
         }
-        self.transport.wake(now);
         self.session(now).wake();
         self.close_lingering(now);
         self.update_seeds(now);
-        self.may_wake = true;
+        (self.may_wake, self.may_wake_links) = (true, true);
         now
     }
 
@@ -126,6 +125,10 @@ impl Node {
 
     /// Performs one unit of work. Returns `false` if no work remains in this turn.
     pub(super) fn step(&mut self, now: Now) -> bool {
+        // This follows the input, or a link would retransmit what has already been acknowledged.
+        if std::mem::take(&mut self.may_wake_links) {
+            self.transport.wake(now);
+        }
         self.migrate_seed_links(now);
         if self.transport.work(now) {
             return true;
