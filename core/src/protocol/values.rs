@@ -59,7 +59,7 @@ impl Protocol {
         let network = *self.trust.network();
         let (values, mut context) = self.values(now);
         match values.on_change(from, change, pushed_on, &network, &mut context) {
-            Ok(Some(received)) => self.on_value_set(from, received, now),
+            Ok(Some(received)) => self.on_value_set(from, received, pushed_on.is_some(), now),
             Ok(None) => {}
             Err(kind) => self.on_misbehaviour(from, kind, now),
         }
@@ -105,7 +105,13 @@ impl Protocol {
         }
     }
 
-    fn on_value_set(&mut self, from: MemberId, received: crate::values::Received, now: Mono) {
+    fn on_value_set(
+        &mut self,
+        from: MemberId,
+        received: crate::values::Received,
+        was_pushed: bool,
+        now: Mono,
+    ) {
         let id = received.set.head().owner();
         let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else {
             return;
@@ -115,10 +121,11 @@ impl Protocol {
         }
         let hash = *received.set.head().hash();
         let (values, mut context) = self.values(now);
-        let size = values.accept(received.set, &mut context);
-        let Some(size) = size.filter(|_| !received.is_backlog) else { return };
+        if !values.accept(received.set, &mut context) || received.is_backlog {
+            return;
+        }
         let mut to = self.push().targets(&hash, Some(from));
-        if size <= VALUES_PUSH_MAX {
+        if was_pushed {
             // R22: the owner has pushed this change to its own ring neighbours.
             let covered = self.membership.ring_neighbours(&id);
             to.retain(|peer| *peer != id && !covered.contains(peer));
@@ -137,7 +144,10 @@ impl Protocol {
             return;
         };
         self.counters.signed += 1;
-        if size <= VALUES_PUSH_MAX {
+        // Those that receive a push assume that all ring neighbours did.
+        if size <= VALUES_PUSH_MAX
+            && self.detector.neighbours().iter().all(|id| self.out.is_connected(id))
+        {
             let (values, mut context) = self.values(now);
             values.push(base, &mut context);
         } else {

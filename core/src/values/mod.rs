@@ -444,15 +444,14 @@ impl Values {
         }
     }
 
-    /// Stores a set with a valid signature. Returns the size of the change, unless the set is the
-    /// local member's.
-    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> Option<usize> {
+    /// Stores a set with a valid signature. Returns `false` if it is the local member's.
+    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> bool {
         let id = set.head().owner();
         if id == ctx.me {
-            planted!(OldRunKept => return None);
+            planted!(OldRunKept => return false);
             // R23: signed by an earlier run, or by another process with this member's key.
             self.local.on_foreign(set.head().version().number);
-            return None;
+            return false;
         }
         let number = set.head().version().number;
         if self.store.version(&id).number == number {
@@ -475,7 +474,7 @@ impl Values {
                 self.add_request(id, *other, None, ctx);
             }
         }
-        Some(size)
+        true
     }
 
     // ---- comparisons ----
