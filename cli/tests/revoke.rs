@@ -189,7 +189,8 @@ fn r14_agents_renew_their_certificates() {
     assert_eq!(reply.trim(), "still there");
     let events = monitor.lines();
     let alarming = |event: &&serde_json::Value| {
-        !["watching", "updated", "joined"].contains(&event["event"].as_str().unwrap())
+        // A busy test machine causes `overloaded`.
+        !["watching", "updated", "joined", "overloaded"].contains(&event["event"].as_str().unwrap())
     };
     assert_eq!(
         events.iter().filter(alarming).collect::<Vec<_>>(),

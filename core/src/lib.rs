@@ -51,7 +51,9 @@
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
 //!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
 //! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported
-//!   down.
+//!   down. Late wake-ups also make the member wait longer for its peers (R34), and
+//!   [`Notification::Overloaded`] warns if that lasts. Up to 50 ms of lateness is free on a
+//!   LAN. Optionally, send [`Event::RunQueueDelay`].
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's revocation
 //!   lists with [`Command::SetRevocations`]. The core does not contact the CA.
 //!
@@ -180,7 +182,7 @@ mod read;
 mod rebuttal;
 mod rings;
 mod seed;
-mod stalls;
+mod slowdown;
 #[cfg(test)]
 mod tests;
 mod time;

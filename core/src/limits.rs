@@ -348,6 +348,23 @@ pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
 pub const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
+/// Maximum slowdown (R34), reached when the event loop waits half of the time on a LAN. It bounds
+/// what an attacker gains by keeping a member busy.
+pub const SLOWDOWN_MAX: u32 = 32;
+/// Maximum slowdown of timers that run one after another before a crash is reported (R34).
+pub(crate) const DETECTION_SLOWDOWN_MAX: u32 = 8;
+/// Maximum slowdown of the time between a test's volleys (R34). The busiest member of a machine is
+/// unresponsive for seconds while the others are only a few times slower.
+pub(crate) const PAUSE_SLOWDOWN_MAX: u32 = 4;
+/// Recent waiting time, in hops, that adds 1 to the slowdown. With less, a single hiccup would delay
+/// detection. With more, the members of a busy machine would not wait for its busiest one.
+pub(crate) const SLOWDOWN_HOPS: u32 = 10;
+/// Half-life of the slowdown. It is gone six seconds after the last wait.
+pub(crate) const SLOWDOWN_HALF_LIFE: Duration = Duration::from_secs(1);
+/// Time for which the slowdown must stay high before a warning. A single stall wears off sooner.
+pub(crate) const OVERLOAD_DELAY: Duration = Duration::from_secs(5);
+/// Interval between those warnings.
+pub(crate) const OVERLOAD_REPEAT: Duration = Duration::from_secs(60);
 
 /// Maximum size of an encoded [`Grant`](crate::certificate::Grant) in bytes. Every member stores
 /// every certificate.

@@ -436,7 +436,7 @@ fn min_patience(members: u32, preset: Preset) -> Duration {
 
 /// Maximum patience: half of the one-minute link timeout, because a member without links cannot
 /// rebut.
-const PATIENCE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE_MAX: Duration = Duration::from_secs(30);
 /// Minimum ratio of the patience to the ping timeout, so that the pings before an accusation take
 /// about a fifth of the patience (R5).
 const PINGS_PER_PATIENCE: u32 = 20;
@@ -554,6 +554,12 @@ pub struct Params {
     pub seed_backoff: Duration,
     /// Batching window for announcements (R7).
     pub batch_window: Duration,
+    /// Time that one hop of a push is assumed to take.
+    pub hop: Duration,
+    /// The factor by which a shortage of CPU time currently slows down timers (σ, R34): from 1 to
+    /// [`SLOWDOWN_MAX`](crate::limits::SLOWDOWN_MAX). The other fields assume 1, and a crash takes at
+    /// most σ times as long to detect.
+    pub slowdown: u32,
 }
 
 impl Params {
@@ -590,12 +596,30 @@ impl Params {
             heal_period: delta * 2,
             seed_backoff: delta.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
+            hop: times.hop,
+            slowdown: 1,
         };
         // Once the accusation has spread, each observer waits for a rebuttal and for its other tests.
         let queue = Duration::from_secs(network.members.into()) / TESTS_PER_SECOND as u32;
         let test = params.push_time + queue + params.test_duration();
         let detection = params.accusation_time() + delta + test;
         Self { detection, ..params }
+    }
+
+    /// Returns the number of rings whose links are opened at once, and along which records are pushed
+    /// (R7). One correct neighbour is enough for that, so c rings are ample.
+    pub(crate) fn gossip_rings(&self) -> u8 {
+        self.rings.min(self.contacts as u8)
+    }
+
+    /// Returns the detection bound at the current slowdown (R34).
+    pub fn slow_detection(&self) -> Duration {
+        self.detection * self.slowdown
+    }
+
+    /// Slows down a timer that delays an accusation, or what follows from it (R34).
+    pub(crate) fn stretch(&self, duration: Duration) -> Duration {
+        duration * self.slowdown.min(crate::limits::DETECTION_SLOWDOWN_MAX)
     }
 
     /// Returns the longest time from the first probe of a volley until its last answer (R28).

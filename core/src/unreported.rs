@@ -44,6 +44,7 @@ impl Outcomes {
             | Event::SendFailed { .. }
             | Event::PeerAlive { .. }
             | Event::Wake
+            | Event::RunQueueDelay(_)
             | Event::Command(_)
             | Event::Send { .. }
             | Event::SetInbox(_) => return,

@@ -93,7 +93,11 @@ impl StateMachine for Toy {
                 self.execute(now, &command);
                 return Ok(());
             }
-            Event::Command(_) | Event::Packet { .. } | Event::Send { .. } | Event::SetInbox(_) => {
+            Event::Command(_)
+            | Event::Packet { .. }
+            | Event::Send { .. }
+            | Event::SetInbox(_)
+            | Event::RunQueueDelay(_) => {
                 return Ok(());
             }
             Event::Frame { .. } if self.frames_to_reject > 0 => {

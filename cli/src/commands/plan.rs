@@ -254,7 +254,11 @@ impl Plan {
                 format_duration(self.expected_detection()),
                 "typical time until all members detect a crash".to_owned(),
             ),
-            row("", format_duration(params.detection), "worst case".to_owned()),
+            row(
+                "",
+                format_duration(params.detection),
+                "worst case, with enough CPU time".to_owned(),
+            ),
             row(
                 "idle traffic",
                 format!("{:.0} B/s", self.idle_bytes()),

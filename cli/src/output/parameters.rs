@@ -143,7 +143,11 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             params.expected_detection(params.loss_ppm),
             "typical time until all members detect a crash",
         ),
-        time("detection_bound_ms", params.detection, "worst-case crash detection time"),
+        time(
+            "detection_bound_ms",
+            params.detection,
+            "worst-case crash detection time, with enough CPU time",
+        ),
         time("slow_ms", params.slow_rtt(), "round-trip time that triggers a warning (Delta / 2)"),
         time("gather_ms", params.batch_window, "time for which updates are batched before sending"),
         number("fan_out", params.fan_out, "number of peers to which each member forwards updates"),

@@ -325,6 +325,12 @@ pub enum Notification {
         /// The delay in milliseconds.
         late_ms: u64,
     },
+    /// The event loop has been late, or short of CPU time, for five seconds (R34). Repeated every
+    /// minute while that lasts.
+    Overloaded {
+        /// [`Params::slowdown`](crate::params::Params::slowdown).
+        slowdown: u32,
+    },
     /// An application message has arrived (R26).
     Message {
         /// The authenticated sender.
@@ -434,6 +440,7 @@ impl Notification {
             | Self::RootRotated { .. }
             | Self::TimingChanged
             | Self::Stalled { .. }
+            | Self::Overloaded { .. }
             | Self::Message { .. }
             | Self::Sent { .. }
             | Self::Unreported(_)

@@ -46,8 +46,6 @@ pub struct Counters {
     pub refused: u64,
     /// Frames dropped because a lane was full. Synchronisation delivers their records later.
     pub dropped: u64,
-    /// Number of times that the local process stalled (R4).
-    pub stalls: u64,
     /// Ping round-trip times.
     pub round_trips: RoundTrips,
     /// Work spent on frames and signature verification, in units of about 20 ns (R11).
@@ -261,11 +259,12 @@ pub struct NotificationCounts {
     pub note_flood: u64,
     pub restarted: u64,
     pub stalled: u64,
+    pub overloaded: u64,
 }
 
 impl NotificationCounts {
     /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 24] {
+    pub fn each(&self) -> [(&'static str, u64); 25] {
         [
             ("joined", self.joined),
             ("up", self.up),
@@ -291,6 +290,7 @@ impl NotificationCounts {
             ("note_flood", self.note_flood),
             ("restarted", self.restarted),
             ("stalled", self.stalled),
+            ("overloaded", self.overloaded),
         ]
     }
 
@@ -322,6 +322,7 @@ impl NotificationCounts {
             Notification::NoteFlood { .. } => &mut self.note_flood,
             Notification::Restarted { .. } => &mut self.restarted,
             Notification::Stalled { .. } => &mut self.stalled,
+            Notification::Overloaded { .. } => &mut self.overloaded,
             Notification::Message { .. }
             | Notification::Sent { .. }
             | Notification::Unreachable { .. }

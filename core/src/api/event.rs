@@ -144,6 +144,10 @@ pub enum Event<'a> {
     },
     /// Sets what happens to incoming messages. Never rejected.
     SetInbox(Inbox),
+    /// The event loop has just waited this long for a CPU (R34). Optional: without it, the member only
+    /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
+    /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
+    RunQueueDelay(Duration),
 }
 
 /// What a member does with incoming application messages.

@@ -15,7 +15,7 @@ use crate::{
     id::MemberId,
     intake::Inboxes,
     join_burst::BURST_DELTAS_MAX,
-    links::LinkTable,
+    links::{KEEP_DELTAS, LinkTable},
     membership::Membership,
     seed::Rng,
     time::Mono,
@@ -72,7 +72,7 @@ pub(crate) enum Phase {
     /// The view is synced, but is incomplete during a burst of new members. The wait is bounded,
     /// because a peer can announce bursts indefinitely.
     Settling {
-        until: Mono,
+        since: Mono,
     },
     /// The members of the view have this long to answer their first probes (R30).
     Probing {
@@ -89,14 +89,15 @@ impl Bootstrap {
         let has_synced = !self.synced.is_empty() || self.referred.is_any_synced();
         let has_tried_all =
             || (has_synced || self.is_only_member()) && self.is_settled(exchange, now);
+        let delta = exchange.members.slow_delta();
         if !self.has_enough_contacts() && !has_tried_all() {
             return false;
         }
-        let delta = exchange.members.delta();
         if self.phase == Phase::Syncing {
-            self.phase = Phase::Settling { until: now + delta * BURST_DELTAS_MAX };
+            self.phase = Phase::Settling { since: now };
         }
-        matches!(self.phase, Phase::Settling { until } if now >= self.burst.ends(delta).min(until))
+        let Phase::Settling { since } = self.phase else { return false };
+        now >= self.burst.ends(delta).min(since + delta * BURST_DELTAS_MAX)
     }
 
     pub(crate) fn begin_probing(&mut self, until: Mono) {
@@ -149,14 +150,14 @@ impl Bootstrap {
     /// rather than the full dial timeout, because peers already consider this member live and no
     /// other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
+        let delta = exchange.members.slow_delta();
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
         let waits_for = |member: &MemberId| {
-            exchange.links.is_new(member, now)
+            exchange.links.is_new(member, delta, now)
                 && !has_substitute(member)
                 && !self.synced.contains(member)
         };
-        let delta = exchange.members.delta();
         let was_tried = |member: &MemberId, known: &Known| {
             known.was_tried
                 || known.first_dialed.is_some_and(|asked| now.since(asked) >= delta * DIAL_DELTAS)
@@ -193,7 +194,7 @@ impl Bootstrap {
         if self.synced.contains(contact) || is_substitute && self.referred.is_synced(contact) {
             return None;
         }
-        let delta = exchange.members.delta();
+        let delta = exchange.members.slow_delta();
         if exchange.is_done(contact) {
             if is_substitute {
                 self.referred.on_synced(contact);
@@ -203,7 +204,10 @@ impl Bootstrap {
             }
             return None;
         }
-        let is_useless = exchange.links.unproductive_for(contact, now) > delta * 2;
+        // Giving up on the only contact gains little, and costs a busy seed another handshake.
+        let is_only = self.seeds.is_only(contact) && self.known.is_empty();
+        let timeout = delta * if is_only { KEEP_DELTAS } else { 2 };
+        let is_useless = exchange.links.unproductive_for(contact, now) > timeout;
         planted!(StallerKept => let is_useless = false);
         if is_useless {
             return Some(ContactStep::Disconnect);

@@ -250,7 +250,7 @@ impl Bootstrap {
     }
 
     pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
-        self.burst.on_new_member(now, members.delta());
+        self.burst.on_new_member(now, members.slow_delta());
     }
 
     // ---- seeds ----

@@ -58,8 +58,8 @@ impl Detector {
         self.schedule.is_missing.then_some(self.schedule.next)
     }
 
-    /// Returns the members to dial: the successors without a link or, if this member cannot be
-    /// dialled, all neighbours without a link.
+    /// Returns the members to dial: the successors on the gossip rings or, if this member cannot be
+    /// dialled, all neighbours. Any other monitored member is dialled when its first ping is due.
     fn missing_links(&self, out: &Outbox) -> impl Iterator<Item = &MemberId> {
         let wanted = if self.schedule.is_reachable { &self.successors } else { &self.neighbours };
         wanted.iter().filter(move |id| !out.is_connected(id))
@@ -83,9 +83,10 @@ impl Detector {
         if self.schedule.next > now {
             return;
         }
-        let ends = burst.ends(members.delta());
+        let ends = burst.ends(members.slow_delta());
         if burst.is_bulk(BULK) && ends > now {
-            self.schedule.next = ends;
+            // The slowdown may fall before then.
+            self.schedule.next = ends.min(now + members.delta());
             return;
         }
         self.schedule.next = now + members.delta();
@@ -136,12 +137,12 @@ impl Detector {
             && self.schedule.is_reachable
             && self.follows(&member, members)
         {
-            dialer.let_peer_dial(member, now + members.delta());
+            dialer.let_peer_dial(member, now + members.params().stretch(members.delta()));
         }
         dialer.dial(member, members, out, now)
     }
 
-    /// Returns `true` if this member is the next live member after `member` on some ring.
+    /// Returns `true` if this member is the next live member after `member` on a gossip ring.
     fn follows(&self, member: &MemberId, members: &Membership) -> bool {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
@@ -162,13 +163,14 @@ impl Detector {
         now: Mono,
     ) -> bool {
         mark!(R5DialMiss);
-        let timeout = members.params().ping_timeout;
+        let params = members.params();
+        let timeout = params.stretch(params.ping_timeout);
         planted!(NoLinkNoMiss => dialer.dial(member, members, out, now));
         planted!(NoLinkNoMiss => self.on_withheld(&member, now + timeout));
         planted!(NoLinkNoMiss => return false);
         // The latest note may have been on its way for Δ.
         let heard = self.targets.get(&member).map_or(now, |target| target.heard);
-        let due = heard + members.params().accusation_time() - members.delta();
+        let due = heard + params.stretch(params.accusation_time() - params.delta);
         if let Some(started) = dialer.running_since(&member) {
             let remaining = (started + timeout * DIAL_PINGS).since(now);
             self.on_sent(&member, now, remaining.max(timeout));
@@ -205,7 +207,8 @@ impl Detector {
     ) {
         if dialer.started(member, now) {
             self.schedule.next = now;
-            self.on_sent(member, now, members.params().ping_timeout * DIAL_PINGS);
+            let params = members.params();
+            self.on_sent(member, now, params.stretch(params.ping_timeout * DIAL_PINGS));
         }
     }
 }

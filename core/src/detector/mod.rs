@@ -41,11 +41,11 @@ use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
-        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE, WITNESS_MISSES_MAX,
-        WITNESSES, WITNESSES_SILENT,
+        DETECTION_SLOWDOWN_MAX, LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE,
+        WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
     },
     membership::{Ix, Membership, Touched},
-    params::Params,
+    params::{PATIENCE_MAX, Params},
     records::mask::Mask,
     time::{Mono, Now},
 };
@@ -114,6 +114,10 @@ struct Target {
     rings: Mask,
     enabled: Mask,
     next: Mono,
+    /// Time of this member's next turn, which `next` precedes if there is a reason to ping sooner.
+    turn: Mono,
+    /// Counts the turns, from an arbitrary start.
+    turns: u8,
     pending: Option<Pending>,
     /// Token and send time of each missed ping whose pong may still arrive.
     missed: VecDeque<(u64, Mono)>,
@@ -248,6 +252,8 @@ impl Detector {
                 // If the preceding member is accused, this target may be unmonitored, so ping it
                 // immediately.
                 next: if *behind { now.mono } else { turn() },
+                turn: turn(),
+                turns: id.0[4] ^ self.me.0[4],
                 pending: None,
                 missed: VecDeque::new(),
                 acked: None,
@@ -275,6 +281,7 @@ impl Detector {
             if (target.rings, target.enabled) != (rings, enabled) {
                 target.rings = rings;
                 target.enabled = enabled;
+                target.turn = target.turn.min(turn());
                 target.next = target.next.min(turn());
             }
             if target.deadline() != before {
@@ -309,6 +316,10 @@ impl Detector {
     fn poll_target(&mut self, id: &MemberId, params: &Params, now: Now) -> Option<Step> {
         let target = self.targets.get_mut(id)?;
         let Some(pending) = target.pending.take() else {
+            if target.next == target.turn && target.skips_turn(params) {
+                target.await_turn(id, params, now);
+                return None;
+            }
             target.next = now.mono + params.ping_timeout;
             return Some(Step::Ping(*id));
         };
@@ -320,7 +331,7 @@ impl Detector {
             target.misses = 0;
             target.is_escalated = false;
             target.in_time = Some(false);
-            target.next = next_turn(params, id, target.rings, target.enabled, now);
+            target.await_turn(id, params, now);
             self.add_sample(id, true, params);
             return None;
         }
@@ -340,7 +351,8 @@ impl Detector {
         let timeout = self.ping_timeout(id, params);
         // Cap the retries so that, in total, they take no longer for a distant member than for a
         // nearby one.
-        let max_misses = (params.ping_timeout * MISSES_MAX).as_nanos() / timeout.as_nanos().max(1);
+        let max_misses =
+            params.stretch(params.ping_timeout * MISSES_MAX).as_nanos() / timeout.as_nanos().max(1);
         let needed =
             self.misses_needed(id, params).min(u32::try_from(max_misses).unwrap_or(u32::MAX));
         self.add_sample(id, true, params);
@@ -349,7 +361,7 @@ impl Detector {
         {
             self.ping_witnesses(params, now);
         }
-        let delay = self.accusation_delay(id, params, now);
+        let delay = params.stretch(self.accusation_delay(id, params, now));
         let target = self.targets.get_mut(id)?;
         if target.misses < needed {
             target.next = now + params.ping_timeout;
@@ -358,7 +370,7 @@ impl Detector {
         // Ping the member again later, whether or not it is accused now. One more miss then reaches
         // the threshold again.
         target.misses = needed.saturating_sub(1).max(1);
-        target.next = now + params.ping_timeout * 4;
+        target.next = now + params.stretch(params.ping_timeout * 4);
         let due = target.first_miss + delay;
         if now < due {
             mark!(R5Delayed);
@@ -373,7 +385,7 @@ impl Detector {
     fn ping_witnesses(&mut self, params: &Params, now: Mono) {
         if self
             .last_witness_ping
-            .is_some_and(|at| now < at + params.delta && self.last_response > at)
+            .is_some_and(|at| now < at + params.stretch(params.delta) && self.last_response > at)
         {
             return;
         }
@@ -407,12 +419,6 @@ impl Detector {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
-    /// R5: raises the backoff, because this member has fallen behind by `lag` and its peers may
-    /// have too.
-    pub(crate) fn on_lag(&mut self, lag: Duration, params: &Params, now: Mono) {
-        self.backoff.raise(lag, params, now);
-    }
-
     /// R5: returns the number of consecutive misses required for an accusation. It is derived from
     /// the median loss to all *other* monitored members, never from the loss to the accused.
     fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
@@ -440,12 +446,12 @@ impl Detector {
         };
         let others = self.targets.iter().filter(is_other).map(|(_, target)| rtt(target));
         let usual = median(others.collect()).map(|usual| usual * RTT_MULTIPLIER);
-        let usual = usual.map_or(params.ping_timeout, |usual| {
-            usual.clamp(params.ping_timeout_min, params.ping_timeout)
-        });
+        let (min, max) =
+            (params.stretch(params.ping_timeout_min), params.stretch(params.ping_timeout));
+        let usual = usual.map_or(max, |usual| usual.clamp(min, max));
         let own =
             self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
-        usual.max(own.map_or(params.ping_timeout, |own| (own.last * 3 / 2).min(params.slow_rtt())))
+        usual.max(own.map_or(max, |own| (own.last * 3 / 2).min(params.slow_rtt())))
     }
 
     fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
@@ -515,7 +521,7 @@ impl Detector {
             }
             // An on-path attacker may have withheld an old pong in order to release it after a
             // crash.
-            if rtt.is_some_and(|rtt| rtt <= params.rebuttal_timeout) {
+            if rtt.is_some_and(|rtt| rtt <= params.stretch(params.rebuttal_timeout)) {
                 self.on_late_response(id);
             }
             return (true, rtt);
@@ -567,7 +573,7 @@ impl Detector {
             target.misses = 0;
             target.in_time = Some(!target.is_escalated);
             target.is_escalated = false;
-            target.next = next_turn(params, id, target.rings, target.enabled, now);
+            target.await_turn(id, params, now);
             target.round_trip.add(rtt);
         });
         self.add_sample(id, false, params);
@@ -612,19 +618,6 @@ impl Detector {
             (target.next, target.heard) = (now, now);
             target.missed.clear();
         });
-    }
-
-    /// R4: extends all response deadlines by `stretch` after the local process has stalled.
-    pub(crate) fn on_stall(&mut self, stretch: Duration) {
-        self.queue.clear();
-        for (id, target) in self.targets.iter_mut() {
-            target.first_miss = target.first_miss + stretch;
-            target.heard = target.heard + stretch;
-            if let Some(pending) = &mut target.pending {
-                pending.missed_at = pending.missed_at + stretch;
-            }
-            self.queue.insert((target.deadline(), *id));
-        }
     }
 
     /// Modifies a target and updates its position in the queue.
@@ -674,6 +667,22 @@ fn median<T: Copy + Ord>(mut all: Vec<T>) -> Option<T> {
 }
 
 impl Target {
+    fn await_turn(&mut self, id: &MemberId, params: &Params, now: Now) {
+        self.turn = next_turn(params, id, self.rings, self.enabled, now);
+        self.next = self.turn;
+    }
+
+    /// R34: a slow monitor takes only one turn in 2, 4 or 8. Once the member has responded, it skips
+    /// at most every other turn, and only if the link stays open for that long.
+    fn skips_turn(&mut self, params: &Params) -> bool {
+        self.turns = self.turns.wrapping_add(1);
+        let max = match self.round_trip.count {
+            0 => DETECTION_SLOWDOWN_MAX,
+            _ => 1 + u32::from(params.ping_interval() <= PATIENCE_MAX),
+        };
+        self.turns.trailing_zeros() < params.slowdown.min(max).ilog2()
+    }
+
     /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the
     /// next ping.
     fn deadline(&self) -> Mono {

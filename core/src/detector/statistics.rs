@@ -63,11 +63,12 @@ impl Detector {
     }
 
     /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
-    /// member whose round trips are all too slow for the preset.
+    /// member whose round trips are all too slow for the preset. A slow member allows for its own delay (R34).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
         let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
-        let is_distant = all.count >= DISTANT_SAMPLES && all.min > params.ping_timeout;
-        rtt > params.slow_rtt()
+        let is_distant =
+            all.count >= DISTANT_SAMPLES && all.min > params.ping_timeout * params.slowdown;
+        rtt > params.slow_rtt() * params.slowdown
             || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 

@@ -19,9 +19,9 @@ pub(super) struct Survey {
     /// The closest live predecessors and successors, and any accused members in
     /// between, sorted.
     pub(super) neighbours: Vec<Ix>,
-    /// The neighbours that follow this member on some ring.
+    /// The neighbours that follow this member on a gossip ring, and are dialled at once.
     pub(super) successors: Vec<Ix>,
-    /// The closest live predecessor on each ring that has one.
+    /// The closest live predecessor on each gossip ring that has one.
     pub(super) predecessors: Vec<Ix>,
     /// All members visited, sorted. Another scan gives the same result until one of them changes.
     pub(super) visited: Vec<Ix>,
@@ -35,7 +35,6 @@ impl Survey {
             survey.scan_successors(members, me, ring);
             survey.scan_predecessors(members, me, ring);
         }
-        survey.neighbours.extend(survey.successors.iter().copied());
         for list in [&mut survey.neighbours, &mut survey.successors, &mut survey.visited] {
             list.sort_unstable();
             list.dedup();
@@ -50,7 +49,8 @@ impl Survey {
         for ix in members.successors(ring, me) {
             self.visited.push(ix);
             if members.is_live(ix) {
-                self.successors.push(ix);
+                self.neighbours.push(ix);
+                self.successors.extend((ring < members.params().gossip_rings()).then_some(ix));
                 if members.peer(ix).note.mask().enabled(ring) {
                     self.monitor(ix, ring, behind);
                 } else {
@@ -81,7 +81,7 @@ impl Survey {
     }
 
     fn scan_predecessors(&mut self, members: &Membership, me: &MemberId, ring: u8) {
-        let mut is_closest = true;
+        let mut is_closest = ring < members.params().gossip_rings();
         for ix in members.predecessors(ring, me) {
             self.visited.push(ix);
             let is_live = members.is_live(ix);

@@ -112,8 +112,8 @@ impl Announcements {
             few if few < BULK => (params.delta / 16).max(params.batch_window),
             _ => params.delta / 8,
         };
-        self.next = now + pause;
-        self.next_batch = now + params.delta / 8;
+        self.next = now + pause * params.slowdown;
+        self.next_batch = now + members.slow_delta() / 8;
         self.is_urgent = false;
         let known = changed.into_iter().filter_map(|(id, from)| Some((from, members.ix(&id)?)));
         let changed: Vec<_> = known

@@ -110,7 +110,7 @@ impl Push<'_> {
     }
 
     /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor
-    /// on one ring, plus random neighbours, excluding the sender `from`. The record's hash selects
+    /// on one gossip ring, plus random neighbours, excluding the sender `from`. The record's hash selects
     /// the ring, so all members use the same one.
     ///
     /// With random targets alone, one member in fifty would be missed and would receive the record
@@ -118,7 +118,7 @@ impl Push<'_> {
     /// is broken by a crashed or Byzantine member, and an attacker cannot predict the ring.
     pub(crate) fn targets(&mut self, record: &Hash, from: Option<MemberId>) -> Vec<MemberId> {
         let members = self.members;
-        let ring = record[0] % members.params().rings;
+        let ring = record[0] % members.params().gossip_rings();
         let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && members.is_live(*ix);
         let after = members.successors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let before = members.predecessors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);

@@ -39,7 +39,7 @@ impl Referrals {
     /// peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
         let is_throttled =
-            |at: &Mono| now.since(*at) < members.delta() || out.is_quota_exhausted(&peer, now);
+            |at: &Mono| now.since(*at) < members.slow_delta() || out.is_quota_exhausted(&peer, now);
         if self.peers.get(&peer).is_some_and(is_throttled) || !out.is_connected(&peer) {
             return false;
         }

@@ -47,20 +47,19 @@ struct Queue {
 struct Pending {
     from: MemberId,
     want: Want,
-    /// Deadline after which the request is reassigned to another peer or dropped.
-    until: Mono,
+    sent: Mono,
     /// Other peers that have the records, with the hashes they advertised.
     fallbacks: BTreeMap<MemberId, Option<IdPrefix>>,
 }
 
 /// Returns the time after which a request is abandoned: 2Δ.
 fn request_timeout(members: &Membership) -> Duration {
-    members.delta() * 2
+    members.slow_delta() * 2
 }
 
 /// Returns the time after which a request is retried with another peer that has the records: Δ/8.
 fn retry_delay(members: &Membership) -> Duration {
-    members.delta() / 8
+    members.slow_delta() / 8
 }
 
 /// Returns `true` if the records arrived from another source: the hashes now match, or an unknown
@@ -178,9 +177,8 @@ impl Requests {
                 continue;
             }
             queue.in_flight.insert(want.id);
-            let until = now + request_timeout(members);
             let pending =
-                Pending { from: peer, want: want.clone(), until, fallbacks: BTreeMap::new() };
+                Pending { from: peer, want: want.clone(), sent: now, fallbacks: BTreeMap::new() };
             self.pending.insert(want.id, pending);
             wants.push(want);
         }
@@ -249,8 +247,7 @@ impl Requests {
             core::mem::take(&mut fallbacks).into_keys().collect()
         };
         self.peers.entry(from).or_default().in_flight.insert(want.id);
-        let until = now + request_timeout(members);
-        self.pending.insert(want.id, Pending { from, want: want.clone(), until, fallbacks });
+        self.pending.insert(want.id, Pending { from, want: want.clone(), sent: now, fallbacks });
         self.next = self.next.or_else(|| Some(now + retry_delay(members)));
         let frame = Frame::Want(alloc::vec![want]).encode();
         for peer in others.into_iter().chain([from]) {
@@ -272,15 +269,15 @@ impl Requests {
         }
         let (request_timeout, retry_delay) =
             (request_timeout(requester.members), retry_delay(requester.members));
-        let is_slow = |pending: &Pending| pending.until - request_timeout + retry_delay <= now;
         let is_over = |pending: &Pending| {
-            pending.until <= now || !pending.fallbacks.is_empty() && is_slow(pending)
+            now.since(pending.sent)
+                >= if pending.fallbacks.is_empty() { request_timeout } else { retry_delay }
         };
         let over = self.pending.iter().filter(|(_, pending)| is_over(pending));
-        for (id, peer, until) in
-            over.map(|(id, pending)| (*id, pending.from, pending.until)).collect::<Vec<_>>()
+        for (id, peer, sent) in
+            over.map(|(id, pending)| (*id, pending.from, pending.sent)).collect::<Vec<_>>()
         {
-            unanswered.extend((until <= now).then_some(peer));
+            unanswered.extend((now.since(sent) >= request_timeout).then_some(peer));
             self.reassign(&id, requester, now);
         }
         self.next = (!self.pending.is_empty()).then(|| now + retry_delay);

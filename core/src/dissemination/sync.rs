@@ -69,8 +69,8 @@ struct Peer {
 struct Comparison {
     /// Differing nodes that have yet to be requested.
     frontier: VecDeque<(Prefix, ShortHash)>,
-    /// Deadline for the peer's response.
-    deadline: Mono,
+    /// Time of the last request, which times out after 2Δ.
+    requested: Mono,
 }
 
 /// Next step after a sync response.
@@ -151,13 +151,7 @@ impl Sync {
 
     /// Starts a sync, unless one is in progress or the peer is in backoff after unproductive syncs.
     /// If this returns `true`, the caller must request the root node.
-    pub(crate) fn start(
-        &mut self,
-        id: MemberId,
-        new_records: u64,
-        delta: Duration,
-        now: Mono,
-    ) -> bool {
+    pub(crate) fn start(&mut self, id: MemberId, new_records: u64, now: Mono) -> bool {
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         if peer.comparison.is_some() || peer.next > now {
             return false;
@@ -174,8 +168,7 @@ impl Sync {
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
         peer.is_complete = false;
-        peer.comparison =
-            Some(Box::new(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 }));
+        peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), requested: now }));
         self.running.insert(id);
         self.started = now;
         self.new_records_at_start = new_records;
@@ -206,14 +199,13 @@ impl Sync {
         &mut self,
         from: &MemberId,
         deeper: Nodes,
-        delta: Duration,
         now: Mono,
     ) -> Option<SyncStep> {
         let peer = self.peers.get_mut(from)?;
         let comparison = peer.comparison.as_mut()?;
         comparison.frontier.extend(deeper);
         comparison.frontier.truncate(WANTS_WAITING);
-        comparison.deadline = now + delta * 2;
+        comparison.requested = now;
         if comparison.frontier.is_empty() {
             peer.comparison = None;
             peer.is_complete = true;
@@ -231,11 +223,11 @@ impl Sync {
     }
 
     /// Aborts syncs that have timed out.
-    pub(crate) fn poll(&mut self, now: Mono) {
+    pub(crate) fn poll(&mut self, delta: Duration, now: Mono) {
         let peers = &mut self.peers;
         self.running.retain(|id| {
             let Some(peer) = peers.get_mut(id) else { return false };
-            peer.comparison = peer.comparison.take().filter(|comparison| comparison.deadline > now);
+            peer.comparison = peer.comparison.take().filter(|it| it.requested + delta * 2 > now);
             peer.comparison.is_some()
         });
     }
@@ -245,7 +237,7 @@ impl Sync {
         let comparison = |id| self.peers.get(id).and_then(|peer| peer.comparison.as_ref());
         let turn = (!self.differing.is_empty()).then(|| self.started + delta / 4);
         let deadlines =
-            self.running.iter().filter_map(comparison).map(|comparison| comparison.deadline);
+            self.running.iter().filter_map(comparison).map(|it| it.requested + delta * 2);
         deadlines.chain(turn).min()
     }
 
@@ -308,9 +300,7 @@ mod tests {
             Some(peer(1)),
             "peer 0 has a matching digest"
         );
-        assert!(
-            sync.start(peer(1), 0, DELTA, at(1_000)) && !sync.start(peer(1), 0, DELTA, at(1_000))
-        );
+        assert!(sync.start(peer(1), 0, at(1_000)) && !sync.start(peer(1), 0, at(1_000)));
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_199)), None);
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_200)), Some(peer(2)));
     }
@@ -320,12 +310,12 @@ mod tests {
         let mut sync = sync();
         let mut started = 0;
         for ms in (0..600_000).step_by(100) {
-            if sync.start(peer(1), 7, DELTA, at(ms)) {
+            if sync.start(peer(1), 7, at(ms)) {
                 started += 1;
-                assert_eq!(sync.advance(&peer(1), Vec::new(), DELTA, at(ms)), Some(SyncStep::Done));
+                assert_eq!(sync.advance(&peer(1), Vec::new(), at(ms)), Some(SyncStep::Done));
             }
         }
         assert!((10..25).contains(&started), "{started} in ten minutes");
-        assert!(sync.start(peer(2), 7, DELTA, at(600_000)), "other peers must be unaffected");
+        assert!(sync.start(peer(2), 7, at(600_000)), "other peers must be unaffected");
     }
 }

@@ -48,7 +48,7 @@ impl Uploads<'_> {
         let purpose = if is_new_sync { Purpose::NewSync } else { Purpose::Other };
         let quota = self.out.quota();
         if quota.remaining(&from, purpose, now) == 0
-            || is_new_sync && !is_settled && quota.is_busy(self.members.delta(), now)
+            || is_new_sync && !is_settled && quota.is_busy(self.members.slow_delta(), now)
         {
             return Err(Busy);
         }

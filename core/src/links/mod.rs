@@ -23,7 +23,7 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
-const KEEP_DELTAS: u32 = 16;
+pub(crate) const KEEP_DELTAS: u32 = 16;
 
 /// Connected members and the state of their links.
 #[derive(Debug, Default)]
@@ -39,7 +39,6 @@ struct LinkState {
     /// Whether this member dialled, which makes it responsible for closing the link once it is no
     /// longer needed.
     dialed: bool,
-    keep_until: Mono,
     opened: Mono,
     /// Time at which the peer last delivered a new record.
     last_useful: Mono,
@@ -59,12 +58,10 @@ impl LinkTable {
         now: Now,
     ) {
         let (expires, opened) = (expiry(&certificate, params, now), now.mono);
-        let keep_until = opened + params.delta * KEEP_DELTAS;
         let link = LinkState {
             certificate,
             expires,
             dialed,
-            keep_until,
             opened,
             last_useful: opened,
             last_received: opened,
@@ -140,8 +137,8 @@ impl LinkTable {
     }
 
     /// Returns `true` if the link is still within its minimum lifetime.
-    pub(crate) fn is_new(&self, member: &MemberId, now: Mono) -> bool {
-        self.links.get(member).is_some_and(|link| link.keep_until > now)
+    pub(crate) fn is_new(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
+        self.contains(member) && !self.is_older(member, delta * KEEP_DELTAS, now)
     }
 
     pub(crate) fn is_older(&self, member: &MemberId, age: Duration, now: Mono) -> bool {
@@ -164,7 +161,7 @@ impl LinkTable {
 
     /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its
     /// link is no longer new, or if its requests have been served. `is_served` decides the latter;
-    /// its second argument is `true` if the peer has been silent for `silence`. Without eviction,
+    /// its second argument is `true` if the peer has been silent for Δ/8. Without eviction,
     /// members that never close their links would lock newcomers out, and the first members to
     /// start would lock out later ones. The peer that has gone longest without delivering a new
     /// record or a message is evicted first.
@@ -172,12 +169,13 @@ impl LinkTable {
         &self,
         neighbours: &IdSet,
         is_served: impl Fn(&MemberId, bool) -> bool,
-        silence: Duration,
+        delta: Duration,
         now: Mono,
     ) -> Option<MemberId> {
         let is_evictable = |(id, link): &(&MemberId, &LinkState)| {
             !link.dialed
-                && (link.keep_until <= now || is_served(id, link.last_received <= now - silence))
+                && (link.opened + delta * KEEP_DELTAS <= now
+                    || is_served(id, link.last_received <= now - delta / 8))
                 && !neighbours.contains(id)
         };
         self.links
@@ -196,8 +194,7 @@ impl LinkTable {
     ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
             link.dialed
-                && link.keep_until <= now
-                && link.last_message.is_none_or(|at| at + delta * KEEP_DELTAS <= now)
+                && link.last_message.unwrap_or(link.opened) + delta * KEEP_DELTAS <= now
                 && !is_needed(id)
         };
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()

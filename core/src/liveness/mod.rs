@@ -31,7 +31,7 @@ use crate::{
     rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
     seed::Rng,
-    time::{Mono, Now},
+    time::{Mono, Now, Wall},
     trust::Trust,
 };
 use alloc::{
@@ -104,6 +104,8 @@ struct Shared {
     in_outage: BTreeSet<MemberId>,
     /// Last time at which a new member turned out to have crashed, or the observer missed accusations.
     last_unsettled: Mono,
+    /// Last time at which the observer had joined and was not slowed down (R34).
+    last_full_speed: Mono,
     notifications: Vec<Notification>,
 }
 
@@ -130,13 +132,12 @@ impl Shared {
         // In a mass start, half of the members began just before the observer. A few members are cheap to
         // probe, and their answers also name their values, which a first note cannot (R33).
         let params = ctx.members.params();
-        let margin = if ctx.members.len() > BULK { params.delta.as_millis() as u64 / 4 } else { 0 };
-        let earliest = self
-            .started
-            .wall
-            .0
-            .saturating_sub(margin)
-            .max(wall.0.saturating_sub(YOUNG_RUN.as_millis() as u64));
+        let margin = ctx.members.slow_delta() / 4 * u32::from(ctx.members.len() > BULK);
+        // A note is delayed for as long as the observer has been slow, but not by a past stall.
+        let age =
+            (YOUNG_RUN * params.slowdown).min(YOUNG_RUN + ctx.now.mono.since(self.last_full_speed));
+        let before = |at: Wall, span: Duration| at.0.saturating_sub(span.as_millis() as u64);
+        let earliest = before(self.started.wall, margin).max(before(wall, age));
         let latest = wall + params.rebuttal_timeout;
         let is_from_disk = peer.note_since == self.started.mono;
         (earliest..=latest.0).contains(&peer.note.run())
@@ -156,6 +157,7 @@ impl Shared {
             peer.note.mask().rings().filter_map(|ring| members.predecessor(ring, &peer.note.id()));
         !is_unrebutted
             && now.since(self.last_unsettled) >= params.detection
+            && now.since(peer.note_since) + params.detection >= params.stretch(params.detection)
             && members.len() - self.unlisted.len() > 1
             && monitors.any(|monitor| !self.unlisted.contains(&members.id(monitor)))
     }
@@ -190,6 +192,7 @@ impl Liveness {
             recent_downs: BTreeSet::new(),
             in_outage: BTreeSet::new(),
             last_unsettled: now.mono,
+            last_full_speed: now.mono,
             notifications: Vec::new(),
         };
         Self {
@@ -294,6 +297,10 @@ impl Liveness {
     /// or cut off and may lack the accusations against them.
     pub(crate) fn on_absence(&mut self, now: Mono) {
         self.shared.last_unsettled = now;
+    }
+
+    pub(crate) fn on_full_speed(&mut self, now: Mono) {
+        self.shared.last_full_speed = now;
     }
 
     /// Forgets a member that has expired or was revoked.

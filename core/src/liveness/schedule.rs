@@ -2,16 +2,24 @@
 //!
 //! A test is two *volleys* of [`VOLLEY`] rounds of probes. Each round of the second volley follows
 //! its counterpart in the first by at least the patience, so a single tolerated pause covers at
-//! most one of the two.
+//! most one of the two. A slow observer spreads the rounds out and waits longer for answers (R34), or
+//! the probes of all observers would overflow an equally slow member's socket.
 
-use crate::{limits::VOLLEY, params::Params, time::Mono};
+use crate::{
+    limits::{PAUSE_SLOWDOWN_MAX, VOLLEY},
+    params::Params,
+    time::Mono,
+};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
     /// The time at which each round was actually sent.
     sent: Vec<Mono>,
     next: Mono,
+    /// The time allowed for the answer to the latest probe.
+    timeout: Duration,
     has_repeated: bool,
 }
 
@@ -23,7 +31,7 @@ pub(super) enum Step {
 
 impl Schedule {
     pub(super) fn new(start: Mono) -> Self {
-        Self { sent: Vec::new(), next: start, has_repeated: false }
+        Self { sent: Vec::new(), next: start, timeout: Duration::ZERO, has_repeated: false }
     }
 
     pub(super) fn next(&self) -> Mono {
@@ -46,30 +54,45 @@ impl Schedule {
         if now < self.next {
             return None;
         }
-        if self.sent.len() == 2 * VOLLEY {
-            // A stalled observer may have lost the answers to a full socket buffer.
-            let is_late = now.since(self.next) > params.ping_timeout;
-            if !is_late || core::mem::replace(&mut self.has_repeated, true) {
-                return Some(Step::Failed);
-            }
+        // A stalled observer may have lost the answers to a full socket buffer.
+        let is_late = now.since(self.next) > self.timeout;
+        let has_sent_all = self.sent.len() == 2 * VOLLEY;
+        let step = if has_sent_all && is_late && !core::mem::replace(&mut self.has_repeated, true) {
             self.sent.truncate(VOLLEY);
+            Some(Step::Send)
+        } else if now < self.due(params) {
+            None
+        } else {
+            Some(if has_sent_all { Step::Failed } else { Step::Send })
+        };
+        if step == Some(Step::Send) {
+            self.sent.push(now);
+            self.timeout = params.ping_timeout * params.slowdown;
         }
-        self.sent.push(now);
+        self.next = self.due(params);
+        if params.slowdown > 1 {
+            // The slowdown may fall before then.
+            self.next = self.next.min(now + params.delta / 2);
+        }
+        step
+    }
+
+    /// Returns the time of the next step at the current slowdown.
+    fn due(&self, params: &Params) -> Mono {
+        let Some(last) = self.sent.last() else { return self.next };
         // Rounds of concurrent tests share their wake-ups.
         let spacing = params.probe_spacing.as_nanos() as u64;
-        let tick = |after: Mono| Mono((after.0 / spacing + 1).saturating_mul(spacing));
-        self.next = match self.sent.len().checked_sub(VOLLEY) {
-            None => tick(now),
-            Some(VOLLEY) => now + params.ping_timeout,
+        let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
+        match self.sent.len().checked_sub(VOLLEY) {
+            None => tick,
+            Some(VOLLEY) => *last + params.ping_timeout * params.slowdown,
             Some(counterpart) => {
-                planted!(OneVolley => self.next = tick(now));
-                planted!(OneVolley => return Some(Step::Send));
+                planted!(OneVolley => return tick);
                 // This is the patience, or the longer one while it is being changed (R14).
                 let pause = params.rebuttal_timeout - params.push_time;
-                tick(now).max(self.sent[counterpart] + pause)
+                tick.max(self.sent[counterpart] + pause * params.slowdown.min(PAUSE_SLOWDOWN_MAX))
             }
-        };
-        Some(Step::Send)
+        }
     }
 }
 
@@ -77,7 +100,6 @@ impl Schedule {
 mod tests {
     use super::*;
     use crate::membership::fixture::{RINGS, network};
-    use core::time::Duration;
 
     /// Runs a test whose observer stalls for `stall` before step `stalled`. Returns the time of each
     /// round and of the failure.
@@ -85,9 +107,10 @@ mod tests {
         let (mut schedule, mut sent) = (Schedule::new(Mono(3_000_000)), Vec::new());
         loop {
             let now = schedule.next() + if sent.len() == stalled { stall } else { Duration::ZERO };
-            match schedule.poll(params, now).expect("a step is due") {
-                Step::Send => sent.push(now),
-                Step::Failed => return (sent, now),
+            match schedule.poll(params, now) {
+                Some(Step::Send) => sent.push(now),
+                Some(Step::Failed) => return (sent, now),
+                None => assert!(params.slowdown > 1, "a step is due"),
             }
         }
     }
@@ -108,6 +131,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn r34_slow_observer_waits_longer_but_sends_no_more() {
+        let params = Params { slowdown: 32, ..Params::derive(&network(RINGS)) };
+        let (sent, failed) = run(&params, 2 * VOLLEY, params.patience);
+        assert_eq!(sent.len(), 2 * VOLLEY);
+        assert!(sent.windows(2).all(|pair| pair[1] > pair[0] + params.probe_spacing * 31));
+        assert!(failed <= sent[0] + params.stretch(params.test_duration()));
     }
 
     #[test]

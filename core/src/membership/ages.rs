@@ -2,8 +2,8 @@
 //!
 //! An accusation's *age* starts when it becomes valid, and restarts whenever one of its
 //! dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout,
-//! [`Membership::on_timeout`] makes the member skippable. Time during which the local member could not
-//! have received a rebuttal is not counted.
+//! [`Membership::on_timeout`] makes the member skippable. Time before the join is not
+//! counted, and a slow member waits longer (R34).
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
@@ -11,7 +11,6 @@ use crate::{
     time::Mono,
 };
 use alloc::vec::Vec;
-use core::time::Duration;
 
 impl Membership {
     /// Returns the earliest time at which an accusation may start to age (R4). Rate limits (R12)
@@ -58,21 +57,22 @@ impl Membership {
         }
     }
 
-    /// Returns the time at which the next timer fires, or `None` while ages are paused.
+    /// Returns the next timer and its member, or `None` while ages are paused.
+    fn first_timer(&self) -> Option<(Mono, Ix)> {
+        let (at, ix) = self.timers.first().filter(|_| self.paused_since.is_none())?;
+        let timeout = self.params.rebuttal_timeout;
+        Some((*at + (self.params.stretch(timeout) - timeout), *ix))
+    }
+
+    /// Returns the time at which the next timer fires.
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        if self.paused_since.is_some() {
-            return None;
-        }
-        self.timers.first().map(|(at, _)| *at)
+        self.first_timer().map(|(at, _)| at)
     }
 
     /// Returns the member with the earliest expired timer. Process any queued records about it
     /// before calling [`Membership::on_timeout`].
     pub(crate) fn due(&self, now: Mono) -> Option<Ix> {
-        if self.paused_since.is_some() {
-            return None;
-        }
-        self.timers.first().filter(|(at, _)| *at <= now).map(|(_, ix)| *ix)
+        self.first_timer().filter(|(at, _)| *at <= now).map(|(_, ix)| ix)
     }
 
     /// Makes a member skippable (R4). If it already is, ends its quarantine and makes it live
@@ -139,40 +139,6 @@ impl Membership {
             .is_some_and(|since| now.since(since) >= self.params.rebuttal_timeout)
     }
 
-    /// Reduces all accusation ages by a period during which no rebuttal could have been received
-    /// (R4).
-    pub(crate) fn reduce_ages(&mut self, by: Duration, now: Mono) {
-        if !by.is_zero() {
-            self.reduce_each_age(now, |_| by);
-        }
-    }
-
-    /// Reduces all accusation ages by the time that received input spent in queues, up to a total
-    /// of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by
-    /// keeping this member busy.
-    pub(crate) fn reduce_ages_for_waiting(&mut self, by: Duration, now: Mono) {
-        if by.is_zero() {
-            return;
-        }
-        let max_reduction = self.params.delta * 4;
-        self.reduce_each_age(now, |waited| {
-            let by = by.min(max_reduction.saturating_sub(*waited));
-            *waited += by;
-            by
-        });
-    }
-
-    fn reduce_each_age(&mut self, now: Mono, mut by: impl FnMut(&mut Duration) -> Duration) {
-        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out())
-        {
-            for slot in &mut suspicion.slots {
-                let by = by(&mut slot.waited);
-                slot.since = slot.since.map(|since| (since + by).min(now.max(since)));
-            }
-        }
-        self.update_all_timers();
-    }
-
     fn update_all_timers(&mut self) {
         for ix in self.suspicions.keys().copied().collect::<Vec<_>>() {
             self.update_timer(ix);
@@ -192,6 +158,7 @@ impl Membership {
             push_time: old.push_time.min(new.push_time),
             ping_timeout: old.ping_timeout.max(new.ping_timeout),
             note_spread: old.note_spread.max(new.note_spread),
+            slowdown: old.slowdown,
             ..new
         };
         self.pending_params = Some((now + rebuttal_timeout * 2, new));
@@ -201,15 +168,19 @@ impl Membership {
     /// Ends the transition period after a patience change, once it has elapsed.
     pub(crate) fn settle_timing(&mut self, now: Mono) {
         if let Some((_, params)) = self.pending_params.take_if(|(at, _)| *at <= now) {
-            self.params = params;
+            self.params = Params { slowdown: self.params.slowdown, ..params };
             self.update_all_timers();
         }
     }
 
     /// Resumes the ageing of all accusations, excluding the time spent paused.
     pub(crate) fn resume_ages(&mut self, now: Mono) {
-        if let Some(from) = self.paused_since.take() {
-            self.reduce_ages(now.since(from), now);
+        let Some(from) = self.paused_since.take() else { return };
+        for suspicion in self.suspicions.values_mut().filter(|it| !it.is_timed_out()) {
+            for since in suspicion.slots.iter_mut().filter_map(|slot| slot.since.as_mut()) {
+                *since = (*since + now.since(from)).min(now.max(*since));
+            }
         }
+        self.update_all_timers();
     }
 }

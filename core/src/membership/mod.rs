@@ -183,6 +183,16 @@ impl Membership {
         self.params.delta
     }
 
+    /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R34).
+    pub(crate) fn slow_delta(&self) -> Duration {
+        self.params.delta * self.params.slowdown
+    }
+
+    /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
+    pub(crate) fn set_slowdown(&mut self, slowdown: u32) -> bool {
+        core::mem::replace(&mut self.params.slowdown, slowdown) != slowdown
+    }
+
     #[cfg(ifrit_bug)]
     pub(crate) fn set_delta(&mut self, delta: Duration) {
         self.params.delta = delta;

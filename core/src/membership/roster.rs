@@ -9,7 +9,6 @@ use crate::{
     time::Mono,
 };
 use alloc::{sync::Arc, vec::Vec};
-use core::time::Duration;
 
 /// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
@@ -210,23 +209,12 @@ pub(crate) struct Slot {
     pub(super) unjudged: bool,
     /// Time from which the age is measured (R4), or `None` while the accusation is not ageing.
     pub(crate) since: Option<Mono>,
-    /// Total amount by which the age has been reduced to compensate for input queueing delays.
-    pub(super) waited: Duration,
 }
 
 impl Slot {
     pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>, received: Mono) -> Self {
-        let (ring, waited) = (accusation.ring, Duration::ZERO);
-        Self {
-            ring,
-            accuser,
-            accusation,
-            received,
-            valid: false,
-            unjudged: true,
-            since: None,
-            waited,
-        }
+        let ring = accusation.ring;
+        Self { ring, accuser, accusation, received, valid: false, unjudged: true, since: None }
     }
 }
 

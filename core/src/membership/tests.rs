@@ -4,7 +4,6 @@ use super::{
 };
 use crate::{id::MemberId, params::NetworkParams, time::Now};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
-use core::time::Duration;
 use proptest::prelude::*;
 
 /// Time in ms after which the initial notes no longer delay the ageing of accusations.
@@ -127,13 +126,7 @@ proptest! {
         let mut ms = 1;
         for (record, wait) in steps {
             ms += wait;
-            if wait % 7 == 0 {
-                let by = Duration::from_millis(wait);
-                match wait % 2 {
-                    0 => state.reduce_ages_for_waiting(by, now(ms).mono),
-                    _ => state.reduce_ages(by, now(ms).mono),
-                }
-            }
+            state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 });
             fire_all(&mut state, now(ms));
             offer(&mut state, &network, &record, now(ms));
             state.oracle_credit = usize::MAX / 2;
@@ -231,10 +224,11 @@ fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
     fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
     assert!(state.is_live(ix(&state, 0)));
-    state.reduce_ages(Duration::from_millis(50), now(SETTLED + 10 + timeout - 1).mono);
+    state.set_slowdown(2);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
-    assert!(state.is_live(ix(&state, 0)), "age should have been reduced");
-    fire_all(&mut state, now(SETTLED + 60 + timeout));
+    assert!(state.is_live(ix(&state, 0)), "a slow member waits longer");
+    state.set_slowdown(1);
+    fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(!state.is_live(ix(&state, 0)));
     // A newer note immediately makes the member live again.
     state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
@@ -249,7 +243,6 @@ fn r4_ageing_is_delayed_by_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
-    state.reduce_ages(Duration::from_millis(5), now(20).mono);
     assert_eq!(
         state.next_timer(),
         Some(now(0).mono + state.delta() + state.params.rebuttal_timeout)
@@ -258,16 +251,14 @@ fn r4_ageing_is_delayed_by_delta_after_last_note() {
 
 /// Without the cap, a peer could keep crashed members alive by keeping this member busy.
 #[test]
-fn r4_queueing_delay_reduces_age_by_at_most_four_delta() {
+fn r34_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
     let delta = state.delta();
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
-    for round in 1..10 {
-        state.reduce_ages_for_waiting(delta, now(10).mono + delta * round);
-    }
-    assert_eq!(state.next_timer(), Some(now(10).mono + state.params.rebuttal_timeout + delta * 4));
+    state.set_slowdown(crate::limits::SLOWDOWN_MAX);
+    assert_eq!(state.next_timer(), Some(now(0).mono + delta + state.params.rebuttal_timeout * 8));
 }
 
 /// Without a restart, the closer accusation could take effect immediately, before the accused has

@@ -24,6 +24,7 @@ impl Protocol {
             | Event::PeerAlive { .. }
             | Event::Written { .. }
             | Event::SetInbox(_)
+            | Event::RunQueueDelay(_)
             | Event::Persisted { .. } => Ok(()),
             Event::Send { to, bytes, .. } => {
                 self.admit_send(to, bytes.len())?;

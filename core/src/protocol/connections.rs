@@ -100,15 +100,15 @@ impl Protocol {
 
     /// Closes the least needed link to a non-neighbour (R16). Returns `true` if a link was closed.
     fn evict_link(&mut self, now: Mono) -> bool {
-        let silence = self.membership.delta() / 8;
+        let delta = self.membership.slow_delta();
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
                 && !self.requests.has_in_flight(peer)
                 && self.inboxes.is_empty_for(peer)
-                && (is_silent || self.referrals.was_referred(peer, now - silence))
+                && (is_silent || self.referrals.was_referred(peer, now - delta / 8))
         };
         let least_needed =
-            self.links.least_needed(self.detector.neighbours(), is_served, silence, now);
+            self.links.least_needed(self.detector.neighbours(), is_served, delta, now);
         least_needed.map(|member| self.disconnect(member, DisconnectReason::Crowded)).is_some()
     }
 

@@ -281,13 +281,13 @@ impl Protocol {
         for peer in self.requests.poll(&mut requester, now) {
             self.sync.on_unanswered(&peer);
         }
-        self.sync.poll(now);
+        self.sync.poll(self.membership.slow_delta(), now);
         self.sync_next_peer(now);
     }
 
     /// Starts a sync with the next queued peer, if one is due.
     fn sync_next_peer(&mut self, now: Mono) {
-        let (digest, delta) = (self.digest.into(), self.membership.delta());
+        let (digest, delta) = (self.digest.into(), self.membership.slow_delta());
         while let Some(peer) =
             self.sync.next_peer(digest, !self.requests.is_empty(), self.new_records, delta, now)
         {
@@ -297,9 +297,7 @@ impl Protocol {
 
     /// Starts a sync with a peer, unless recent syncs with it were unproductive.
     pub(super) fn start_sync(&mut self, peer: MemberId, now: Mono) {
-        if self.requests.is_idle(&peer)
-            && self.sync.start(peer, self.new_records, self.membership.delta(), now)
-        {
+        if self.requests.is_idle(&peer) && self.sync.start(peer, self.new_records, now) {
             self.counters.syncs += 1;
             self.lists.advertise(peer, &self.membership, &mut self.out);
             let nodes = alloc::vec![(Prefix::ROOT, self.membership.tree_root())];
@@ -331,10 +329,9 @@ impl Protocol {
     }
 
     fn on_sync_response(&mut self, from: MemberId, tell: &WalkResponse, now: Mono) {
-        let delta = self.membership.delta();
         if tell.nodes.is_empty() {
             self.requests.give_up_on(&from);
-            return self.sync.on_busy(&from, delta, now);
+            return self.sync.on_busy(&from, self.membership.slow_delta(), now);
         }
         if !self.sync.on_response(&from) {
             return;
@@ -361,7 +358,7 @@ impl Protocol {
                 self.out.upload(from, Lane::Sync, frame, now);
             }
         }
-        match self.sync.advance(&from, differences.deeper, delta, now) {
+        match self.sync.advance(&from, differences.deeper, now) {
             Some(SyncStep::Request(nodes)) => {
                 self.out.send(from, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode())
             }

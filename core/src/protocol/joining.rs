@@ -64,7 +64,7 @@ impl Protocol {
         // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
         // for a busy seed must not take CPU time from members that are joining.
         let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
-        Some(now + self.membership.delta() / checks_per_delta)
+        Some(now + self.membership.params().stretch(self.membership.delta()) / checks_per_delta)
     }
 
     /// Tests the members of the synced view (R30).
@@ -72,7 +72,8 @@ impl Protocol {
         self.bootstrap.begin_probing(now);
         self.review_members();
         self.poll_liveness();
-        let volley = self.membership.params().volley_duration();
+        let params = self.membership.params();
+        let volley = params.stretch(params.volley_duration());
         self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + volley);
     }
 
@@ -109,7 +110,7 @@ impl Protocol {
             bootstrap.dial_contacts(dialer, membership, out, now);
         }
         let should_retry = has_more || self.bootstrap.waits_for_contacts(&self.links);
-        should_retry.then(|| now + self.membership.delta() / 4)
+        should_retry.then(|| now + self.membership.params().stretch(self.membership.delta()) / 4)
     }
 
     fn sync_with_contacts(&mut self, now: Mono) {

@@ -42,11 +42,12 @@ use crate::{
         shared::{NoInterning, RecordInterner, SharedView},
     },
     messages::{IncomingMessages, OutgoingMessages},
+    params::Params,
     persistence::Persistence,
     rebuttal::{LocalNote, Reservation},
     records::accusation,
     seed::{Rng, RngSeed},
-    stalls::Stalls,
+    slowdown::Slowdown,
     time::{Mono, Now},
     trust::Trust,
     unreported::Outcomes,
@@ -54,6 +55,7 @@ use crate::{
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
+use core::time::Duration;
 use readiness::Validity;
 use revocations::root_notification;
 use view::View;
@@ -66,7 +68,7 @@ use view::View;
 ///   packets, frames, links, commands, Wake          datagrams, frames, dials, notifications
 ///            │                                                   ▲
 ///            ▼                                                   │
-///   handle(now, event) ──► rules R1-R33 over records ──► poll_action() … until Wait { until }
+///   handle(now, event) ──► rules R1-R34 over records ──► poll_action() … until Wait { until }
 /// ```
 ///
 /// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as
@@ -74,8 +76,8 @@ use view::View;
 /// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
-/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect, and the member
-///   compensates for a late one (R4).
+/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect. Late ones slow down
+///   the timers that judge peers, within a bound (R34).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `Dialing` and `LinkDown` are never rejected.
@@ -127,7 +129,7 @@ pub struct Protocol {
     heal: Heal,
 
     clock_check: ClockCheck,
-    stalls: Stalls,
+    slowdown: Slowdown,
     persistence: Persistence,
     outcomes: Outcomes,
 
@@ -258,7 +260,7 @@ impl Protocol {
             burst: JoinBurst::default(),
             heal: Heal::new(mono),
             clock_check: ClockCheck::default(),
-            stalls: Stalls::new(mono),
+            slowdown: Slowdown::default(),
             persistence: Persistence::new(mono),
             counters: Counters { signed: 1, ..Counters::default() },
             new_records: 0,
@@ -302,7 +304,8 @@ impl Protocol {
             self.counters.refused += 1;
             return Err(refused);
         }
-        self.on_time(now);
+        let delay = if let Event::RunQueueDelay(delay) = event { delay } else { Duration::ZERO };
+        self.on_time(delay, now);
         self.outcomes.on_event(&event);
         // Set for events that cause no work before the next deadline.
         let mut can_skip_turn = matches!(event, Event::Written { .. });
@@ -354,6 +357,8 @@ impl Protocol {
                 can_skip_turn = !self.on_send(to, token, bytes, now.mono)
             }
             Event::SetInbox(inbox) => self.set_inbox(inbox),
+            // No timer may fire before the input that waited is read.
+            Event::RunQueueDelay(_) => return Ok(()),
             Event::Wake => {}
             Event::Command(command) => self.on_command(command, now)?,
         }
@@ -449,18 +454,26 @@ impl Protocol {
         self.flush(now.mono);
     }
 
-    /// Detects process stalls (R4) and wall-clock jumps (R9).
-    fn on_time(&mut self, now: Now) {
-        let expected = self.wake.0.unwrap_or(now.mono).max(self.now.mono);
-        let delta = self.membership.delta();
-        if let Some(stall) = self.stalls.loop_stall(self.now.mono, expected, delta, now.mono) {
-            mark!(R4Late);
-            self.counters.stalls += 1;
-            self.membership.reduce_ages(self.stalls.count(stall, now.mono), now.mono);
-            self.detector.on_stall(stall);
-            self.detector.on_lag(stall, self.membership.params(), now.mono);
+    /// Measures the slowdown (R34), and detects wall-clock jumps (R9).
+    fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
+        let lateness = |at: Option<Mono>| now.mono.since(at.unwrap_or(now.mono).max(self.now.mono));
+        // Anybody can arm other timers at will, and a loop that ticks would be late for each.
+        let own = if self.is_monitoring() { self.detector.next() } else { self.bootstrap.next() };
+        let Params { hop, ping_timeout_min, .. } = *self.membership.params();
+        // Timers can be coarse on an idle machine too.
+        let overdue = (lateness(own) + hop).saturating_sub(ping_timeout_min);
+        let late = lateness(self.wake.0);
+        self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now.mono);
+        let slowdown = self.slowdown.factor(hop, now.mono);
+        if self.membership.set_slowdown(slowdown) {
+            self.is_waiting = false;
         }
-        let late = now.mono.since(expected);
+        if self.slowdown.poll_warning(slowdown, now.mono) {
+            self.out.notify(Notification::Overloaded { slowdown });
+        }
+        if slowdown == 1 && self.has_view {
+            self.liveness.on_full_speed(now.mono);
+        }
         if late >= self.membership.params().patience || !self.is_monitoring() {
             self.liveness.on_absence(now.mono);
         }
@@ -573,7 +586,7 @@ impl Protocol {
                 || self.membership.is_timed_out(id)
                 || self.has_messages(id)
         };
-        let idle = self.links.idle(is_needed, self.membership.delta(), now.mono);
+        let idle = self.links.idle(is_needed, self.membership.slow_delta(), now.mono);
         if self.bootstrap.has_joined() {
             self.disconnect_all(idle, DisconnectReason::Idle);
         }
@@ -606,7 +619,7 @@ impl Protocol {
             (self.announcements.next(), WaitReason::Gossip),
             (self.requests.next(), WaitReason::Gossip),
             (self.notes.next(params.note_limit()), WaitReason::Gossip),
-            (self.sync.next(params.delta), WaitReason::Gossip),
+            (self.sync.next(self.membership.slow_delta()), WaitReason::Gossip),
             (values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
             (self.next_message_timer(), WaitReason::Message),
@@ -794,11 +807,6 @@ impl Protocol {
 
 #[cfg(ifrit_bug)]
 impl Protocol {
-    fn discount_delta(&mut self, now: Mono) {
-        let lag = self.stalls.count(self.membership.delta(), now);
-        self.membership.reduce_ages(lag, now);
-    }
-
     fn expire_by_wall_clock(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now.mono + now.wall.since(self.now.wall));
     }

@@ -124,7 +124,7 @@ impl Protocol {
                     || self.sync.is_complete(peer) && self.requests.is_idle(peer))
         };
         let may_join =
-            self.bootstrap.is_confirmed() || elapsed >= self.membership.delta() * DIAL_DELTAS;
+            self.bootstrap.is_confirmed() || elapsed >= self.membership.slow_delta() * DIAL_DELTAS;
         self.bootstrap.is_only_member() || may_join && self.links.peers().any(has_same_view)
     }
 }

@@ -13,7 +13,6 @@ use crate::{
     limits::RECORD_MAX,
     rebuttal::Reaction,
     records::{accusation::Accusation, note::Note},
-    stalls::Stalls,
     time::{Mono, Now},
     wire::Bundle,
 };
@@ -101,7 +100,6 @@ impl Protocol {
 
     /// Processes one bundle: first the certificate and note, then the accusations.
     fn process(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) {
-        self.on_queue_delay(&from, bundle.at, now.mono);
         let mut new_records = 0;
         let mut is_disconnected = false;
         let first = if self.membership.ignores(&bundle.id) {
@@ -138,21 +136,6 @@ impl Protocol {
         self.new_records += new_records;
         if new_records > 0 {
             self.links.on_useful(&from, now.mono);
-        }
-    }
-
-    /// Subtracts the input's queueing delay from accusation ages, unless the sender is over its
-    /// work budget (R4).
-    fn on_queue_delay(&mut self, from: &MemberId, since: Mono, now: Mono) {
-        let delta = self.membership.delta();
-        if self.work.is_exhausted(from, self.links.len(), now) {
-            planted!(FloodSetsBack => self.discount_delta(now));
-            return;
-        }
-        if let Some(delay) = Stalls::queue_delay(since, delta, now) {
-            let lag = self.stalls.count(delay, now);
-            self.membership.reduce_ages_for_waiting(lag, now);
-            self.detector.on_lag(lag, self.membership.params(), now);
         }
     }
 
@@ -251,7 +234,7 @@ impl Protocol {
         let note = self.trust.intern_note(note);
         let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         if is_new_member {
-            self.burst.on_new_member(now.mono, self.membership.delta());
+            self.burst.on_new_member(now.mono, self.membership.slow_delta());
         }
         if has_rebutted && note.is_rebuttal() {
             self.detector.on_rebuttal(self.membership.params(), now.mono);

@@ -99,7 +99,9 @@ impl Protocol {
         values.poll(&mut context);
         // A member that is alone has no evidence of what others have published.
         if !self.values.is_complete() && self.view().live() > 1 {
-            for member in self.values.poll_complete(self.membership.params().detection, now.mono) {
+            for member in
+                self.values.poll_complete(self.membership.params().slow_detection(), now.mono)
+            {
                 self.out.notify(Notification::ValuesMissing { member });
             }
         }

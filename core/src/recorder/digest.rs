@@ -119,6 +119,7 @@ impl RunningDigest {
                 self.put(&[28, result]).put(&to.0).number(*token)
             }
             Notification::Unreported(kind) => self.put(&[29, *kind as u8]),
+            Notification::Overloaded { slowdown } => self.put(&[33]).number((*slowdown).into()),
             Notification::TimingChanged => self.put(&[30]),
             Notification::Died { member, cause } => {
                 self.put(&[23]).put(&member.0).put(&cause.encode())

@@ -35,6 +35,7 @@ pub(super) fn event(event: &Event<'_>) -> String {
             format!("send {} with token {token} to {}", with_bytes("a message", bytes), to.short())
         }
         Event::SetInbox(inbox) => format!("set the inbox to {inbox:?}"),
+        Event::RunQueueDelay(delay) => format!("waited {delay:?} for a CPU"),
         Event::Wake => String::from("timer expired"),
         Event::Command(command) => format!("command: {}", self::command(command)),
     }

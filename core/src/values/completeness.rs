@@ -12,8 +12,8 @@ pub(super) struct Completeness {
     is_complete: bool,
     /// The sequence number that each owner has named, until such a set arrives.
     missing: BTreeMap<MemberId, u64>,
-    /// End of the wait, because a Byzantine owner can name a set that it never provides.
-    deadline: Option<Mono>,
+    /// Start of the wait, which is limited because a Byzantine owner can name a set that it never provides.
+    since: Option<Mono>,
 }
 
 impl Completeness {
@@ -21,8 +21,8 @@ impl Completeness {
         self.is_complete
     }
 
-    pub(super) fn deadline(&self) -> Option<Mono> {
-        self.deadline
+    pub(super) fn deadline(&self, timeout: Duration) -> Option<Mono> {
+        self.since.map(|since| since + timeout)
     }
 
     pub(super) fn set_complete(&mut self) {
@@ -45,7 +45,7 @@ impl Completeness {
     /// Completes if nothing is missing, or `timeout` after the first call. Returns the owners whose
     /// sets are then still missing.
     pub(super) fn poll(&mut self, timeout: Duration, now: Mono) -> Vec<MemberId> {
-        if !self.missing.is_empty() && now < *self.deadline.get_or_insert(now + timeout) {
+        if !self.missing.is_empty() && now < *self.since.get_or_insert(now) + timeout {
             return Vec::new();
         }
         let missing = core::mem::take(&mut self.missing);

@@ -351,7 +351,7 @@ impl Values {
 
     /// Requests the sets that peers have offered, and starts the comparisons that are due.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
-        let (delta, now) = (ctx.members.delta(), ctx.now);
+        let (delta, now) = (ctx.members.slow_delta(), ctx.now);
         let base = |id: &MemberId| self.store.may_fetch(id, ctx).then(|| self.store.version(id));
         let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
         for (peer, id, version) in self.requests.due(base, delta, now) {
@@ -366,10 +366,18 @@ impl Values {
             && let Some((peer, pong)) = self.differing.pop_front()
         {
             if pong.values != self.digest(pong.token) {
-                self.next_walk = now + delta / 4;
+                self.next_walk = now + ctx.members.delta() / 4;
                 let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
                 let budget = WALK_MAX + ctx.members.len();
-                self.request_nodes(peer, Walk { deadline: now + delta * 4, frontier, budget }, ctx);
+                self.request_nodes(
+                    peer,
+                    Walk {
+                        deadline: now + ctx.members.params().stretch(ctx.members.delta() * 4),
+                        frontier,
+                        budget,
+                    },
+                    ctx,
+                );
             }
         }
     }
@@ -648,10 +656,13 @@ impl Values {
 
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
-        let overdue = self.completeness.deadline().filter(|at| *at > ctx.now);
+        let overdue = self
+            .completeness
+            .deadline(ctx.members.params().slow_detection())
+            .filter(|at| *at > ctx.now);
         let walk = (!self.differing.is_empty()).then_some(self.next_walk);
         let requests =
-            self.requests.next(ctx.members.delta()).into_iter().chain(walk).chain(overdue);
+            self.requests.next(ctx.members.slow_delta()).into_iter().chain(walk).chain(overdue);
         self.local.next(publish_limit(ctx.members), ctx.now).into_iter().chain(requests).min()
     }
 }

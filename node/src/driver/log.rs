@@ -56,6 +56,7 @@ impl EventLog {
             | Event::NoteFlood { .. }
             | Event::EpochOverrun { .. }
             | Event::Stalled { .. }
+            | Event::Overloaded { .. }
             | Event::Lagged { .. }
             | Event::SeedsUnreachable => warn!(event = kind, suppressed, "{event}"),
         }

@@ -22,6 +22,7 @@ mod overflow;
 mod pause;
 mod persister;
 pub(crate) mod registry;
+mod run_queue;
 mod runtime;
 pub(crate) mod socket;
 mod streams;
@@ -49,6 +50,7 @@ use self::{
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
     registry::Registry,
+    run_queue::RunQueue,
     socket::{BufferedSocket, Path},
     streams::StreamMux,
     tasks::{Lookups, Spawner, Tasks},
@@ -112,6 +114,7 @@ pub(crate) struct Driver<R: Runtime> {
     node: Node,
     udp: BufferedSocket<R::Socket>,
     clock: Clock,
+    run_queue: Option<RunQueue>,
     tasks: Tasks<R>,
     results: Pin<Box<Receiver<TaskResult>>>,
     calls: Pin<Box<Receiver<Call>>>,
@@ -196,6 +199,8 @@ enum WakeReason {
 
 impl<R: Runtime> Driver<R> {
     pub(crate) fn new(config: DriverConfig<R>) -> Self {
+        // Only a loop with its own thread stays on the thread that creates it.
+        let run_queue = config.spawner.as_ref().and_then(|_| RunQueue::of_this_thread());
         let (tasks, results) = Tasks::new(config.runtime, config.spawner);
         let mux = StreamMux::new(tasks.results.clone());
         let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
@@ -203,6 +208,7 @@ impl<R: Runtime> Driver<R> {
             node: config.node,
             udp: config.udp,
             clock: config.clock,
+            run_queue,
             tasks,
             results: Box::pin(results),
             calls: Box::pin(config.calls),
@@ -281,6 +287,9 @@ impl<R: Runtime> Driver<R> {
     /// this was the last turn.
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
+        if let Some(delay) = self.run_queue.as_mut().and_then(|queue| queue.poll(now.mono)) {
+            self.feed(now, Input::RunQueueDelay(delay));
+        }
         self.on_wake(now, reason);
         for _ in 0..RESULTS_PER_TURN {
             let Ok(result) = self.results.try_recv() else { break };
@@ -345,7 +354,9 @@ impl<R: Runtime> Driver<R> {
 
     /// Passes received datagrams to the node. Returns the updated time.
     fn receive(&mut self, mut now: Now) -> Now {
-        for count in 1..=DATAGRAMS_PER_TURN {
+        // A slow member would otherwise spend its turns on retransmissions whose acknowledgements are
+        // waiting in its socket (R34).
+        for count in 1..=DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize {
             let Some((from, local, bytes)) = self.udp.receive() else { break };
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
                 now = self.clock.now();

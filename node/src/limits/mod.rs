@@ -199,21 +199,6 @@ pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
 pub const MEMBER_ACCEPTS_BURST: u32 = 128;
 /// Refill interval for [`MEMBER_ACCEPTS_BURST`], which caps CPU usage at a tenth of a core.
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
-/// Timer lag above which the member is considered overloaded. With this much lag, it has already
-/// missed a ping.
-pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
-/// Period after a timer fires late during which handshakes from non-members are accepted in
-/// batches. It is longer than [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the
-/// idle time between two batches.
-pub const OVERLOAD_COOLDOWN: Duration = Duration::from_secs(3);
-/// Maximum number of non-member handshakes per batch. Joining members that are admitted together
-/// can share their announcements.
-pub const OVERLOAD_BATCH: u32 = 32;
-/// Maximum number of handshakes per batch from one IPv4 address or IPv6 /64. A single source cannot
-/// starve the rest, but two sources can, and hosts that share a source can starve each other.
-pub const OVERLOAD_BATCH_PER_HOST: u32 = OVERLOAD_BATCH / 2;
-/// Interval between the starts of consecutive batches.
-pub const OVERLOAD_BATCH_PERIOD: Duration = Duration::from_secs(2);
 /// Lifetime of a Retry token (quinn's default). Used tokens are remembered for the same period.
 pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.

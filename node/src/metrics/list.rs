@@ -243,11 +243,11 @@ pub const METRICS: &[Metric] = &[
         "Anti-entropy rounds, which compare the full view with a neighbour's",
         |s| count(s.core.syncs),
     ),
-    counter(
-        "event_loop_stalls",
+    gauge(
+        "slowdown",
         "",
-        "Number of times the event loop ran late, which indicates an overloaded machine",
-        |s| count(s.core.stalls),
+        "Factor by which a shortage of CPU time currently slows down the member's timers, from 1 to 32",
+        |s| count(s.slowdown.into()),
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |s| {
         let application = [

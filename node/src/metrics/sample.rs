@@ -31,6 +31,8 @@ pub struct MetricsSample {
     pub monitored: Vec<Monitored>,
     /// The network's Δ.
     pub delta: Duration,
+    /// [`Params::slowdown`](ifrit_core::params::Params::slowdown).
+    pub slowdown: u32,
     /// Expiry of the member's certificate, in seconds since the Unix epoch.
     pub certificate_expiry_s: u64,
     /// Protocol counters.
@@ -64,6 +66,7 @@ impl MetricsSample {
             agreeing: view.neighbours().filter(|id| view.agrees_with(id) == Some(true)).count(),
             monitored: view.monitored().collect(),
             delta: view.params().delta,
+            slowdown: view.params().slowdown,
             certificate_expiry_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
             core: node.core_counters(),
             node: node.counters(),

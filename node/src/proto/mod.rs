@@ -299,6 +299,7 @@ impl Node {
             Input::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
             Input::Persisted { seq } => return self.core(now, Event::Persisted { seq }),
             Input::Command(command) => return self.command(now, command),
+            Input::RunQueueDelay(delay) => return self.core(now, Event::RunQueueDelay(delay)),
             Input::Wake => {}
         }
         Ok(())

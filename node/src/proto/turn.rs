@@ -45,10 +45,9 @@ impl Node {
     /// the requests.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
-        if let Some(due) = self.core_deadline.into_iter().chain(self.transport.deadline()).min() {
-            self.transport.acceptor().on_lag(now.mono.since(due), now.mono);
-        }
         self.budget = TURN_WORK;
+        let slowdown = self.view().params().slowdown;
+        self.transport.acceptor().set_slowdown(slowdown);
         self.is_blocked = false;
         if self.retry_at <= now.mono {
             self.transport.retry_frames();

@@ -183,6 +183,12 @@ pub enum Event {
         /// The delay in milliseconds.
         late_ms: u64,
     },
+    /// The local member's event loop has been late, or short of CPU time, for five seconds. Repeated
+    /// every minute while that lasts.
+    Overloaded {
+        /// The member waits up to this many times longer for its peers, and so detects crashes later.
+        slowdown: u32,
+    },
     /// No seed is responding. The member keeps retrying.
     SeedsUnreachable,
     /// The subscriber was too slow, and events were dropped at this point in the stream.
@@ -331,6 +337,7 @@ impl Event {
                 Self::Restarted { member: member(id, State::Live) }
             }
             Notification::Stalled { late_ms } => Self::Stalled { late_ms: *late_ms },
+            Notification::Overloaded { slowdown } => Self::Overloaded { slowdown: *slowdown },
             Notification::Message { .. }
             | Notification::Sent { .. }
             | Notification::Unreachable { .. }
@@ -367,6 +374,7 @@ impl Event {
             | Self::ClockWrong { .. }
             | Self::EpochOverrun { .. }
             | Self::Stalled { .. }
+            | Self::Overloaded { .. }
             | Self::SeedsUnreachable
             | Self::Lagged { .. } => None,
         }
@@ -489,6 +497,11 @@ impl fmt::Display for Event {
                 f,
                 "this member stalled for {late_ms} ms, so peers may have accused it or reported it down: \
                  check for CPU limits, a suspended machine, and code that blocks its event loop"
+            ),
+            Self::Overloaded { slowdown } => write!(
+                f,
+                "this member is slow, and takes up to {slowdown} times as long to detect a crash: \
+                 check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
             Self::SeedsUnreachable => f.write_str("no seed is reachable; retrying"),

@@ -3,7 +3,7 @@
 //! All members of a converged world have the same records. A single view is therefore built from
 //! every member's first note, and all members start from it simultaneously, copying only the parts
 //! that they change. They join through contacts in that view, as after a restart, and connect to
-//! their ring neighbours. This takes less than a virtual second, and [`World::now`] returns the
+//! their ring neighbours. This takes one ping interval (R5), and [`World::now`] returns the
 //! time at which it finished.
 //!
 //! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are
@@ -24,7 +24,7 @@ use ifrit_core::{Mono, PersistedState, internals::SharedView};
 
 /// Time for which members have already known each other when the world starts.
 const KNOWN: Duration = Duration::from_secs(3600);
-/// Timeout for all members to connect.
+/// Timeout for all members to connect, beyond the ping interval.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for all members to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ impl World {
     /// simulate the joins.
     ///
     /// # Panics
-    /// Panics if connecting takes more than a virtual minute.
+    /// Panics if connecting takes a virtual minute longer than it should.
     pub fn converged(setup: Setup) -> Self {
         Self::try_converged(setup).unwrap_or_else(|why| panic!("{why}"))
     }
@@ -60,7 +60,7 @@ impl World {
     /// Brings a world with no running members into the [converged](Self::converged) state.
     ///
     /// # Panics
-    /// Panics if connecting takes more than a virtual minute.
+    /// Panics if connecting takes a virtual minute longer than it should.
     pub fn converge(self) -> Self {
         self.try_converge().unwrap_or_else(|why| panic!("{why}"))
     }
@@ -78,12 +78,12 @@ impl World {
             self.processes[node].disk = disk;
             self.start_with(node, PersistedState::default(), &view);
         }
-        let took = self.run_until_condition(CONNECT_TIMEOUT, |world| {
-            world.has_converged() && world.all_linked()
-        });
+        let timeout = self.params().ping_interval() + CONNECT_TIMEOUT;
+        let took =
+            self.run_until_condition(timeout, |world| world.has_converged() && world.all_linked());
         match took {
             Some(_) => Ok(self),
-            None => Err(format!("not connected after {CONNECT_TIMEOUT:?}:\n{}", self.explain())),
+            None => Err(format!("not connected after {timeout:?}:\n{}", self.explain())),
         }
     }
 

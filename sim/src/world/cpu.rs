@@ -38,8 +38,8 @@ pub enum Cpu {
 // Costs in nanoseconds. All except START and WAKE are measured by `cargo bench -p ifrit-sim --bench
 // cpu`.
 
-/// Cost of starting a process, measured until `ifrit agent` logs "started".
-pub(super) const START: u64 = 6_000_000;
+/// Cost of starting `ifrit agent` with its supervisor, including the first writes to disk.
+pub(super) const START: u64 = 21_000_000;
 /// Cost of resuming a process with cold caches after it slept or yielded its core. According to
 /// `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms of CPU time per minute
 /// while handling 18 wake-ups and packets per second.
@@ -101,6 +101,8 @@ struct ProcessQueue {
     counted: u64,
     /// Total CPU time charged, in nanoseconds.
     worked: u64,
+    /// Time spent waiting for a core or for quota that the member has not been told of yet.
+    delay: Duration,
     /// Last time at which a packet was dropped, or handled too late.
     overloaded_at: Option<Mono>,
 }
@@ -226,6 +228,7 @@ impl Processors {
         let (arrived, event) = process.pop()?;
         let arrived = event.kind.is_packet().then_some(arrived);
         self.working = Some(CurrentEvent { node, since, began: now, spent: 0, arrived });
+        process.delay += now.since(since.max(process.busy_until));
         if !continues {
             self.charge(WAKE);
         }
@@ -277,7 +280,11 @@ impl Processors {
         if let Cpu::Share(share) = self.cpu {
             process.paid = process.paid.max(working.began)
                 + Duration::from_nanos((work as f64 / share) as u64);
-            let throttled = process.paid.since(working.began + QUOTA_PERIOD);
+            // The quota is refilled once per period.
+            let period = QUOTA_PERIOD.as_nanos() as u64;
+            let refill = Mono(process.paid.0.saturating_sub(1) / period * period);
+            let throttled = refill.since(working.began);
+            process.delay += throttled.saturating_sub(Duration::from_nanos(working.spent));
             working.spent = working.spent.max(throttled.as_nanos() as u64);
         }
     }
@@ -287,6 +294,11 @@ impl Processors {
         let before = core::mem::replace(&mut self.processes[node].counted, total);
         // The counters restart from 0 when the process restarts.
         self.charge(total.checked_sub(before).unwrap_or(total));
+    }
+
+    /// Takes the run-queue delay of a member, as its driver would read it from the OS (R34).
+    pub(super) fn take_delay(&mut self, node: usize) -> Duration {
+        core::mem::take(&mut self.processes[node].delay)
     }
 
     /// Returns the time spent on the current event so far.
@@ -383,7 +395,7 @@ mod tests {
             processors.enqueue(event(0, EventKind::Wake), Mono(0));
         }
         let starts: Vec<_> = serve(&mut processors, 40).into_iter().map(|(ms, ..)| ms).collect();
-        assert_eq!(starts[9..], [9, 10, 11, 20], "10 ms of quota, then 1 ms in every 10 ms");
+        assert_eq!(starts[9..], [9, 10], "10 ms of quota, then nothing until the next period");
         assert_eq!(
             at(Cpu::Cores(2)),
             [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2), (3, 2)],

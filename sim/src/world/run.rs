@@ -39,10 +39,26 @@ impl World {
             Admission::Wait => {}
         }
         while let Some(event) = self.schedule.begin_work() {
+            self.report_run_queue_delay(event.node);
             self.dispatch(event);
             self.schedule.end_work();
         }
         self.schedule.schedule_work();
+    }
+
+    /// Tells a member how long it has waited for a CPU, as its driver would (R34). Its actions are
+    /// drained after the event that has waited.
+    fn report_run_queue_delay(&mut self, node: usize) {
+        let (delay, now) = (self.schedule.take_run_queue_delay(node), self.clocks(node));
+        if delay.is_zero() || !self.schedule.is_running(node) {
+            return;
+        }
+        let result = match &mut self.processes[node].program {
+            Some(Program::Core(machine)) => machine.handle(now, Event::RunQueueDelay(delay)),
+            Some(Program::Quic(quic)) => quic.handle(now, Input::RunQueueDelay(delay)),
+            None => Ok(()),
+        };
+        result.expect("a run-queue delay is never rejected");
     }
 
     fn dispatch(&mut self, event: SimEvent) {

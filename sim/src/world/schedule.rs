@@ -213,6 +213,10 @@ impl Schedule {
         self.cpu.as_ref().is_some_and(|cpu| cpu.is_behind(node))
     }
 
+    pub(super) fn take_run_queue_delay(&mut self, node: usize) -> Duration {
+        self.cpu.as_mut().map_or(Duration::ZERO, |cpu| cpu.take_delay(node))
+    }
+
     pub(super) fn overloaded_at(&self, node: usize) -> Option<Mono> {
         self.cpu.as_ref()?.overloaded_at(node, self.now)
     }

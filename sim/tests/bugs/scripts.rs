@@ -32,7 +32,6 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::TimerSurvives, "rebutted_in_time", rebutted_in_time),
     (Bug::AgesAtOnce, "accused_after_note", accused_after_note),
     (Bug::AgesStand, "skipped_member_signs_notes", skipped_member_signs_notes),
-    (Bug::FloodSetsBack, "crash_during_flood", crash_during_flood),
     (Bug::DatesDecide, "future_note", future_note),
     (Bug::LateFires, "paused_observer", paused_observer),
     (Bug::AgesBeforeJoin, "trickling_contact", trickling_contact),
@@ -322,22 +321,6 @@ fn skipped_member_signs_notes() -> Result<(), String> {
         check(!harness.becomes_skippable(3, s(1)), "accusation kept its age")?;
     }
     check(harness.becomes_skippable(3, span), "accusation never aged")
-}
-
-/// R4: a flood delays the timers only by a bounded time.
-fn crash_during_flood() -> Result<(), String> {
-    let mut world = converged(12, 1);
-    let flooder = ifrit_sim::adversary::strategy("flooder").ok_or("unknown strategy")?;
-    let params = toml::from_str("every = \"10ms\"\nframes = 10").map_err(|_| "invalid TOML")?;
-    world.corrupt_all(flooder, &[5], &params)?;
-    world.run_for(s(5));
-    world.crash(3);
-    let (id, bound) = (world.id(3), world.params().detection);
-    let is_skippable = |world: &World| {
-        world.correct().into_iter().all(|node| world.member(node).view().is_skippable(&id))
-    };
-    let timed_out = world.run_until_condition(bound, is_skippable);
-    check(timed_out.is_some(), format!("crashed member is not skippable after {bound:?}"))
 }
 
 /// R9: a note from the future is accepted, so that its owner cannot choose which clocks reject it.

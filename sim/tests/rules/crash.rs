@@ -296,7 +296,7 @@ fn r4_member_wakes_on_time_after_pause() {
     world.pause(4, s(5));
     world.run_for(s(30));
     assert_eq!(
-        world.member(4).counters().stalls,
+        world.member(4).counters().notifications.stalled,
         1,
         "only the pause itself should count as a stall"
     );

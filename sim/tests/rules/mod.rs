@@ -15,6 +15,7 @@ mod patience;
 mod readiness;
 mod revoked;
 mod rings;
+mod slowdown;
 mod succession;
 mod traffic;
 mod values;

@@ -90,6 +90,7 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
                 | Event::Joined { .. }
                 | Event::Slow { .. }
                 | Event::Stalled { .. }
+                | Event::Overloaded { .. }
         );
         assert!(is_expected, "{event:?}");
     }

@@ -136,7 +136,7 @@ fn counts(state: &State) -> Vec<Line<'static>> {
         format!("rebuttals        {} made, {} seen", rebuttals.0, rebuttals.1),
         format!("signatures/s     {:.1}", state.rate("ifrit_signatures_verified_total")),
         format!("rejected/s       {:.1}", state.rate("ifrit_inputs_refused_total")),
-        format!("stalls           {}", state.metric("ifrit_event_loop_stalls_total")),
+        format!("slowdown         {}", state.metric("ifrit_slowdown")),
     ];
     lines.into_iter().map(Line::from).collect()
 }

@@ -49,7 +49,8 @@ pub(crate) struct Acceptor {
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
     tokens: UsedTokens,
-    shedder: LoadShedder,
+    /// [`HALF_OPEN_GRACE`], for the current slowdown.
+    grace: Duration,
 }
 
 impl Default for Acceptor {
@@ -72,15 +73,15 @@ impl Default for Acceptor {
             by_member: KeyedRateLimiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
             tokens: UsedTokens::default(),
-            shedder: LoadShedder::default(),
+            grace: HALF_OPEN_GRACE,
         }
     }
 }
 
 impl Acceptor {
-    /// Records that the event loop ran `lag` later than requested.
-    pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
-        self.shedder.on_lag(lag, now);
+    /// Gives handshakes longer to complete while the local member is slow (R34).
+    pub(crate) fn set_slowdown(&mut self, slowdown: u32) {
+        self.grace = (HALF_OPEN_GRACE * slowdown).min(HANDSHAKE_TIMEOUT / 2);
     }
 
     /// Sets the addresses in a member's note, which have their own handshake budget. An empty list
@@ -89,24 +90,21 @@ impl Acceptor {
         self.member_addrs.set(member, addrs);
     }
 
+    /// Spends the budget for unvalidated addresses, so that the next handshake gets a Retry.
+    #[cfg(test)]
+    pub(super) fn require_validation(&mut self, now: Mono) {
+        while !self.must_validate(now) {}
+    }
+
     /// Applies the rate limits to the first packet of a connection.
     pub(super) fn screen(&mut self, incoming: &Incoming, now: Mono) -> Admission {
         let (from, is_validated) = (incoming.remote_address(), !incoming.may_retry());
-        if self.must_shed(from, now) {
-            Admission::Ignore
-        } else if !is_validated && self.must_validate(from, now) {
+        if !is_validated && self.must_validate(now) {
             Admission::Retry
         } else if is_validated && !self.admit(from, *incoming.orig_dst_cid(), now) {
             Admission::Ignore
         } else {
             Admission::Accept
-        }
-    }
-
-    /// Counts a handshake against the current batch if the local member is overloaded.
-    pub(super) fn charge_batch(&mut self, from: SocketAddr, now: Mono) {
-        if self.is_overloaded_for(from, now) {
-            self.shedder.charge(from.ip(), now);
         }
     }
 
@@ -163,8 +161,7 @@ impl Acceptor {
         // other handshakes from its host.
         let mut protected = BTreeSet::new();
         let mut is_protected = |link: &Link| {
-            has_priority
-                || at < link.started() + HALF_OPEN_GRACE && protected.insert(link.remote_addr())
+            has_priority || at < link.started() + self.grace && protected.insert(link.remote_addr())
         };
         // Handshake count and oldest handshake per host.
         let mut by_host: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
@@ -179,28 +176,14 @@ impl Acceptor {
         }
         let own = by_host.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
         let &(count, Reverse((started, slot))) = by_host.values().max()?;
-        let may_evict = has_priority || own + 1 < count || at >= started + HALF_OPEN_GRACE;
+        let may_evict = has_priority || own + 1 < count || at >= started + self.grace;
         may_evict.then_some(Eviction::Handshake(slot))
     }
 
-    /// Returns `true` if a non-member's handshake should be dropped; the peer will retransmit it.
-    /// Existing links take priority for CPU time: a seed that accepted all newcomers concurrently
-    /// would rebut accusations too late.
-    fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
-        self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
-    }
-
-    fn is_overloaded_for(&self, from: SocketAddr, now: Mono) -> bool {
-        self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
-    }
-
     /// Returns `true` if the address must be validated before the handshake; otherwise charges the
-    /// handshake to the rate limit. Under overload, all non-members are validated so that spoofed
-    /// addresses cannot fill each batch.
-    fn must_validate(&mut self, from: SocketAddr, now: Mono) -> bool {
-        let is_required = self.open >= HALF_OPEN_RETRY
-            || self.is_overloaded_for(from, now)
-            || !self.unvalidated.admits(&(), now);
+    /// handshake to the rate limit.
+    fn must_validate(&mut self, now: Mono) -> bool {
+        let is_required = self.open >= HALF_OPEN_RETRY || !self.unvalidated.admits(&(), now);
         if !is_required {
             self.unvalidated.charge((), now);
         }
@@ -241,41 +224,6 @@ impl Acceptor {
         self.by_addr.charge(ip, now);
         self.by_host.charge(host, now);
         true
-    }
-}
-
-/// Admits handshakes from non-members in batches while the local member is short of CPU time.
-#[derive(Default)]
-struct LoadShedder {
-    overloaded_until: Mono,
-    batch_ends: Mono,
-    /// Number of handshakes per host in the latest batch.
-    batch: BTreeMap<IpAddr, u32>,
-}
-
-impl LoadShedder {
-    fn on_lag(&mut self, lag: Duration, now: Mono) {
-        if lag > OVERLOAD_LAG {
-            self.overloaded_until = now + OVERLOAD_COOLDOWN;
-        }
-    }
-
-    fn is_overloaded(&self, now: Mono) -> bool {
-        now < self.overloaded_until
-    }
-
-    fn admits(&self, ip: IpAddr, now: Mono) -> bool {
-        let own = self.batch.get(&host_of(ip)).copied().unwrap_or(0);
-        now >= self.batch_ends
-            || own < OVERLOAD_BATCH_PER_HOST && self.batch.values().sum::<u32>() < OVERLOAD_BATCH
-    }
-
-    fn charge(&mut self, ip: IpAddr, now: Mono) {
-        if now >= self.batch_ends {
-            self.batch_ends = now + OVERLOAD_BATCH_PERIOD;
-            self.batch.clear();
-        }
-        *self.batch.entry(host_of(ip)).or_default() += 1;
     }
 }
 
@@ -347,37 +295,9 @@ mod tests {
     #[test]
     fn spoofed_addresses_do_not_consume_host_budget() {
         let mut acceptor = Acceptor::default();
-        let taken = (0..10_000)
-            .filter(|_| !acceptor.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0)))
-            .count();
+        let taken = (0..10_000).filter(|_| !acceptor.must_validate(Mono(0))).count();
         assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes should get a Retry");
         assert!(acceptor.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
-    }
-
-    #[test]
-    fn overload_batches_outsiders_but_always_admits_members() {
-        let (mut acceptor, member) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
-        acceptor.member_addrs.set(MemberId([1; 32]), vec![member]);
-        acceptor.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
-        let outsider = |host: u8| SocketAddr::from(([10, 0, 0, host], 8));
-        let mut admitted = |host: u8, now: Mono| {
-            let (from, mut count) = (outsider(host), 0);
-            while count < 1000 && !acceptor.must_shed(from, now) {
-                acceptor.shedder.charge(from.ip(), now);
-                count += 1;
-            }
-            count
-        };
-        let half = OVERLOAD_BATCH_PER_HOST;
-        assert_eq!([1, 2, 3].map(|host| admitted(host, Mono(0))), [half, half, 0]);
-        let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
-        assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
-        assert!(!acceptor.must_shed(member, next) && !acceptor.must_validate(member, next));
-        assert!(
-            acceptor.must_validate(outsider(4), next),
-            "spoofed address must not occupy a batch slot"
-        );
-        assert!(!acceptor.must_shed(outsider(1), Mono(0) + OVERLOAD_COOLDOWN));
     }
 
     /// Attempts 10,000 simultaneous handshakes and returns the number admitted.

@@ -208,7 +208,6 @@ impl Transport {
     fn accept(&mut self, at: Instant, incoming: Incoming, buf: &mut Vec<u8>) {
         let (from, now) = (incoming.remote_address(), self.endpoint.mono(at));
         let token = (!incoming.may_retry()).then(|| *incoming.orig_dst_cid());
-        self.acceptor.charge_batch(from, now);
         let accept = || self.endpoint.quic().accept(incoming, at, buf, None).map_err(Box::new);
         match catch_unwind(AssertUnwindSafe(accept)) {
             Ok(Ok((handle, conn))) => {

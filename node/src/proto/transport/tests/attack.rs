@@ -172,9 +172,9 @@ fn handshake_flood_triggers_retry_without_failing_dials() {
 }
 
 #[test]
-fn overload_forces_retry_with_single_use_token() {
+fn retry_token_is_valid_once() {
     let mut world = World::new(2);
-    world.end(1).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::Mono(0));
+    world.end(1).transport.acceptor().require_validation(ifrit_core::Mono(0));
     world.dial(2, 1);
     let mut initial = None;
     world.until(|world| {

@@ -330,7 +330,7 @@ fn stalled_handshakes_do_not_block_dial_queue() {
     let mut world = World::new(last);
     for staller in 2..last {
         // This peer only ever responds with a Retry packet.
-        world.end(staller).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::Mono(0));
+        world.end(staller).transport.acceptor().require_validation(ifrit_core::Mono(0));
         world.dial(1, staller);
     }
     world.dial(1, last);

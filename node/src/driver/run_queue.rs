@@ -1,0 +1,58 @@
+//! Reads how long the event loop's thread has waited for a CPU (R34).
+
+use ifrit_core::Mono;
+use std::{
+    fs::File,
+    io::{Read, Seek},
+    time::Duration,
+};
+
+/// Shortest interval between two readings, and shortest delay worth reporting: the shortest hop of
+/// any preset. A reading costs two system calls.
+const RESOLUTION: Duration = Duration::from_millis(3);
+
+/// The scheduler's statistics for one thread.
+pub(super) struct RunQueue {
+    stats: File,
+    /// Total delay at the last reading.
+    total: Duration,
+    read_at: Mono,
+}
+
+impl RunQueue {
+    /// Opens the statistics of the calling thread, or returns `None` if the OS does not provide them.
+    pub(super) fn of_this_thread() -> Option<Self> {
+        let stats = File::open("/proc/thread-self/schedstat").ok()?;
+        Some(Self { stats, total: Duration::ZERO, read_at: Mono(0) })
+    }
+
+    /// Returns the delay since the previous reading, if it is significant.
+    pub(super) fn poll(&mut self, now: Mono) -> Option<Duration> {
+        if now.since(self.read_at) <= RESOLUTION {
+            return None;
+        }
+        self.read_at = now;
+        let mut buffer = [0; 64];
+        self.stats.rewind().ok()?;
+        let len = self.stats.read(&mut buffer).ok()?;
+        let total = parse(&buffer[..len])?;
+        let delay = total.saturating_sub(std::mem::replace(&mut self.total, total));
+        (delay > RESOLUTION).then_some(delay)
+    }
+}
+
+/// Parses "time on a CPU, time on a run queue, time slices", with times in nanoseconds.
+fn parse(stats: &[u8]) -> Option<Duration> {
+    std::str::from_utf8(stats).ok()?.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn second_field_is_the_delay() {
+        assert_eq!(parse(b"1046000 7000000 3\n"), Some(Duration::from_millis(7)));
+        assert_eq!(parse(b""), None);
+    }
+}
