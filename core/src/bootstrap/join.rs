@@ -90,7 +90,9 @@ impl Bootstrap {
         let has_tried_all =
             || (has_synced || self.is_only_member()) && self.is_settled(exchange, now);
         let delta = exchange.members.slow_delta();
-        if !self.has_enough_contacts() && !has_tried_all() {
+        // Contacts that crash or stall, and are then dialled again, must not hold back the view.
+        let is_overdue = self.first_synced.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
+        if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
             return false;
         }
         if self.phase == Phase::Syncing {
@@ -200,6 +202,7 @@ impl Bootstrap {
                 self.referred.on_synced(contact);
             } else {
                 self.synced.insert(*contact);
+                self.first_synced.get_or_insert(now);
                 self.seeds.on_useful(contact);
             }
             return None;

@@ -46,6 +46,8 @@ pub(crate) struct Bootstrap {
     referred: Referred,
     /// Contacts with which a full sync has completed.
     synced: BTreeSet<MemberId>,
+    /// Time at which the first of these syncs completed.
+    first_synced: Option<Mono>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
     /// Time at which the last sync with a contact started.
@@ -105,6 +107,7 @@ impl Bootstrap {
             next_sample: now,
             referred: Referred::default(),
             synced: BTreeSet::new(),
+            first_synced: None,
             burst: JoinBurst::default(),
             sync_started: now,
             has_left_peers: false,

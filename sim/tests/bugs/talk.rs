@@ -178,14 +178,15 @@ impl Interceptor for HelloOnly {
     }
 }
 
-/// R16: a newcomer does not wait for a contact that sends no records.
+/// R16: a newcomer gives up on a contact that sends no records after 2Δ, well before the 4Δ after
+/// which it would join anyway.
 fn stalling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
     let newcomer = world.id(20);
     world.corrupt(4, Box::new(HelloOnly(newcomer)));
     world.set_seeds(20, vec![4, 9]);
     world.start(20);
-    let limit = world.params().delta * 6;
+    let limit = world.params().delta * 4;
     let joined = world.run_until_condition(limit, |world| world.member(20).view().joined());
     check(joined.is_some(), format!("newcomer did not join within {limit:?}"))
 }

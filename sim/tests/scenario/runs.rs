@@ -163,6 +163,7 @@ fn every_scenario_passes_with_few_members() {
 fn past_counterexamples_pass() {
     let counterexamples = [
         ("restart-on-stale-disks", include_str!("finds/restart-on-stale-disks.toml")),
+        ("contacts-crash-during-join", include_str!("finds/contacts-crash-during-join.toml")),
         ("restart-on-partial-disks", include_str!("finds/restart-on-partial-disks.toml")),
         (
             "restart-with-older-certificate",
