@@ -6,7 +6,7 @@ mod common;
 
 use common::{Agent, Ca, Process, World, json_lines, pause, wait_with_context};
 use serde_json::Value;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Interval between traffic samples.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -64,35 +64,6 @@ fn measure_kill_detection(members: usize, supervisor_flag: &str) {
     }
 }
 
-/// Starts all agents of a `lan` network at once, with one seed. Reports when all views were
-/// complete, and how often a member was reported down until then.
-fn measure_startup(members: usize) {
-    let world = World::new();
-    let ca = Ca { dir: world.path("ca").display().to_string(), port: 0, process: None };
-    world.ok(&["ca", "init", "--dir", &ca.dir]);
-    let names: Vec<_> = (0..members).map(|n| format!("node{n}")).collect();
-    names.iter().for_each(|name| ca.issue(&world, name));
-    let seed = world.agent(&names[0], &[]).started();
-    let began = Instant::now();
-    let agents: Vec<_> =
-        names[1..].iter().map(|name| world.agent(name, &["--seed-addr", &seed.addr])).collect();
-    let is_complete = |agent: &Agent| loop {
-        let live =
-            agent.query(&world, "members", &[]).into_iter().filter(|row| row["state"] == "live");
-        match live.count() == members {
-            false if began.elapsed() < common::TIMEOUT => pause(Duration::from_secs(1)),
-            is_complete => return is_complete,
-        }
-    };
-    let views = if agents.iter().all(is_complete) { "complete" } else { "still incomplete" };
-    let elapsed = began.elapsed();
-    let reports = |agent: &Agent| agent.process.output()[1].matches("event=down").count();
-    let reports: usize = agents.iter().map(reports).sum();
-    println!(
-        "{members} agents start: views are {views} after {elapsed:.0?}, with {reports} false reports"
-    );
-}
-
 fn main() {
     for (members, supervisor_flag) in
         [(8, "--supervisor=false"), (8, "--supervisor"), (32, "--supervisor")]
@@ -100,9 +71,6 @@ fn main() {
         measure_kill_detection(members, supervisor_flag);
     }
     measure_idle_traffic();
-    for members in [128, 256] {
-        measure_startup(members);
-    }
 }
 
 fn wait_for_event(monitor: &Process, event: &str, member: Option<&str>) -> Value {
