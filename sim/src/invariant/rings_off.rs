@@ -9,14 +9,14 @@
 use super::{
     Findings, Invariant,
     ring_order::{RingOrder, state},
-    spread::is_ending,
 };
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{
-    Mono, Notification,
+    MemberId, Mono, Notification, Wall,
+    certificate::Certificate,
     records::{Accusation, Mask},
-    view::State,
+    view::{State, View},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -162,11 +162,23 @@ impl RingsOff {
                 || changed_at != Mono(0) && snapshot.now().since(changed_at) <= window
         };
         let accuser = snapshot.world.index(&accusation.accuser);
+        let wall = snapshot.world.clocks(accused).wall;
         let mut between = self.ring_order.between(accusation.ring, accuser, accused);
         between.all(|member| {
             state(snapshot.world, &view, member) != Some(State::Live)
                 || changed_recently(member)
-                || is_ending(snapshot, &view, &snapshot.world.id(member))
+                || expires_soon(&view, &snapshot.world.id(member), wall)
         })
     }
+}
+
+/// Returns `true` if the certificate or lease of `id` is close to expiry, as R3 defines it.
+fn expires_soon(view: &View<'_>, id: &MemberId, now: Wall) -> bool {
+    let certificate = view.certificate(id).map(|der| Certificate::parse(der, view.root()));
+    let (Some(member), Some(Ok(certificate))) = (view.member(id), certificate) else { return true };
+    let mut margin = view.params().max_clock_skew * 2;
+    if !certificate.is_issued_by_former() {
+        margin = margin.min(certificate.not_after.since(certificate.not_before) / 4);
+    }
+    certificate.not_after.min(Wall(member.epoch) + view.params().lease) <= now + margin
 }

@@ -125,7 +125,7 @@ fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Op
 
 /// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to
 /// expire. Each member then removes it according to its own clock (R9).
-pub(super) fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
+fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
     let lease_end = view.member(id).map(|member| Wall(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
     [lease_end, view.certificate_expiry(id)].iter().any(|end| end.is_none_or(|end| end <= soon))
