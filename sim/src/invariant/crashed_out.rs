@@ -17,8 +17,6 @@ use ifrit_core::Mono;
 pub(super) struct CrashedOut {
     overdue: Overdue,
     ring_order: RingOrder,
-    /// The highest slowdown so far among members with limited CPU time (R34).
-    slowdown: u32,
 }
 
 impl Invariant for CrashedOut {
@@ -29,13 +27,9 @@ impl Invariant for CrashedOut {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
-        let limited =
-            (0..snapshot.world.len()).filter(|it| !snapshot.world.cpu_time(*it).is_zero());
-        let slowdowns = limited.filter_map(|it| Some(snapshot.view(it)?.params().slowdown));
-        self.slowdown = slowdowns.fold(self.slowdown.max(1), u32::max);
         // A member that leaves unheard is detected like a crash, once its process has exited.
         let bound = |subject| match has_crashed(subject) {
-            true => snapshot.params.detection * self.slowdown,
+            true => snapshot.params.detection * truth.slowdown,
             false => snapshot.bound(),
         };
         let is_overdue = |observer, subject, listed_for| {

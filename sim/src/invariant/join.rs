@@ -6,6 +6,8 @@
 //! - 5 s later, it lists every correct member that the contact listed and that it can talk to, and
 //!   no crashed member that was down for the contact.
 //!
+//! If CPU time is limited, both bounds grow with the slowdown (R34).
+//!
 //! A member has synced once it has a note for the current run of every correct member that the
 //! contact lists. At most [`NEWCOMERS_MAX`] members are followed at a time.
 
@@ -59,14 +61,14 @@ impl Invariant for Join {
                 self.newcomers.insert(member, None);
             }
         }
-        let bound = BOUND.max(snapshot.params.patience * 5 / 2);
+        let bound = BOUND.max(snapshot.params.patience * 5 / 2) * truth.slowdown;
         self.newcomers.retain(|newcomer, synced| {
             let fault = match synced {
                 Some(synced) if now.since(synced.at) < bound => return true,
                 Some(synced) => synced.fault(snapshot, *newcomer),
                 None => {
                     *synced = Synced::find(snapshot, *newcomer);
-                    let since = now - snapshot.params.detection;
+                    let since = now - snapshot.params.detection * truth.slowdown;
                     let is_late = synced.is_none() && self.starts[newcomer] < since;
                     let Some(contact) = contacts(snapshot, *newcomer, since).find(|_| is_late)
                     else {

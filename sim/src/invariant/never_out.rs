@@ -65,7 +65,7 @@ impl Invariant for NeverOut {
         let mut components = None;
         let is_overdue = |observer, subject, missing_for| {
             let hold = self.holds.get(&(observer, subject)).copied().unwrap_or_default();
-            let bound = snapshot.bound() + hold;
+            let bound = snapshot.bound() * truth.slowdown + hold;
             missing_for > bound
                 && truth.history.could_talk(observer, subject, snapshot.now() - bound - truth.grace)
                 && !are_strangers(snapshot, &mut components, observer, subject)
@@ -75,7 +75,7 @@ impl Invariant for NeverOut {
             let state = world.sees(observer, subject).map(|view| view.state);
             let detail = format!(
                 "{observer} has not considered {subject} live for more than {:?}: {state:?}",
-                snapshot.bound()
+                snapshot.bound() * truth.slowdown
             );
             findings.violation(Some(subject), detail);
         }

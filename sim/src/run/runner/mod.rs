@@ -323,6 +323,11 @@ impl<'a> Runner<'a> {
     fn every_second(&mut self) {
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
+        let RunState { world, truth, .. } = &mut self.state;
+        truth.slowdown = (0..world.len())
+            .filter(|member| !world.cpu_time(*member).is_zero())
+            .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
+            .fold(truth.slowdown, u32::max);
         self.held_out.sample(&self.state.snapshot());
         self.check_invariants(|invariant, snapshot, findings| {
             invariant.on_second(snapshot, findings)

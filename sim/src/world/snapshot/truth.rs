@@ -90,6 +90,8 @@ pub struct GroundTruth {
     pub oneway: bool,
     /// Time until which messages may take longer than Δ.
     pub slow_until: Mono,
+    /// The highest slowdown (R34) so far among members with limited CPU time, or 1.
+    pub slowdown: u32,
 }
 
 impl GroundTruth {
@@ -127,6 +129,7 @@ impl GroundTruth {
             last_disturbance,
             oneway: false,
             slow_until: Mono(0),
+            slowdown: 1,
         }
     }
 
