@@ -607,9 +607,9 @@ impl Params {
     }
 
     /// Returns the number of rings whose links are opened at once, and along which records are pushed
-    /// (R7). One correct neighbour is enough for that, so c rings are ample.
+    /// (R7). One correct neighbour is enough for that, as is one correct contact among c (R16).
     pub(crate) fn gossip_rings(&self) -> u8 {
-        self.rings.min(self.contacts as u8)
+        self.rings.min(self.contacts.div_ceil(2) as u8)
     }
 
     /// Returns the detection bound at the current slowdown (R34).
