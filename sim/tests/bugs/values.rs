@@ -38,9 +38,14 @@ fn tampering_relay() -> Result<(), String> {
     for attacker in [2, 5, 8, 11] {
         world.corrupt(attacker, Box::new(TamperingRelay));
     }
-    world.publish(3, "a", Some(b"1"));
+    // An owner would push a small value to most members itself.
+    let (owners, value) = (world.correct(), [1; 1024]);
+    for owner in &owners {
+        world.publish(*owner, "a", Some(&value));
+    }
     world.run_for(s(20));
-    check(all_have(&world, 3, Some(b"1")), "some members stored values that were never published")
+    let is_intact = owners.iter().all(|owner| all_have(&world, *owner, Some(&value)));
+    check(is_intact, "some members stored values that were never published")
 }
 
 /// R23: members discard the values of an earlier run.
