@@ -38,10 +38,13 @@ impl Schedule {
         self.next
     }
 
-    /// Returns the time at which the test fails, if the observer is not stalled until then.
+    /// Returns the time at which the test fails, if the slowdown stays the same and no step is late.
     pub(super) fn fails_at(&self, params: &Params) -> Mono {
-        let start = self.sent.first().copied().unwrap_or(self.next);
-        self.next.max(start + params.test_duration())
+        let mut rest = self.clone();
+        while rest.sent.len() < 2 * VOLLEY {
+            rest.sent.push(rest.due(params));
+        }
+        rest.due(params).max(self.next)
     }
 
     /// Returns `true` while the test waits for its second volley.
@@ -140,6 +143,7 @@ mod tests {
         assert_eq!(sent.len(), 2 * VOLLEY);
         assert!(sent.windows(2).all(|pair| pair[1] > pair[0] + params.probe_spacing * 31));
         assert!(failed <= sent[0] + params.stretch(params.test_duration()));
+        assert_eq!(Schedule::new(sent[0]).fails_at(&params), run(&params, 0, Duration::ZERO).1);
     }
 
     #[test]
