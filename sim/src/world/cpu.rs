@@ -103,8 +103,10 @@ struct ProcessQueue {
     worked: u64,
     /// Time spent waiting for a core or for quota that the member has not been told of yet.
     delay: Duration,
-    /// Last time at which a packet was dropped, or handled too late.
-    overloaded_at: Option<Mono>,
+    /// Last time at which a packet was dropped.
+    overflowed_at: Option<Mono>,
+    /// Last time at which a packet was handled too late.
+    late_at: Option<Mono>,
 }
 
 impl ProcessQueue {
@@ -192,8 +194,12 @@ impl Processors {
     pub(super) fn overflows(&mut self, node: usize, now: Mono) -> bool {
         let process = &mut self.processes[node];
         let is_full = process.packets >= SOCKET_CAPACITY;
-        process.overloaded_at = process.overloaded_at.max(is_full.then_some(now));
+        process.overflowed_at = process.overflowed_at.max(is_full.then_some(now));
         is_full
+    }
+
+    pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
+        self.processes[node].overflowed_at
     }
 
     /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
@@ -202,7 +208,7 @@ impl Processors {
         let process = &self.processes[node];
         let mut packets = process.waiting.values().filter(|(_, event)| event.kind.is_packet());
         let is_late = packets.any(|(arrived, _)| now.since(*arrived) > self.answer_time_max);
-        process.overloaded_at.max(is_late.then_some(now))
+        process.overflowed_at.max(process.late_at).max(is_late.then_some(now))
     }
 
     /// Returns `true` if packets are queued for a busy process.
@@ -243,7 +249,7 @@ impl Processors {
         let process = &mut self.processes[node];
         process.busy_until = now + Duration::from_nanos(spent);
         if arrived.is_some_and(|at| process.busy_until.since(at) > self.answer_time_max) {
-            process.overloaded_at = Some(process.busy_until);
+            process.late_at = Some(process.busy_until);
         }
         process.slice += spent;
         let keeps_core = !process.waiting.is_empty() && process.slice < SLICE;

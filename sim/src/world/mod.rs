@@ -551,6 +551,11 @@ impl World {
         self.processes[index].uptime.total(self.now())
     }
 
+    /// Returns the last time at which a member's socket overflowed.
+    pub(crate) fn overflowed_at(&self, index: usize) -> Option<Mono> {
+        self.schedule.overflowed_at(index)
+    }
+
     /// Returns the last time at which a member's socket overflowed, or a packet had waited for its
     /// CPU for longer than the longest round trip.
     pub fn overloaded_at(&self, index: usize) -> Option<Mono> {

@@ -217,6 +217,10 @@ impl Schedule {
         self.cpu.as_mut().map_or(Duration::ZERO, |cpu| cpu.take_delay(node))
     }
 
+    pub(super) fn overflowed_at(&self, node: usize) -> Option<Mono> {
+        self.cpu.as_ref()?.overflowed_at(node)
+    }
+
     pub(super) fn overloaded_at(&self, node: usize) -> Option<Mono> {
         self.cpu.as_ref()?.overloaded_at(node, self.now)
     }

@@ -309,7 +309,8 @@ impl<'a> Runner<'a> {
             self.expected.changed(observer, subject, live, now);
         }
         if let Notification::Down { accusation } = &observed.notice {
-            truth.facts[subject].overloaded_at = world.overloaded_at(subject);
+            truth.facts[subject].overloaded_at =
+                world.overloaded_at(subject).max(world.overflowed_at(observer));
             self.stats.down(observer, subject, accusation.epoch, truth, now);
         }
         if changed {

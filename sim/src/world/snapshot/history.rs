@@ -21,7 +21,8 @@ pub enum Excuse {
     Loss,
     /// Their mean round trip took longer than the preset's maximum ping timeout.
     SlowNetwork,
-    /// The member's socket overflowed, or a packet waited for its CPU for longer than that timeout.
+    /// The socket of either overflowed, or a packet waited for the member's CPU for longer than that
+    /// timeout.
     Overload,
 }
 

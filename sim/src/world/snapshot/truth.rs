@@ -31,7 +31,8 @@ pub struct MemberFacts {
     /// End time of the member's last pause within the network's patience. Such a pause is not a
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
-    /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal.
+    /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
+    /// or the last overflow of that observer's socket, if it was later.
     pub overloaded_at: Option<Mono>,
     /// Expiry time of the member's certificate, if it was issued during the run.
     pub expires: Option<Wall>,
