@@ -78,3 +78,11 @@ fn r5_dial_backoff_does_not_delay_detection() {
     let (story, harm) = show(&"570100000.00000000a0.d200000044".parse().unwrap(), false);
     assert_eq!(harm, None, "{story}");
 }
+
+/// Found by the search: the only monitor paused once, and kept the long timeouts of that moment.
+#[test]
+fn r34_timeout_of_a_dial_falls_with_the_slowdown() {
+    let plan = "131380001.d100000001.0202200003.k020000000.0210020102.l020000060";
+    let (story, harm) = show(&plan.parse().unwrap(), false);
+    assert_eq!(harm, None, "{story}");
+}

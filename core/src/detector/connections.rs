@@ -4,7 +4,7 @@ use super::Detector;
 use crate::{
     id::MemberId,
     join_burst::JoinBurst,
-    limits::{BULK, DIAL_PINGS, DIALS_AHEAD},
+    limits::{BULK, DIALS_AHEAD},
     links::{Dialer, Outbox},
     membership::Membership,
     time::Mono,
@@ -172,8 +172,7 @@ impl Detector {
         let heard = self.targets.get(&member).map_or(now, |target| target.heard);
         let due = heard + params.stretch(params.accusation_time() - params.delta);
         if let Some(started) = dialer.running_since(&member) {
-            let remaining = (started + timeout * DIAL_PINGS).since(now);
-            self.on_sent(&member, now, remaining.max(timeout));
+            self.await_dial(&member, started, params, now);
         } else if dialer.has_just_failed(&member, now) {
             self.on_sent(&member, now, timeout);
         } else if dialer.is_queued(&member)
@@ -184,12 +183,17 @@ impl Detector {
         } else if members.by_id(&member).is_some_and(|peer| peer.note.addrs().is_empty()) {
             // A member without an address has to dial in, and would otherwise never miss a ping.
             // Allow it as much time as any other dial.
-            let pings = if self.is_silent(&member) { 1 } else { DIAL_PINGS };
-            self.on_sent(&member, now, timeout * pings);
+            if self.is_silent(&member) {
+                self.on_sent(&member, now, timeout);
+            } else {
+                self.await_dial(&member, now, params, now);
+            }
         } else {
             mark!(R12Withheld);
             let allowed = dialer.next(&member).unwrap_or_else(|| now + members.delta());
-            let retry_at = allowed.min(if due > now { due } else { now + members.delta() });
+            // The slowdown may fall before then.
+            let is_final = due > now && params.slowdown == 1;
+            let retry_at = allowed.min(if is_final { due } else { now + members.delta() });
             self.on_withheld(&member, retry_at.max(now + timeout));
             return due <= now && dialer.is_backing_off(&member, now);
         }
@@ -207,8 +211,7 @@ impl Detector {
     ) {
         if dialer.started(member, now) {
             self.schedule.next = now;
-            let params = members.params();
-            self.on_sent(member, now, params.stretch(params.ping_timeout * DIAL_PINGS));
+            self.await_dial(member, now, members.params(), now);
         }
     }
 }

@@ -41,8 +41,8 @@ use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
-        DETECTION_SLOWDOWN_MAX, LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE,
-        WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
+        DETECTION_SLOWDOWN_MAX, DIAL_PINGS, LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX,
+        SUSPECTS_SHARE, WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
     },
     membership::{Ix, Membership, Touched},
     params::{PATIENCE_MAX, Params},
@@ -148,6 +148,8 @@ struct Pending {
     token: u64,
     sent: Mono,
     missed_at: Mono,
+    /// For a dial that is still running, the time at which it started.
+    dialed: Option<Mono>,
     /// Whether the member has shown that it is alive without responding to this ping.
     is_alive: bool,
 }
@@ -323,6 +325,13 @@ impl Detector {
             target.next = now.mono + params.ping_timeout;
             return Some(Step::Ping(*id));
         };
+        // R34: a dial gets longer only for as long as the slowdown lasts.
+        let timeout = params.stretch(params.ping_timeout * DIAL_PINGS);
+        if let Some(end) = pending.dialed.map(|at| at + timeout).filter(|end| *end > now.mono) {
+            let missed_at = end.min(now.mono + params.delta);
+            target.pending = Some(Pending { missed_at, ..pending });
+            return None;
+        }
         target.missed.push_back((pending.token, pending.sent));
         if target.missed.len() > LATE_PONGS_MAX {
             target.missed.pop_front();
@@ -470,8 +479,8 @@ impl Detector {
     /// its token.
     fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
-        let pending =
-            Pending { token: self.token, sent: now, missed_at: now + timeout, is_alive: false };
+        let (token, missed_at) = (self.token, now + timeout);
+        let pending = Pending { token, sent: now, missed_at, dialed: None, is_alive: false };
         self.update_target(id, |target| {
             target.pending = Some(pending);
             target.pinged = now;
@@ -479,9 +488,18 @@ impl Detector {
         self.token
     }
 
+    /// Waits for a dial in place of a ping, which may have `started` earlier.
+    fn await_dial(&mut self, id: &MemberId, started: Mono, params: &Params, now: Mono) {
+        let remaining = (started + params.ping_timeout * DIAL_PINGS).since(now);
+        self.on_sent(id, now, remaining.max(params.stretch(params.ping_timeout)));
+        if let Some(pending) = self.targets.get_mut(id).and_then(|it| it.pending.as_mut()) {
+            pending.dialed = Some(started);
+        }
+    }
+
     /// Handles the failure of a dial made in place of a ping, which immediately counts as a miss.
     pub(crate) fn on_dial_failed(&mut self, id: &MemberId, now: Mono) {
-        let missed = |pending: Pending| Pending { missed_at: now, ..pending };
+        let missed = |pending: Pending| Pending { missed_at: now, dialed: None, ..pending };
         self.update_target(id, |target| target.pending = target.pending.map(missed));
     }
 
