@@ -86,3 +86,10 @@ fn r34_timeout_of_a_dial_falls_with_the_slowdown() {
     let (story, harm) = show(&plan.parse().unwrap(), false);
     assert_eq!(harm, None, "{story}");
 }
+
+/// Found by the search: a dial from before the last restart was still running, and prevented another.
+#[test]
+fn r5_delayed_dial_does_not_extend_the_detection_bound() {
+    let (story, harm) = show(&"622904100.d500000002.c010000000.k000000000".parse().unwrap(), false);
+    assert_eq!(harm, None, "{story}");
+}

@@ -168,9 +168,6 @@ impl Detector {
         planted!(NoLinkNoMiss => dialer.dial(member, members, out, now));
         planted!(NoLinkNoMiss => self.on_withheld(&member, now + timeout));
         planted!(NoLinkNoMiss => return false);
-        // The latest note may have been on its way for Δ.
-        let heard = self.targets.get(&member).map_or(now, |target| target.heard);
-        let due = heard + params.stretch(params.accusation_time() - params.delta);
         if let Some(started) = dialer.running_since(&member) {
             self.await_dial(&member, started, params, now);
         } else if dialer.has_just_failed(&member, now) {
@@ -191,11 +188,20 @@ impl Detector {
         } else {
             mark!(R12Withheld);
             let allowed = dialer.next(&member).unwrap_or_else(|| now + members.delta());
+            let Some(target) = self.targets.get_mut(&member) else { return false };
+            let was_tried = !target.missed.is_empty() || target.round_trip.count > 0;
+            // A dial from before the latest note also prevents another, for as long as it runs.
+            let is_limited =
+                dialer.is_backing_off(&member, now) || was_tried && dialer.queued() < DIALS_AHEAD;
+            if is_limited {
+                target.rate_limited = Some(now);
+            }
+            let due = target.accuse_by(params);
             // The slowdown may fall before then.
             let is_final = due > now && params.slowdown == 1;
             let retry_at = allowed.min(if is_final { due } else { now + members.delta() });
             self.on_withheld(&member, retry_at.max(now + timeout));
-            return due <= now && dialer.is_backing_off(&member, now);
+            return due <= now && is_limited;
         }
         false
     }

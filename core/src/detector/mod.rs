@@ -130,6 +130,8 @@ struct Target {
     pinged: Mono,
     /// Time of the member's last response, link or new note.
     heard: Mono,
+    /// Last time at which R12 did not allow another dial.
+    rate_limited: Option<Mono>,
     /// Whether the member is live. Members that are not live are expected to be unresponsive.
     is_live: bool,
     /// Estimated ping loss in ppm, or `None` before the first sample.
@@ -263,6 +265,7 @@ impl Detector {
                 first_miss: now.mono,
                 pinged: now.mono,
                 heard: now.mono,
+                rate_limited: None,
                 is_live: true,
                 loss: None,
                 is_escalated: false,
@@ -327,7 +330,9 @@ impl Detector {
         };
         // R34: a dial gets longer only for as long as the slowdown lasts.
         let timeout = params.stretch(params.ping_timeout * DIAL_PINGS);
-        if let Some(end) = pending.dialed.map(|at| at + timeout).filter(|end| *end > now.mono) {
+        let is_overdue = target.overdue_at(params).is_some_and(|at| at <= now.mono);
+        let end = pending.dialed.map(|at| at + timeout);
+        if let Some(end) = end.filter(|end| *end > now.mono && !is_overdue) {
             let missed_at = end.min(now.mono + params.delta);
             target.pending = Some(Pending { missed_at, ..pending });
             return None;
@@ -372,7 +377,8 @@ impl Detector {
         }
         let delay = params.stretch(self.accusation_delay(id, params, now));
         let target = self.targets.get_mut(id)?;
-        if target.misses < needed {
+        let is_overdue = target.overdue_at(params).is_some_and(|at| at <= now);
+        if target.misses < needed && !is_overdue {
             target.next = now + params.ping_timeout;
             return Some(Step::Ping(*id));
         }
@@ -381,7 +387,7 @@ impl Detector {
         target.misses = needed.saturating_sub(1).max(1);
         target.next = now + params.stretch(params.ping_timeout * 4);
         let due = target.first_miss + delay;
-        if now < due {
+        if now < due && !is_overdue {
             mark!(R5Delayed);
             target.next = target.next.min(due - timeout).max(now);
             return None;
@@ -490,7 +496,9 @@ impl Detector {
 
     /// Waits for a dial in place of a ping, which may have `started` earlier.
     fn await_dial(&mut self, id: &MemberId, started: Mono, params: &Params, now: Mono) {
-        let remaining = (started + params.ping_timeout * DIAL_PINGS).since(now);
+        let end = started + params.ping_timeout * DIAL_PINGS;
+        let overdue_at = self.targets.get(id).and_then(|target| target.overdue_at(params));
+        let remaining = overdue_at.map_or(end, |at| at.min(end)).since(now);
         self.on_sent(id, now, remaining.max(params.stretch(params.ping_timeout)));
         if let Some(pending) = self.targets.get_mut(id).and_then(|it| it.pending.as_mut()) {
             pending.dialed = Some(started);
@@ -685,6 +693,17 @@ fn median<T: Copy + Ord>(mut all: Vec<T>) -> Option<T> {
 }
 
 impl Target {
+    /// R5: returns the time by which the detection bound requires an accusation. The latest note
+    /// may have been on its way for Δ.
+    fn accuse_by(&self, params: &Params) -> Mono {
+        self.heard + params.stretch(params.accusation_time() - params.delta)
+    }
+
+    /// Returns that time if a rate limit has delayed the dial, which then gets only what is left.
+    fn overdue_at(&self, params: &Params) -> Option<Mono> {
+        (self.rate_limited >= Some(self.heard)).then(|| self.accuse_by(params))
+    }
+
     fn await_turn(&mut self, id: &MemberId, params: &Params, now: Now) {
         self.turn = next_turn(params, id, self.rings, self.enabled, now);
         self.next = self.turn;
