@@ -76,14 +76,14 @@ fn mixed(seed: u64) -> String {
     let left =
         add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, adversary_budget);
     // Reserve enough members for the maximum number of Byzantine members, plus one.
-    let free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
+    let mut free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
     let left = add_blind_spots(
         &mut ScenarioRng(rng::mix(seed ^ 0x736b_6577)),
         &mut text,
         members,
         rings,
         left,
-        free,
+        &mut free,
     );
     add_pauses(&mut ScenarioRng(rng::mix(seed ^ 0x7061_7573)), &mut text);
     add_rare_cases(&mut ScenarioRng(rng::mix(seed ^ 0x7261_7265)), &mut text, left, free);
@@ -229,19 +229,20 @@ fn add_pauses(rng: &mut ScenarioRng, text: &mut String) {
 }
 
 /// Adds a case that earlier checks missed to up to half of the scenarios: slightly skewed clocks,
-/// Byzantine newcomers and contacts, or consecutive Byzantine members. Returns the remaining
-/// adversary budget.
+/// Byzantine newcomers and contacts, or consecutive Byzantine members. Takes the members that it
+/// uses from `free`, and returns the remaining adversary budget.
 fn add_blind_spots(
     rng: &mut ScenarioRng,
     text: &mut String,
     members: u64,
     rings: u64,
     adversary_budget: u64,
-    free: u64,
+    free: &mut u64,
 ) -> u64 {
     let at = 1 + rng.below(20);
     match rng.below(10) {
-        0 | 1 if free * 3 >= members => {
+        0 | 1 if *free * 3 >= members => {
+            *free -= members.div_ceil(3);
             let by = rng.pick(&["-20s", "3s", "280s"]);
             entry_at(
                 text,
