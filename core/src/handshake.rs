@@ -291,7 +291,7 @@ fn skippable_at(peer: &MemberId, members: &Membership) -> u64 {
 mod tests {
     use super::*;
     use crate::{
-        api::action::{Action, WaitReason},
+        api::action::Action,
         membership::fixture::{RINGS, accuse, before, id, ix, network, now, world},
     };
 
@@ -314,8 +314,8 @@ mod tests {
     /// is skippable.
     fn drain_sent(out: &mut Outbox) -> (usize, Option<u64>) {
         let (mut accusations, mut skippable_at) = (0, None);
-        while let Action::Frame { bytes, .. } = out.poll(None, WaitReason::Idle) {
-            match Frame::decode(bytes) {
+        while let Some(Action::Frame { bytes, .. }) = out.pop() {
+            match Frame::decode(&bytes) {
                 Ok(Frame::Records(bundles)) => {
                     accusations +=
                         bundles.iter().map(|bundle| bundle.accusations.len()).sum::<usize>();
@@ -359,10 +359,8 @@ mod tests {
         let mut notes = |skippable_at| {
             handshakes.on_hello(&id(PEER), Hello { minor: MINOR, features: 0, skippable_at });
             handshakes.send_note_to_all(7, me, &members, &mut out, now(2).mono);
-            core::iter::from_fn(|| {
-                matches!(out.poll(None, WaitReason::Idle), Action::Frame { .. }).then_some(())
-            })
-            .count()
+            core::iter::from_fn(|| matches!(out.pop(), Some(Action::Frame { .. })).then_some(()))
+                .count()
         };
         assert_eq!((notes(0), notes(6), notes(7)), (0, 0, 1));
     }

@@ -1,9 +1,9 @@
 //! Schedules disk writes for epoch reservations (R15) and view snapshots.
 
 use crate::{
-    api::action::Persist,
+    api::action::{Action, Persist},
     limits::{SNAPSHOT_EVERY, SNAPSHOT_FIRST},
-    links::{Out, Outbox},
+    links::Outbox,
     time::Mono,
 };
 use alloc::collections::BTreeMap;
@@ -31,7 +31,7 @@ impl Persistence {
     pub(crate) fn reserve_epochs(&mut self, ceiling: u64, out: &mut Outbox) {
         self.sequence += 1;
         self.ceilings.insert(self.sequence, ceiling);
-        out.push(Out::Persist { seq: self.sequence, what: Persist::EpochCeiling(ceiling) });
+        out.push(Action::Persist { seq: self.sequence, what: Persist::EpochCeiling(ceiling) });
     }
 
     /// Handles a completed write. Returns the new epoch ceiling if the write was an epoch
@@ -51,7 +51,7 @@ impl Persistence {
             self.interval = (self.interval * 2).min(SNAPSHOT_EVERY);
             self.saved = updates;
             self.sequence += 1;
-            out.push(Out::Persist { seq: self.sequence, what: Persist::Records });
+            out.push(Action::Persist { seq: self.sequence, what: Persist::Records });
         }
     }
 

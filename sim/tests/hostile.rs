@@ -40,7 +40,7 @@ impl StateMachine for SpinDetector {
         self.member.handle(now, event)
     }
 
-    fn poll_action(&mut self) -> Action<'_> {
+    fn poll_action(&mut self) -> Action {
         let action = self.member.poll_action();
         match &action {
             Action::Wait { until, reason: why } => {

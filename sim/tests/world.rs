@@ -21,7 +21,6 @@ struct Toy {
     stored: u64,
     log: Vec<(Mono, Logged)>,
     pending: VecDeque<ToyAction>,
-    current: ToyAction,
     frames_to_reject: usize,
 }
 
@@ -61,7 +60,6 @@ fn spawn(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
         stored: init.stored.epoch_ceiling,
         log: Vec::new(),
         pending: VecDeque::new(),
-        current: ToyAction::Wait(None),
         frames_to_reject: 0,
     }))
 }
@@ -126,20 +124,17 @@ impl StateMachine for Toy {
         Ok(())
     }
 
-    fn poll_action(&mut self) -> Action<'_> {
-        self.current = self.pending.pop_front().unwrap_or(ToyAction::Wait(None));
-        match &self.current {
-            ToyAction::Datagram(to, bytes) => Action::Datagram { to: *to, token: 7, bytes },
-            ToyAction::Frame(to, lane, bytes) => Action::Frame { to: *to, lane: *lane, bytes },
-            ToyAction::Dial(member, addr) => {
-                Action::Dial { member: *member, addr: *addr, is_down: false }
-            }
+    fn poll_action(&mut self) -> Action {
+        match self.pending.pop_front().unwrap_or(ToyAction::Wait(None)) {
+            ToyAction::Datagram(to, bytes) => Action::Datagram { to, token: 7, bytes },
+            ToyAction::Frame(to, lane, bytes) => Action::Frame { to, lane, bytes },
+            ToyAction::Dial(member, addr) => Action::Dial { member, addr, is_down: false },
             ToyAction::Seed => Action::DialSeed { seed: 0 },
             ToyAction::Disconnect(member) => {
-                Action::Disconnect { member: *member, reason: DisconnectReason::Idle }
+                Action::Disconnect { member, reason: DisconnectReason::Idle }
             }
             ToyAction::Persist => Action::Persist { seq: 3, what: Persist::EpochCeiling(99) },
-            ToyAction::Wait(until) => Action::Wait { until: *until, reason: WaitReason::Idle },
+            ToyAction::Wait(until) => Action::Wait { until, reason: WaitReason::Idle },
         }
     }
 

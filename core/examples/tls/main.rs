@@ -117,14 +117,14 @@ impl Member {
         loop {
             match self.protocol.poll_action() {
                 Action::Datagram { to, token, bytes } => {
-                    if !self.links.get_mut(&to).is_some_and(|link| link.send_datagram(bytes)) {
+                    if !self.links.get_mut(&to).is_some_and(|link| link.send_datagram(&bytes)) {
                         self.handle(Event::SendFailed { token })?;
                     }
                 }
                 Action::Packet { .. } => unreachable!("`has_packets` is false"),
                 Action::Frame { to, lane, bytes } => {
                     if let Some(link) = self.links.get_mut(&to) {
-                        link.send_frame(lane, bytes);
+                        link.send_frame(lane, &bytes);
                     }
                 }
                 Action::Dial { member, addr, .. } => {

@@ -6,14 +6,14 @@ use crate::{
     records::{accusation::Accusation, cause::Cause},
     time::{Mono, Wall},
 };
-use alloc::{boxed::Box, sync::Arc};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
 
 /// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile
 /// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Action<'a> {
+pub enum Action {
     /// Send an unreliable datagram over a link.
     Datagram {
         /// The destination, whose link is up.
@@ -21,7 +21,7 @@ pub enum Action<'a> {
         /// Identifies the datagram in [`Event::SendFailed`](crate::Event::SendFailed).
         token: u64,
         /// The datagram.
-        bytes: &'a [u8],
+        bytes: Vec<u8>,
     },
     /// Send a UDP packet that needs no link (R27). An answer must leave from the port that got the probe.
     /// Errors can be ignored. Never requested if [`Config::has_packets`](crate::Config::has_packets)
@@ -32,7 +32,7 @@ pub enum Action<'a> {
         /// The source address for an answer: the `local` of the probe's [`Event::Packet`](crate::Event::Packet).
         local: Option<IpAddr>,
         /// The packet.
-        bytes: &'a [u8],
+        bytes: Vec<u8>,
     },
     /// Send a frame, reliably and in order within its lane. Respond with `Written` once it has left
     /// the send queue.
@@ -42,7 +42,7 @@ pub enum Action<'a> {
         /// The lane.
         lane: Lane,
         /// The frame.
-        bytes: &'a [u8],
+        bytes: Vec<u8>,
     },
     /// Open a link. Respond with `Dialing` when the dial starts, and then with `LinkUp` or
     /// `LinkDown`.

@@ -13,10 +13,11 @@ pub(crate) use heal::Heal;
 pub(crate) use join::{ContactStep, Exchange, Phase};
 
 use crate::{
+    api::action::Action,
     api::config,
     id::{IdPrefix, MemberId},
     join_burst::JoinBurst,
-    links::{Dialer, LinkTable, Out, Outbox},
+    links::{Dialer, LinkTable, Outbox},
     membership::{
         Ix, Membership,
         shared::{PreviousRun, Snapshot},
@@ -319,7 +320,7 @@ impl Bootstrap {
         }
         let (due, next) = self.seeds.poll(is_found, members.params(), rng, now);
         for seed in due {
-            out.push(Out::DialSeed { seed });
+            out.push(Action::DialSeed { seed });
         }
         next
     }

@@ -9,11 +9,12 @@
 //! The signature is verified last, only once, and only if the list adds something.
 
 use crate::{
+    api::action::Action,
     api::event::Lane,
     id::MemberId,
     id_map::IdMap,
     limits::LISTS_ADVERTISED_MAX,
-    links::{Out, Outbox},
+    links::Outbox,
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
     time::Mono,
@@ -133,7 +134,7 @@ impl ListExchange {
         let Some(list) = list.filter(|_| !out.is_quota_exhausted(&to, now)) else { return false };
         let bytes = frame(list);
         out.quota().spend(to, bytes.len(), now);
-        out.push(Out::Frame { to, lane: Lane::Urgent, bytes });
+        out.push(Action::Frame { to, lane: Lane::Urgent, bytes });
         true
     }
 

@@ -1,7 +1,8 @@
 //! Dials members with exponential backoff (R12).
 
-use super::{Out, Outbox};
+use super::Outbox;
 use crate::{
+    api::action::Action,
     id::MemberId,
     id_map::IdMap,
     limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN},
@@ -91,7 +92,7 @@ impl Dialer {
         }
         let Some(attempt) = self.begin(member, now) else { return false };
         let (addr, is_down) = (addrs[attempt % addrs.len()], members.is_timed_out(&member));
-        out.push(Out::Dial { member, addr, is_down });
+        out.push(Action::Dial { member, addr, is_down });
         true
     }
 

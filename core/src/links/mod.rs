@@ -6,7 +6,7 @@ mod quota;
 mod work;
 
 pub(crate) use dialer::Dialer;
-pub(crate) use outbox::{Out, Outbox, Tally};
+pub(crate) use outbox::{Outbox, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};
 

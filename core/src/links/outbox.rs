@@ -3,7 +3,7 @@
 use super::{Purpose, UploadQuota};
 use crate::{
     api::{
-        action::{Action, DisconnectReason, Notification, Persist, Unreported, WaitReason},
+        action::{Action, Notification, Unreported},
         counters::{DisconnectCounts, NotificationCounts, Traffic},
         event::Lane,
     },
@@ -13,20 +13,6 @@ use crate::{
     time::Mono,
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use core::net::{IpAddr, SocketAddr};
-
-/// An action that owns its bytes.
-#[derive(Debug)]
-pub(crate) enum Out {
-    Datagram { to: MemberId, token: u64, bytes: Vec<u8> },
-    Packet { to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8> },
-    Frame { to: MemberId, lane: Lane, bytes: Vec<u8> },
-    Dial { member: MemberId, addr: SocketAddr, is_down: bool },
-    DialSeed { seed: u16 },
-    Disconnect { member: MemberId, reason: DisconnectReason },
-    Persist { seq: u64, what: Persist },
-    Notify(Notification),
-}
 
 /// Capacity retained by an empty queue, which is enough for most events. A restart with a full view
 /// queues one action per member.
@@ -36,9 +22,7 @@ const RETAINED_CAPACITY: usize = 8;
 /// events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    queue: VecDeque<Out>,
-    /// Action currently borrowed by the driver.
-    lent: Option<Out>,
+    queue: VecDeque<Action>,
     bytes: usize,
     tally: Tally,
     /// Number of unwritten frame bytes per connected peer and lane.
@@ -57,20 +41,23 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    fn count(&mut self, out: &Out) {
+    fn count(&mut self, out: &Action) {
         match out {
-            Out::Datagram { bytes, .. } => self.sent.datagram(bytes),
-            Out::Packet { bytes, .. } => self.sent.probes += bytes.len() as u64,
-            Out::Frame { bytes, .. } => self.sent.frame(bytes),
-            Out::Disconnect { reason, .. } => self.disconnects.count(*reason),
-            Out::Notify(notification) => self.notifications.count(notification),
-            Out::Dial { .. } | Out::DialSeed { .. } | Out::Persist { .. } => {}
+            Action::Datagram { bytes, .. } => self.sent.datagram(bytes),
+            Action::Packet { bytes, .. } => self.sent.probes += bytes.len() as u64,
+            Action::Frame { bytes, .. } => self.sent.frame(bytes),
+            Action::Disconnect { reason, .. } => self.disconnects.count(*reason),
+            Action::Notify(notification) => self.notifications.count(notification),
+            Action::Dial { .. }
+            | Action::DialSeed { .. }
+            | Action::Persist { .. }
+            | Action::Wait { .. } => {}
         }
     }
 }
 
 impl Outbox {
-    pub(crate) fn push(&mut self, out: Out) {
+    pub(crate) fn push(&mut self, out: Action) {
         self.bytes += cost(&out);
         self.tally.count(&out);
         self.queue.push_back(out);
@@ -81,7 +68,7 @@ impl Outbox {
         self.lanes.insert(peer, Default::default());
         // R26: frames for an earlier link would shift the responses on this one.
         self.queue.retain(|out| {
-            let is_stale = matches!(out, Out::Frame { to, lane: Lane::App, .. } if *to == peer);
+            let is_stale = matches!(out, Action::Frame { to, lane: Lane::App, .. } if *to == peer);
             self.bytes -= if is_stale { cost(out) } else { 0 };
             !is_stale
         });
@@ -109,7 +96,7 @@ impl Outbox {
             return;
         }
         *queued += bytes.len();
-        self.push(Out::Frame { to, lane, bytes });
+        self.push(Action::Frame { to, lane, bytes });
     }
 
     /// Returns `true` if the peer has exhausted its quota (R13, see [`UploadQuota::remaining`]).
@@ -151,11 +138,7 @@ impl Outbox {
     }
 
     pub(crate) fn notify(&mut self, notification: Notification) {
-        self.push(Out::Notify(notification));
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.push(Action::Notify(notification));
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -169,57 +152,42 @@ impl Outbox {
     /// Returns the kind of the next action, if the driver must report its outcome.
     pub(crate) fn next_to_report(&self) -> Option<Unreported> {
         match self.queue.front()? {
-            Out::Dial { .. } => Some(Unreported::Dial),
-            Out::DialSeed { .. } => Some(Unreported::DialSeed),
-            Out::Frame { .. } => Some(Unreported::Frame),
-            Out::Persist { .. } => Some(Unreported::Persist),
-            Out::Datagram { .. } | Out::Packet { .. } | Out::Disconnect { .. } | Out::Notify(_) => {
-                None
-            }
+            Action::Dial { .. } => Some(Unreported::Dial),
+            Action::DialSeed { .. } => Some(Unreported::DialSeed),
+            Action::Frame { .. } => Some(Unreported::Frame),
+            Action::Persist { .. } => Some(Unreported::Persist),
+            Action::Datagram { .. }
+            | Action::Packet { .. }
+            | Action::Disconnect { .. }
+            | Action::Notify(_)
+            | Action::Wait { .. } => None,
         }
     }
 
-    /// Returns the next action, which the driver borrows until the next call, or `Wait` if the
-    /// queue is empty.
-    pub(crate) fn poll(&mut self, until: Option<Mono>, reason: WaitReason) -> Action<'_> {
-        self.lent = self.queue.pop_front();
-        let Some(out) = &self.lent else {
+    pub(crate) fn pop(&mut self) -> Option<Action> {
+        let Some(action) = self.queue.pop_front() else {
             self.queue.shrink_to(RETAINED_CAPACITY);
-            return Action::Wait { until, reason };
+            return None;
         };
-        self.bytes -= cost(out);
-        match out {
-            Out::Datagram { to, token, bytes } => {
-                Action::Datagram { to: *to, token: *token, bytes }
-            }
-            Out::Packet { to, local, bytes } => Action::Packet { to: *to, local: *local, bytes },
-            Out::Frame { to, lane, bytes } => Action::Frame { to: *to, lane: *lane, bytes },
-            Out::Dial { member, addr, is_down } => {
-                Action::Dial { member: *member, addr: *addr, is_down: *is_down }
-            }
-            Out::DialSeed { seed } => Action::DialSeed { seed: *seed },
-            Out::Disconnect { member, reason } => {
-                Action::Disconnect { member: *member, reason: *reason }
-            }
-            Out::Persist { seq, what } => Action::Persist { seq: *seq, what: *what },
-            Out::Notify(notification) => Action::Notify(notification.clone()),
-        }
+        self.bytes -= cost(&action);
+        Some(action)
     }
 }
 
 /// Returns the size of an action's payload plus a fixed overhead for its queue entry.
-fn cost(out: &Out) -> usize {
+fn cost(out: &Action) -> usize {
     const OVERHEAD: usize = 64;
     OVERHEAD
         + match out {
-            Out::Datagram { bytes, .. } | Out::Packet { bytes, .. } | Out::Frame { bytes, .. } => {
-                bytes.len()
-            }
-            Out::Notify(Notification::Message { bytes, .. }) => bytes.len(),
-            Out::Dial { .. }
-            | Out::DialSeed { .. }
-            | Out::Disconnect { .. }
-            | Out::Persist { .. }
-            | Out::Notify(_) => 0,
+            Action::Datagram { bytes, .. }
+            | Action::Packet { bytes, .. }
+            | Action::Frame { bytes, .. } => bytes.len(),
+            Action::Notify(Notification::Message { bytes, .. }) => bytes.len(),
+            Action::Dial { .. }
+            | Action::DialSeed { .. }
+            | Action::Disconnect { .. }
+            | Action::Persist { .. }
+            | Action::Notify(_)
+            | Action::Wait { .. } => 0,
         }
 }

@@ -21,11 +21,14 @@ pub(crate) use responder::Responder;
 pub(crate) use subject::Verdict;
 
 use crate::{
-    api::{action::Notification, config::RecoveryPolicy},
+    api::{
+        action::{Action, Notification},
+        config::RecoveryPolicy,
+    },
     codes::DATAGRAM_PACKET,
     id::MemberId,
     limits::{BULK, OUTAGE_DOWN_SHARE, TESTS_PER_SECOND, YOUNG_RUN},
-    links::{Dialer, Out, Outbox},
+    links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
     rate_limit::{RateLimit, TokenBucket},
@@ -57,10 +60,10 @@ pub(crate) enum Path {
 impl Path {
     pub(crate) fn send(self, bytes: Vec<u8>, out: &mut Outbox) {
         match self {
-            Self::Addr(to, local) => out.push(Out::Packet { to, local, bytes }),
+            Self::Addr(to, local) => out.push(Action::Packet { to, local, bytes }),
             Self::Link(to) if out.is_connected(&to) => {
                 let bytes = [&[DATAGRAM_PACKET], &bytes[..]].concat();
-                out.push(Out::Datagram { to, token: 0, bytes });
+                out.push(Action::Datagram { to, token: 0, bytes });
             }
             Self::Link(_) => {}
         }

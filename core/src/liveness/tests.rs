@@ -2,7 +2,7 @@
 
 use super::{packet::Packet, *};
 use crate::{
-    api::action::{Action, WaitReason},
+    api::action::Action,
     certificate::Certificate,
     limits::VOLLEY,
     membership::fixture::{
@@ -52,7 +52,7 @@ impl Observer {
             }
             self.call(Liveness::poll);
             self.liveness.sweep(now(self.ms).mono);
-            while let Action::Datagram { to, bytes, .. } = self.out.poll(None, WaitReason::Idle) {
+            while let Some(Action::Datagram { to, bytes, .. }) = self.out.pop() {
                 let nonce = nonce(&bytes[1..], &self.network);
                 self.probes += 1;
                 if !self.silent.contains(&to) {
@@ -148,10 +148,9 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
         while nonces[0].len() < 2 * VOLLEY {
             observer.ms = prober.next().unwrap().0.div_ceil(1_000_000);
             observer.call(|_, ctx| assert!(prober.poll(&note, ctx).is_none()));
-            while !observer.out.is_empty() {
-                if let Action::Packet { to, bytes, .. } = observer.out.poll(None, WaitReason::Idle)
-                {
-                    nonces[usize::from(to == addrs[1])].push(nonce(bytes, &observer.network));
+            while let Some(action) = observer.out.pop() {
+                if let Action::Packet { to, bytes, .. } = action {
+                    nonces[usize::from(to == addrs[1])].push(nonce(&bytes, &observer.network));
                 }
             }
         }

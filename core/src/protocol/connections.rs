@@ -2,10 +2,9 @@
 
 use super::Protocol;
 use crate::{
-    api::action::{DisconnectReason, Misbehaviour, Notification},
+    api::action::{Action, DisconnectReason, Misbehaviour, Notification},
     certificate::Certificate,
     id::MemberId,
-    links::Out,
     time::{Mono, Now},
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -29,13 +28,13 @@ impl Protocol {
                 let reason =
                     reason.map_or(DisconnectReason::Expired, |_| DisconnectReason::Misbehaviour);
                 self.remove_link(&member); // the link that this one has replaced
-                return self.out.push(Out::Disconnect { member, reason });
+                return self.out.push(Action::Disconnect { member, reason });
             }
         };
         let is_crowded = !dialed && self.links.is_crowded_for(&member, self.detector.neighbours());
         if is_crowded && !self.evict_link(now.mono) {
             self.remove_link(&member);
-            return self.out.push(Out::Disconnect { member, reason: DisconnectReason::Crowded });
+            return self.out.push(Action::Disconnect { member, reason: DisconnectReason::Crowded });
         }
         // The driver may replace a link without closing the old one first, so drop any state kept
         // for it.
@@ -141,7 +140,7 @@ impl Protocol {
 
     pub(super) fn disconnect(&mut self, member: MemberId, reason: DisconnectReason) {
         if self.links.contains(&member) {
-            self.out.push(Out::Disconnect { member, reason });
+            self.out.push(Action::Disconnect { member, reason });
             self.on_link_down(member);
         }
     }

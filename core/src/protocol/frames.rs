@@ -3,7 +3,7 @@
 use super::Protocol;
 use crate::{
     api::{
-        action::{Misbehaviour, Notification},
+        action::{Action, Misbehaviour, Notification},
         event::Lane,
     },
     codes::DATAGRAM_PACKET,
@@ -13,7 +13,7 @@ use crate::{
     },
     id::{IdPrefix, MemberId},
     limits::ANNOUNCE_MAX,
-    links::{Out, Purpose, frame_cost},
+    links::{Purpose, frame_cost},
     liveness::{Path, packet::Packet},
     merkle::{
         Prefix,
@@ -104,7 +104,7 @@ impl Protocol {
             // R5: the transport-level acknowledgement may be sufficient.
             if datagram.kind == Kind::Ping || !is_redundant {
                 let bytes = self.encode(&pong);
-                self.out.push(Out::Datagram { to: from, token: 0, bytes });
+                self.out.push(Action::Datagram { to: from, token: 0, bytes });
             }
             self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now.mono);
             return;

@@ -35,7 +35,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
-    links::{Dialer, LinkTable, MessageBudget, Out, Outbox, Tally, WorkBudget},
+    links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
     liveness::{Liveness, Path, Responder, packet::Packet},
     membership::{
         AccusationCheck, Ix, Membership,
@@ -371,19 +371,19 @@ impl Protocol {
 
     /// Returns the next action. Call this until it returns [`Action::Wait`], which carries the next
     /// deadline.
-    pub fn poll_action(&mut self) -> Action<'_> {
-        if !self.out.is_empty() {
-            if let Some(kind) = self.out.next_to_report() {
-                self.outcomes.on_action(kind, self.now.mono);
-            }
-            return self.out.poll(None, WaitReason::Idle);
+    pub fn poll_action(&mut self) -> Action {
+        if let Some(kind) = self.out.next_to_report() {
+            self.outcomes.on_action(kind, self.now.mono);
+        }
+        if let Some(action) = self.out.pop() {
+            return action;
         }
         if !self.is_waiting {
             self.wake = self.deadline();
             self.is_waiting = true;
         }
         let (until, reason) = self.wake;
-        self.out.poll(until, reason)
+        Action::Wait { until, reason }
     }
 
     /// Returns a read-only view of the membership state.
@@ -681,7 +681,7 @@ impl Protocol {
         let is_acked = self.detector.is_acked(&member) && !self.membership.is_timed_out(&member);
         let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
         let bytes = self.encode(&self.datagram(kind, token));
-        self.out.push(Out::Datagram { to: member, token, bytes });
+        self.out.push(Action::Datagram { to: member, token, bytes });
     }
 
     /// Builds a ping or pong with the local digests.

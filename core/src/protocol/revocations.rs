@@ -2,13 +2,12 @@
 
 use super::Protocol;
 use crate::{
-    api::action::{DisconnectReason, Notification},
+    api::action::{Action, DisconnectReason, Notification},
     certificate::Root,
     dissemination::ListExchange,
     id::MemberId,
     intake,
     limits::{CLOSING_DELTAS, CLOSING_MAX},
-    links::Out,
     records::revocation::Revocations,
     time::{Mono, Now},
 };
@@ -80,7 +79,7 @@ impl Protocol {
         if delay > 0 {
             self.closing.insert(member, now + self.membership.delta() * delay);
         } else {
-            self.out.push(Out::Disconnect { member, reason: DisconnectReason::Expired });
+            self.out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
         }
     }
 
@@ -88,7 +87,7 @@ impl Protocol {
     pub(super) fn poll_closing(&mut self, now: Mono) {
         self.closing.retain(|&member, at| {
             if *at <= now {
-                self.out.push(Out::Disconnect { member, reason: DisconnectReason::Expired });
+                self.out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
             }
             *at > now
         });

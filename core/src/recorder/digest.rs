@@ -38,7 +38,7 @@ impl RunningDigest {
         self.put(&[0]).put(root);
     }
 
-    pub(super) fn action(&mut self, action: &Action<'_>) {
+    pub(super) fn action(&mut self, action: &Action) {
         match action {
             Action::Datagram { to, token, bytes } => {
                 self.put(&[1]).put(&to.0).number(*token).bytes(bytes);
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
     use crate::{api::event::Lane, id::MemberId, time::Mono};
 
-    fn digest(actions: &[Action<'_>]) -> ShortDigest {
+    fn digest(actions: &[Action]) -> ShortDigest {
         let mut running = RunningDigest::default();
         for action in actions {
             running.action(action);
@@ -207,8 +207,8 @@ mod tests {
     fn digest_encoding_is_stable() {
         let to = MemberId([7; 32]);
         let actions = [
-            Action::Datagram { to, token: 1, bytes: b"ping" },
-            Action::Frame { to, lane: Lane::Sync, bytes: b"walk" },
+            Action::Datagram { to, token: 1, bytes: b"ping".into() },
+            Action::Frame { to, lane: Lane::Sync, bytes: b"walk".into() },
             Action::Dial { member: to, addr: ([127, 0, 0, 1], 80).into(), is_down: true },
             Action::DialSeed { seed: 3 },
             Action::Disconnect { member: to, reason: DisconnectReason::Crowded },
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn action_boundaries_affect_digest() {
         let to = MemberId([7; 32]);
-        let frame = |bytes| Action::Frame { to, lane: Lane::Sync, bytes };
+        let frame = |bytes: &[u8]| Action::Frame { to, lane: Lane::Sync, bytes: bytes.into() };
         assert_ne!(digest(&[frame(b"ab"), frame(b"c")]), digest(&[frame(b"a"), frame(b"bc")]));
     }
 }

@@ -146,7 +146,7 @@ impl Recorder {
     }
 
     /// Calls [`Protocol::poll_action`] and records the action.
-    pub fn poll_action<'m>(&mut self, member: &'m mut Protocol) -> Action<'m> {
+    pub fn poll_action(&mut self, member: &mut Protocol) -> Action {
         let action = member.poll_action();
         let is_waiting = matches!(action, Action::Wait { .. });
         if self.is_running() && !(is_waiting && self.is_waiting) {

@@ -206,7 +206,7 @@ pub trait ReplayObserver {
     fn event(&mut self, _now: Now, _event: &Event<'_>, _view: View<'_>) {}
 
     /// Called for each action that the member emits.
-    fn action(&mut self, _now: Now, _action: &Action<'_>) {}
+    fn action(&mut self, _now: Now, _action: &Action) {}
 
     /// Called after [`ReplayObserver::action`] for each notification, with the current view.
     fn notification(&mut self, _now: Now, _notification: &Notification, _view: View<'_>) {}

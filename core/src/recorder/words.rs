@@ -57,7 +57,7 @@ fn command(command: &Command) -> String {
     }
 }
 
-pub(super) fn action(action: &Action<'_>) -> String {
+pub(super) fn action(action: &Action) -> String {
     match action {
         Action::Datagram { to, token, bytes } => {
             format!("send {} with token {token} to {}", datagram(bytes), to.short())

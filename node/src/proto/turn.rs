@@ -11,27 +11,9 @@ use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
 use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
-    Protocol, Refused, Unreported, limits::FRAME_WORK, recorder::Recorder, records::Note,
-    view::Readiness,
+    Refused, Unreported, limits::FRAME_WORK, records::Note, view::Readiness,
 };
 use std::net::SocketAddr;
-
-/// A request from the core to the transport that does not borrow from the core.
-enum LinkRequest {
-    Dial(MemberId, SocketAddr),
-    Seed(u16),
-    Disconnect(MemberId, DisconnectReason),
-    Ping { to: MemberId, token: u64, bytes: Vec<u8> },
-}
-
-/// Polls the core for its next action, through the recorder if there is one. All actions pass
-/// through here.
-fn next_action<'m>(protocol: &'m mut Protocol, recorder: Option<&mut Recorder>) -> Action<'m> {
-    match recorder {
-        Some(recorder) => recorder.poll_action(protocol),
-        None => protocol.poll_action(),
-    }
-}
 
 impl Node {
     /// Updates the current time. The monotonic clock never goes backwards; the wall clock is used
@@ -303,27 +285,40 @@ impl Node {
         if !std::mem::take(&mut self.needs_drain) {
             return false;
         }
-        let mut requests = Vec::new();
         loop {
-            match next_action(&mut self.protocol, self.recorder.as_deref_mut()) {
-                Action::Datagram { to, token, bytes } => {
-                    requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
-                }
+            let action = match &mut self.recorder {
+                Some(recorder) => recorder.poll_action(&mut self.protocol),
+                None => self.protocol.poll_action(),
+            };
+            match action {
+                Action::Datagram { to, token, bytes } => self.ping(now, to, token, &bytes),
                 Action::Packet { to, local, bytes } => {
                     self.transport.send_core_packet(to, local, bytes)
                 }
                 Action::Frame { to, lane, bytes } => {
-                    _ = self.transport.send_frame(now, to, lane, bytes)
+                    _ = self.transport.send_frame(now, to, lane, &bytes)
                 }
                 Action::Dial { member, addr, is_down } => {
                     if is_down {
                         self.transport.probes().mark_unreachable(addr);
                     }
-                    requests.push(LinkRequest::Dial(member, addr));
+                    if !self.revive_link(member) {
+                        self.transport.dial(now, member, addr);
+                    }
                 }
-                Action::DialSeed { seed } => requests.push(LinkRequest::Seed(seed)),
+                Action::DialSeed { seed } if self.seeds.request(seed) => {
+                    self.awaited.insert(Awaitable::Resolve(seed), now.mono);
+                    self.pending.push_back(PendingOutput::Resolve(seed));
+                }
+                Action::DialSeed { .. } => {}
+                Action::Disconnect { member, reason: DisconnectReason::Idle }
+                    if self.is_used_by_app(&member) =>
+                {
+                    self.lingering.insert(member);
+                }
                 Action::Disconnect { member, reason } => {
-                    requests.push(LinkRequest::Disconnect(member, reason))
+                    self.lingering.remove(&member);
+                    self.transport.close(now, member, reason);
                 }
                 Action::Persist { seq, what } => {
                     let what = match what {
@@ -341,9 +336,6 @@ impl Node {
                     self.core_reason = reason;
                     break;
                 }
-            }
-            for request in requests.drain(..) {
-                self.execute_link_request(now, request);
             }
         }
         true
@@ -479,33 +471,11 @@ impl Node {
         records
     }
 
-    fn execute_link_request(&mut self, now: Now, request: LinkRequest) {
-        match request {
-            LinkRequest::Dial(member, _) if self.revive_link(member) => {}
-            LinkRequest::Dial(member, addr) => self.transport.dial(now, member, addr),
-            LinkRequest::Seed(seed) if self.seeds.request(seed) => {
-                self.awaited.insert(Awaitable::Resolve(seed), now.mono);
-                self.pending.push_back(PendingOutput::Resolve(seed));
-            }
-            LinkRequest::Seed(_) => {}
-            LinkRequest::Disconnect(member, DisconnectReason::Idle)
-                if self.is_used_by_app(&member) =>
-            {
-                self.lingering.insert(member);
-            }
-            LinkRequest::Disconnect(member, reason) => {
-                self.lingering.remove(&member);
-                self.transport.close(now, member, reason);
-            }
-            LinkRequest::Ping { to, token, bytes } => {
-                self.session(now).on_ping(to);
-                if !self.transport.send_ping(now, to, &bytes) {
-                    // A send failure must not count as a missed ping. If the core rejects this
-                    // event because of backpressure, the ping does count as missed, but other
-                    // members outvote the local member.
-                    let _ = self.core(now, Event::SendFailed { token });
-                }
-            }
+    fn ping(&mut self, now: Now, to: MemberId, token: u64, bytes: &[u8]) {
+        self.session(now).on_ping(to);
+        if !self.transport.send_ping(now, to, bytes) {
+            // A send failure must not count as a missed ping. This event is never rejected.
+            let _ = self.core(now, Event::SendFailed { token });
         }
     }
 

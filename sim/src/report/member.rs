@@ -117,7 +117,7 @@ impl ReplayObserver for ReplayStats {
         }
     }
 
-    fn action(&mut self, now: Now, action: &Action<'_>) {
+    fn action(&mut self, now: Now, action: &Action) {
         match action {
             Action::Datagram { bytes, .. }
             | Action::Packet { bytes, .. }

@@ -484,9 +484,9 @@ impl World {
         }
     }
 
-    fn execute_action(&mut self, node: usize, action: Action<'_>) {
+    fn execute_action(&mut self, node: usize, action: Action) {
         match action {
-            Action::Datagram { to, token, bytes } => {
+            Action::Datagram { to, token, ref bytes } => {
                 self.digest_action(1, node, Some(&to), bytes);
                 if self.allows_outbound(node, to, Message::Datagram(bytes)) {
                     let peer = self.find_peer(node, &to).unwrap_or(node);
@@ -494,14 +494,14 @@ impl World {
                     self.send_datagram(node, peer, Some(token), bytes);
                 }
             }
-            Action::Packet { to, bytes, .. } => {
+            Action::Packet { to, ref bytes, .. } => {
                 if self
                     .with_adversary(node, |adversary, ctx| adversary.on_send_packet(ctx, to, bytes))
                 {
                     self.send_packet(node, to, bytes);
                 }
             }
-            Action::Frame { to, lane, bytes } => {
+            Action::Frame { to, lane, ref bytes } => {
                 self.digest_action(2 + lane as u64, node, Some(&to), bytes);
                 if self.allows_outbound(node, to, Message::Frame(lane, bytes))
                     && let Some(peer) = self.find_peer(node, &to)

@@ -32,7 +32,7 @@ pub trait StateMachine: fmt::Debug {
     /// See [`Protocol::handle`].
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused>;
     /// See [`Protocol::poll_action`].
-    fn poll_action(&mut self) -> Action<'_>;
+    fn poll_action(&mut self) -> Action;
     /// Returns the state for downcasting in tests. The world tries to downcast it to a
     /// [`Protocol`].
     fn as_any(&self) -> &dyn Any;
@@ -43,7 +43,7 @@ impl StateMachine for Protocol {
         Self::handle(self, now, event)
     }
 
-    fn poll_action(&mut self) -> Action<'_> {
+    fn poll_action(&mut self) -> Action {
         Self::poll_action(self)
     }
 

@@ -31,7 +31,7 @@ impl<const WAITING_MAX: usize> StateMachine for Recorded<WAITING_MAX> {
         self.recorder.handle(&mut self.member, now, event)
     }
 
-    fn poll_action(&mut self) -> Action<'_> {
+    fn poll_action(&mut self) -> Action {
         self.recorder.poll_action(&mut self.member)
     }
 

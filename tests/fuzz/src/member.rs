@@ -171,9 +171,9 @@ impl Run {
             match action {
                 Action::Frame { to, lane, bytes } => {
                     assert!(bytes.len() <= FRAME_MAX, "oversized frame: {} B", bytes.len());
-                    self.sent.push((to, lane, bytes.to_vec()));
+                    self.sent.push((to, lane, bytes));
                 }
-                Action::Packet { bytes, .. } => self.packets.push(bytes.to_vec()),
+                Action::Packet { bytes, .. } => self.packets.push(bytes),
                 Action::Datagram { token, .. } => self.tokens.push(token),
                 Action::Persist { seq, what } => {
                     if let Persist::EpochCeiling(ceiling) = what {

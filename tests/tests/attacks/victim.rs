@@ -135,7 +135,7 @@ impl Victim {
             match self.member.poll_action() {
                 Action::Dial { member, .. } => dial_target = Some(member),
                 Action::Frame { to, lane, bytes } => {
-                    self.sent.entry(to).or_default().push((lane, bytes.to_vec()));
+                    self.sent.entry(to).or_default().push((lane, bytes));
                 }
                 Action::Notify(notice) => self.notices.push(notice),
                 Action::Datagram { .. }

@@ -264,8 +264,13 @@ impl Transport {
     }
 
     /// Sends a probe or an answer (R27).
-    pub(crate) fn send_core_packet(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: &[u8]) {
-        self.packets.push_raw(to, local, bytes.to_vec());
+    pub(crate) fn send_core_packet(
+        &mut self,
+        to: SocketAddr,
+        local: Option<IpAddr>,
+        bytes: Vec<u8>,
+    ) {
+        self.packets.push_raw(to, local, bytes);
     }
 
     /// Queues a frame. Returns `false` if there is no link, which is also reported as
