@@ -175,12 +175,14 @@ impl Member {
                     println!("failed to greet {member}: {refused}");
                 }
             }
-            Notification::Down { accusation } => println!("{} is down", accusation.accused),
             Notification::Message { from, bytes } => {
                 println!("{from} says {}", bytes.escape_ascii())
             }
             Notification::Unreported(advice) => println!("bug in this event loop: {advice}"),
-            other => println!("{other:?}"),
+            other => match other.liveness() {
+                Some((member, _)) => println!("{member} is down"),
+                None => println!("{other:?}"),
+            },
         }
     }
 

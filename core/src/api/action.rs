@@ -151,8 +151,9 @@ pub enum Misbehaviour {
     ForeignCertificate,
 }
 
-/// A notification for the application.
+/// A notification for the application. [`Notification::liveness`] suffices to track the live members.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Notification {
     /// This member has joined (R16).
     Joined {
@@ -398,6 +399,27 @@ impl Unreported {
 }
 
 impl Notification {
+    /// Returns `(member, true)` if a member has become live, and `(member, false)` if it is not live
+    /// any more, for whatever reason. A member can be reported as not live repeatedly: for example,
+    /// it is down and then expires. The local member is reported only if it expires or is revoked.
+    ///
+    /// ```
+    /// # use {ifrit_core::{MemberId, Notification}, std::collections::BTreeSet};
+    /// fn track(live: &mut BTreeSet<MemberId>, notification: &Notification) {
+    ///     match notification.liveness() {
+    ///         Some((member, true)) => _ = live.insert(member),
+    ///         Some((member, false)) => _ = live.remove(&member),
+    ///         None => {}
+    ///     }
+    /// }
+    /// ```
+    pub fn liveness(&self) -> Option<(MemberId, bool)> {
+        let is_live = matches!(self, Self::Up { .. });
+        let is_gone = matches!(self, Self::Down { .. } | Self::Died { .. } | Self::Left { .. })
+            || matches!(self, Self::Expired { .. } | Self::Revoked { .. });
+        Some((self.subject().filter(|_| is_live || is_gone)?, is_live))
+    }
+
     /// Returns the epoch of the note that this notification refers to, if any.
     pub fn epoch(&self) -> Option<u64> {
         if let Self::Accused { accusation } | Self::Down { accusation } = self {

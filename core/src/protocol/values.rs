@@ -180,11 +180,7 @@ impl Protocol {
                 && let Some(peer) = self.membership.by_id(member).filter(|_| *member != self.me)
             {
                 self.values.on_returned(&peer.note);
-            } else if let Notification::Down { .. }
-            | Notification::Died { .. }
-            | Notification::Left { .. } = notification
-                && let Some(member) = notification.subject()
-            {
+            } else if let Some((member, false)) = notification.liveness() {
                 self.values.on_gone(&member);
             }
         }

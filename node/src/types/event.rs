@@ -338,11 +338,7 @@ impl Event {
             }
             Notification::Stalled { late_ms } => Self::Stalled { late_ms: *late_ms },
             Notification::Overloaded { slowdown } => Self::Overloaded { slowdown: *slowdown },
-            Notification::Message { .. }
-            | Notification::Sent { .. }
-            | Notification::Unreachable { .. }
-            | Notification::ValuesMissing { .. }
-            | Notification::Unreported(_) => return None,
+            _ => return None,
         })
     }
 

@@ -278,13 +278,7 @@ impl<'a> Runner<'a> {
     }
 
     fn record(&mut self, observed: &Observation) {
-        let live = match &observed.notice {
-            Notification::Up { .. } | Notification::Rebutted { .. } => true,
-            Notification::Down { .. }
-            | Notification::Died { .. }
-            | Notification::Left { .. }
-            | Notification::Expired { .. }
-            | Notification::Revoked { .. } => false,
+        match &observed.notice {
             Notification::Message { from, bytes } => {
                 let from = self.state.world.index(from);
                 return self.messages.on_delivered((from, observed.observer), bytes);
@@ -297,13 +291,12 @@ impl<'a> Runner<'a> {
                 self.state.truth.facts[observed.observer].joined.get_or_insert(observed.at);
                 return self.stats.on_join(observed.observer, observed.at);
             }
-            _ => return,
-        };
+            _ => {}
+        }
+        let Some((subject, live)) = observed.notice.liveness() else { return };
         let (observer, now) = (observed.observer, observed.at);
         let RunState { world, truth, views, .. } = &mut self.state;
-        let Some(subject) = observed.notice.subject().map(|subject| world.index(&subject)) else {
-            return;
-        };
+        let subject = world.index(&subject);
         let changed = views.set(observer, subject, live, now);
         if changed {
             self.expected.changed(observer, subject, live, now);
