@@ -29,7 +29,9 @@
 //!
 //! # Writing a transport
 //! `ifrit-node` supplies QUIC, storage, enrolment and renewal in the same sans-IO style; embed this
-//! crate directly only if you need your own transport. The example `tls` does so over TCP.
+//! crate directly only if you need your own transport. Start with the example `memory`, which
+//! runs three members with identities from `TestNetwork` (feature `testing`). The example `tls` is a
+//! complete transport over TCP.
 //!
 //! * **Authenticate every link in both directions.** The peer must prove that it holds the key of
 //!   the certificate in [`Event::LinkUp`], and the link must protect the integrity of all data. The
@@ -183,6 +185,8 @@ mod rebuttal;
 mod rings;
 mod seed;
 mod slowdown;
+#[cfg(feature = "testing")]
+mod testing;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -191,6 +195,8 @@ mod unreported;
 mod values;
 mod wire;
 
+#[cfg(feature = "testing")]
+pub use self::testing::TestNetwork;
 pub use self::{
     api::{
         action::{
@@ -198,7 +204,7 @@ pub use self::{
             WaitReason,
         },
         config::{Config, ConfigError, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-        event::{Command, Event, Inbox, Lane, Refused, SetValue},
+        event::{Command, Event, Inbox, Lane, OwnedEvent, Refused, SetValue},
     },
     id::{MemberId, NetworkId, ParseIdError},
     protocol::{Protocol, view},

@@ -150,6 +150,24 @@ pub enum Event<'a> {
     RunQueueDelay(Duration),
 }
 
+impl Event<'_> {
+    /// Copies the event and its bytes, so that it can be queued.
+    pub fn into_owned(self) -> OwnedEvent {
+        OwnedEvent(postcard::to_allocvec(&self).expect("events are serialisable"))
+    }
+}
+
+/// An [`Event`] that owns its bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnedEvent(Vec<u8>);
+
+impl OwnedEvent {
+    /// Returns the event, for [`Protocol::handle`](crate::Protocol::handle).
+    pub fn as_event(&self) -> Event<'_> {
+        postcard::from_bytes(&self.0).expect("the bytes are a serialised event")
+    }
+}
+
 /// What a member does with incoming application messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Inbox {

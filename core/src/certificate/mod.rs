@@ -23,7 +23,7 @@
 mod grant;
 mod open;
 mod params;
-mod profile;
+pub(crate) mod profile;
 mod succession;
 #[cfg(test)]
 mod tests;

@@ -20,25 +20,26 @@ use x509_cert::{TbsCertificate, certificate::Version, ext::Extension};
 pub(super) const SCHEME: &str = "ifrit://";
 
 /// `AlgorithmIdentifier { ecdsa-with-SHA256 }`, without parameters.
-const ALGORITHM: &[u8] = &[0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
+pub(crate) const ALGORITHM: &[u8] =
+    &[0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
 /// A P-256 `SubjectPublicKeyInfo` without the trailing 65-byte key.
-pub(super) const KEY_PREFIX: &[u8] = &[
+pub(crate) const KEY_PREFIX: &[u8] = &[
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
-const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
+pub(crate) const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+pub(crate) const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
 const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
-const ALTERNATIVE_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+pub(crate) const ALTERNATIVE_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
 /// `BasicConstraints` of a CA. There is no path length limit, because a root cross-signs its
 /// successor.
-const IS_CA: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
+pub(crate) const IS_CA: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
 /// `BasicConstraints` of a member, if present.
 const NOT_CA: &[u8] = &[0x30, 0x00];
 /// `KeyUsage`: keyCertSign and cRLSign.
-const SIGNS_CERTIFICATES: &[u8] = &[0x03, 0x02, 0x01, 0x06];
+pub(crate) const SIGNS_CERTIFICATES: &[u8] = &[0x03, 0x02, 0x01, 0x06];
 /// `ExtKeyUsage`: serverAuth, clientAuth.
 const SERVER_AND_CLIENT_AUTH: &[u8] = &[
     0x30, 0x14, 0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01, 0x06, 0x08, 0x2b, 0x06,
