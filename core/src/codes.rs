@@ -76,6 +76,8 @@ pub const FRAME_MESSAGE_REFUSED: u8 = 24;
 
 /// Carries a small change to the sender's own values, without a request.
 pub const FRAME_VALUES_PUSH: u8 = 25;
+/// Reports that the sender's messages have all been answered, and that it sends no more on this link.
+pub const FRAME_MESSAGE_CLOSE: u8 = 26;
 /// Marks a view that was saved after leaving other members. Not a frame tag.
 pub const SAVED_LEFT_PEERS: u8 = 253;
 /// Marks a saved view that was not confirmed by enough contacts. Not a frame tag.

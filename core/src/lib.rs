@@ -42,14 +42,16 @@
 //!   pass in no frames from that link afterwards.
 //! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
 //!   [`FRAME_MAX`](limits::FRAME_MAX) bytes. Earlier lanes should not wait for later ones.
-//!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued.
+//!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued. A lost
+//!   message frame closes the link with [`Misbehaviour::OutOfSequence`], or else stalls the lane.
 //! * **Send [`Action::Packet`] over plain UDP**, and pass in what arrives as [`Event::Packet`]. Unlike
 //!   datagrams, packets (probes, their answers, and wills) need no link and have no outcome. A transport
 //!   with only streams clears [`Config::has_packets`] instead, which weakens the guarantee. Probes to dead
 //!   hosts wait for ARP in the send buffer, at about 25 kB per host. If that can fill it, send
 //!   [probes](params::NetworkParams::is_probe) from a second socket, and read that one too.
 //! * **Report the outcome of each action**, as in the table below. The core warns with
-//!   [`Notification::Unreported`] if a kind of outcome never arrives.
+//!   [`Notification::Unreported`] if a kind of outcome never arrives, and with
+//!   [`Notification::LaneStalled`] if a lane makes no progress.
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
 //!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
 //! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported

@@ -195,8 +195,9 @@ impl Records {
             ("frame message-part", MessageFrame::Data { bytes: b"hello", is_last: false }),
             ("frame message-accepted", MessageFrame::Response { is_accepted: true }),
             ("frame message-refused", MessageFrame::Response { is_accepted: false }),
+            ("frame message-close", MessageFrame::Close),
         ];
-        all.extend(messages.map(|(name, frame)| (name, frame.encode())));
+        all.extend(messages.map(|(name, frame)| (name, frame.encode(7))));
         all.push(("frame packed", pack(Frame::Revocations(&[0x55; 300]).encode())));
         all
     }

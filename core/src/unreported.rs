@@ -34,15 +34,17 @@ impl Outcomes {
         let kind = match event {
             Event::Dialing { .. } => Unreported::Dial,
             Event::SeedUp { .. } | Event::SeedDown { .. } => Unreported::DialSeed,
-            Event::Written { .. } => Unreported::Frame,
             Event::Persisted { .. } => Unreported::Persist,
             Event::Packet { .. } => Unreported::Packet,
             Event::Datagram { .. }
             | Event::Frame { .. }
+            | Event::Written { .. }
             | Event::LinkUp { .. }
             | Event::LinkDown { .. }
             | Event::SendFailed { .. }
             | Event::PeerAlive { .. }
+            | Event::LinkUsed { .. }
+            | Event::CloseLink { .. }
             | Event::Wake
             | Event::RunQueueDelay(_)
             | Event::Command(_)

@@ -95,6 +95,8 @@ impl StateMachine for Toy {
             | Event::Packet { .. }
             | Event::Send { .. }
             | Event::SetInbox(_)
+            | Event::LinkUsed { .. }
+            | Event::CloseLink { .. }
             | Event::RunQueueDelay(_) => {
                 return Ok(());
             }

@@ -21,6 +21,7 @@ FRAMES = {
     9: "clock-ask", 10: "packed", 11: "holds", 12: "revocations", 13: "no-news", 14: "values-announce",
     15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell",
     21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
+    26: "message-close",
 }
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
@@ -252,8 +253,10 @@ def frame(r):
             r.take(8, "member")
             r.varint("number")
             r.take(16, "hash")
-    elif kind in ("message", "message-part"):
-        r.take(r.left(), "content")
+    elif kind.startswith("message"):
+        r.number(4, "sequence")
+        if kind in ("message", "message-part"):
+            r.take(r.left(), "content")
     elif kind in ("values", "values-push"):
         if kind == "values-push":
             r.varint("base")

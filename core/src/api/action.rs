@@ -110,6 +110,8 @@ pub enum DisconnectReason {
     Crowded,
     /// This member is leaving.
     Leaving,
+    /// Both sides have agreed to close the link, and all their messages have been answered (R26).
+    Drained,
 }
 
 /// The reason a member is waiting.
@@ -149,6 +151,9 @@ pub enum Misbehaviour {
     TooLarge,
     /// A certificate from another network.
     ForeignCertificate,
+    /// A frame on [`Lane::App`] was lost, duplicated or reordered. Unless the peer is Byzantine, the
+    /// transport is not reliable.
+    OutOfSequence,
 }
 
 /// A notification for the application. [`Notification::liveness`] suffices to track the live members.
@@ -348,6 +353,15 @@ pub enum Notification {
         /// `Ok` if the recipient's core has delivered the message to its event loop.
         result: Result<(), SendError>,
     },
+    /// A lane has made no progress for 12Δ to 16Δ: [`Event::Written`](crate::Event::Written) has not
+    /// accounted for its bytes, or a message is unanswered. Either the peer is not reading, or the
+    /// transport breaks its contract. Emitted once per stall.
+    LaneStalled {
+        /// The peer.
+        peer: MemberId,
+        /// The lane.
+        lane: Lane,
+    },
     /// The event loop has never reported the outcome of this kind of action, which is a bug in that
     /// loop. Emitted once per kind, [`REPORT_TIMEOUT`](crate::limits::REPORT_TIMEOUT) after the
     /// first such action.
@@ -380,9 +394,6 @@ pub enum Unreported {
         "Action::DialSeed must be followed by Event::SeedUp or Event::SeedDown, or the member cannot join"
     )]
     DialSeed,
-    /// [`Action::Frame`].
-    #[error("Action::Frame must be followed by Event::Written, or the lanes fill up and stall")]
-    Frame,
     /// [`Action::Persist`].
     #[error("Action::Persist must be followed by Event::Persisted, or the view is not saved again")]
     Persist,
@@ -394,8 +405,7 @@ pub enum Unreported {
 }
 
 impl Unreported {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Dial, Self::DialSeed, Self::Frame, Self::Persist, Self::Packet];
+    pub(crate) const ALL: [Self; 4] = [Self::Dial, Self::DialSeed, Self::Persist, Self::Packet];
 }
 
 impl Notification {
@@ -453,7 +463,9 @@ impl Notification {
             | Self::ValuesEquivocation { member, .. }
             | Self::Equivocation { member, .. } => Some(*member),
             Self::Accused { accusation } | Self::Down { accusation } => Some(accusation.accused),
-            Self::Misbehaviour { peer, .. } | Self::Slow { peer, .. } => Some(*peer),
+            Self::Misbehaviour { peer, .. }
+            | Self::Slow { peer, .. }
+            | Self::LaneStalled { peer, .. } => Some(*peer),
             Self::Joined { .. }
             | Self::AccusedMyself { .. }
             | Self::IdentityInUse { .. }

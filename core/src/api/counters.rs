@@ -223,7 +223,9 @@ impl Traffic {
             | codes::FRAME_VALUES_PUSH
             | codes::FRAME_VALUES_ASK
             | codes::FRAME_VALUES_TELL => &mut self.values,
-            codes::FRAME_MESSAGE..=codes::FRAME_MESSAGE_REFUSED => &mut self.messages,
+            codes::FRAME_MESSAGE..=codes::FRAME_MESSAGE_REFUSED | codes::FRAME_MESSAGE_CLOSE => {
+                &mut self.messages
+            }
             _ => &mut self.unknown,
         };
         *sum += bytes.len() as u64;
@@ -327,6 +329,7 @@ impl NotificationCounts {
             | Notification::Sent { .. }
             | Notification::Unreachable { .. }
             | Notification::ValuesMissing { .. }
+            | Notification::LaneStalled { .. }
             | Notification::Unreported(_) => return,
         };
         *count += 1;
@@ -359,7 +362,7 @@ impl DisconnectCounts {
 
     pub(crate) fn count(&mut self, reason: DisconnectReason) {
         let count = match reason {
-            DisconnectReason::Idle => &mut self.idle,
+            DisconnectReason::Idle | DisconnectReason::Drained => &mut self.idle,
             DisconnectReason::Misbehaviour => &mut self.misbehaviour,
             DisconnectReason::Expired => &mut self.expired,
             DisconnectReason::Crowded => &mut self.crowded,

@@ -148,6 +148,18 @@ pub enum Event<'a> {
     /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
     /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
     RunQueueDelay(Duration),
+    /// The link carries other traffic, so it is not idle for the next 16Δ. Optional. Never rejected.
+    LinkUsed {
+        /// The peer.
+        member: MemberId,
+    },
+    /// Closes a link without losing a message in either direction (R26). New messages wait for the next
+    /// link, and [`Action::Disconnect`](crate::Action::Disconnect) follows once the peer has answered the
+    /// earlier ones, or else when the link is idle. Optional. Never rejected.
+    CloseLink {
+        /// The peer.
+        member: MemberId,
+    },
 }
 
 impl Event<'_> {

@@ -6,7 +6,7 @@ mod quota;
 mod work;
 
 pub(crate) use dialer::Dialer;
-pub(crate) use outbox::{Outbox, Tally};
+pub(crate) use outbox::{Outbox, Stall, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};
 
@@ -44,7 +44,7 @@ struct LinkState {
     last_useful: Mono,
     /// Time at which anything was last received from the peer.
     last_received: Mono,
-    /// Time of the last frame on the application lane, if any.
+    /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
 }
 
@@ -108,11 +108,10 @@ impl LinkTable {
         link.map(|link| link.last_received = now).is_some()
     }
 
-    /// Records a frame on the application lane, which keeps the link from being closed as idle.
-    pub(crate) fn on_message(&mut self, member: &MemberId, now: Mono) {
+    /// Records application traffic, which keeps the link from being closed as idle.
+    pub(crate) fn on_used(&mut self, member: &MemberId, now: Mono) {
         if let Some(link) = self.links.get_mut(member) {
             link.last_message = Some(now);
-            link.last_received = now;
         }
     }
 
@@ -185,7 +184,8 @@ impl LinkTable {
             .map(|(id, _)| *id)
     }
 
-    /// Returns the outbound links that are past their minimum lifetime and no longer needed.
+    /// Returns the links that are past their minimum lifetime and no longer needed. The peer is
+    /// responsible for an inbound link, unless the application may have opened it.
     pub(crate) fn idle(
         &self,
         is_needed: impl Fn(&MemberId) -> bool,
@@ -193,7 +193,7 @@ impl LinkTable {
         now: Mono,
     ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
-            link.dialed
+            (link.dialed || link.last_message.is_some())
                 && link.last_message.unwrap_or(link.opened) + delta * KEEP_DELTAS <= now
                 && !is_needed(id)
         };

@@ -18,6 +18,9 @@ use alloc::{collections::VecDeque, vec::Vec};
 /// queues one action per member.
 const RETAINED_CAPACITY: usize = 8;
 
+/// Number of sweeps, 4Δ apart, after which a lane has stalled. Retransmissions take far less.
+const STALL_SWEEPS: u8 = 4;
+
 /// A FIFO queue of actions. Its size is bounded, because each event adds a bounded amount and
 /// events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
 #[derive(Debug, Default)]
@@ -25,9 +28,27 @@ pub(crate) struct Outbox {
     queue: VecDeque<Action>,
     bytes: usize,
     tally: Tally,
-    /// Number of unwritten frame bytes per connected peer and lane.
-    lanes: IdMap<[usize; Lane::ALL.len()]>,
+    lanes: IdMap<[LaneQueue; Lane::ALL.len()]>,
     quota: UploadQuota,
+}
+
+/// The frames on one lane of a link that the driver has yet to write.
+#[derive(Clone, Copy, Debug, Default)]
+struct LaneQueue {
+    bytes: u32,
+    stall: Stall,
+}
+
+/// Counts the consecutive sweeps at which work was pending. Reset it on progress.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stall(u8);
+
+impl Stall {
+    /// Returns `true` once for each stall.
+    pub(crate) fn on_sweep(&mut self, is_pending: bool) -> bool {
+        self.0 = if is_pending { self.0.saturating_add(1) } else { 0 };
+        self.0 == STALL_SWEEPS
+    }
 }
 
 /// Totals for [`Counters`](crate::view::Counters).
@@ -90,12 +111,12 @@ impl Outbox {
     /// later sync recovers its records.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, bytes: Vec<u8>) {
         let Some(lanes) = self.lanes.get_mut(&to) else { return };
-        let queued = &mut lanes[lane as usize];
-        if *queued >= LANE_QUEUE_MAX {
+        let queued = &mut lanes[lane as usize].bytes;
+        if *queued as usize >= LANE_QUEUE_MAX {
             self.tally.dropped += 1;
             return;
         }
-        *queued += bytes.len();
+        *queued += bytes.len() as u32;
         self.push(Action::Frame { to, lane, bytes });
     }
 
@@ -116,25 +137,40 @@ impl Outbox {
     }
 
     /// Records that the driver has written `bytes` bytes on a lane.
-    pub(crate) fn on_written(&mut self, to: &MemberId, lane: Lane, bytes: usize) {
+    pub(crate) fn on_written(&mut self, to: &MemberId, lane: Lane, bytes: u32) {
         if let Some(lanes) = self.lanes.get_mut(to) {
-            lanes[lane as usize] = lanes[lane as usize].saturating_sub(bytes);
+            let bytes = lanes[lane as usize].bytes.saturating_sub(bytes);
+            lanes[lane as usize] = LaneQueue { bytes, stall: Stall::default() };
         }
+    }
+
+    /// Reports the lanes whose frames the driver has stopped writing.
+    pub(crate) fn sweep(&mut self, now: Mono) {
+        self.quota.sweep(now);
+        let mut stalled = Vec::new();
+        for (peer, lanes) in self.lanes.iter_mut() {
+            for (lane, queue) in Lane::ALL.into_iter().zip(lanes) {
+                if queue.stall.on_sweep(queue.bytes > 0) {
+                    stalled.push(Notification::LaneStalled { peer: *peer, lane });
+                }
+            }
+        }
+        stalled.into_iter().for_each(|notification| self.notify(notification));
     }
 
     /// Returns the number of bytes queued for a peer on one lane.
     pub(crate) fn queued(&self, peer: &MemberId, lane: Lane) -> usize {
-        self.lanes.get(peer).map_or(0, |lanes| lanes[lane as usize])
+        self.lanes.get(peer).map_or(0, |lanes| lanes[lane as usize].bytes as usize)
     }
 
     /// Returns `true` if nothing is queued for the peer.
     pub(crate) fn is_drained(&self, peer: &MemberId) -> bool {
-        self.lanes.get(peer).is_none_or(|lanes| lanes.iter().all(|queued| *queued == 0))
+        self.lanes.get(peer).is_none_or(|lanes| lanes.iter().all(|queue| queue.bytes == 0))
     }
 
     /// Returns the number of bytes queued on the fullest lane.
     pub(crate) fn fullest_lane(&self) -> usize {
-        self.lanes.values().flatten().copied().max().unwrap_or(0)
+        self.lanes.values().flatten().map(|queue| queue.bytes as usize).max().unwrap_or(0)
     }
 
     pub(crate) fn notify(&mut self, notification: Notification) {
@@ -154,9 +190,9 @@ impl Outbox {
         match self.queue.front()? {
             Action::Dial { .. } => Some(Unreported::Dial),
             Action::DialSeed { .. } => Some(Unreported::DialSeed),
-            Action::Frame { .. } => Some(Unreported::Frame),
             Action::Persist { .. } => Some(Unreported::Persist),
             Action::Datagram { .. }
+            | Action::Frame { .. }
             | Action::Packet { .. }
             | Action::Disconnect { .. }
             | Action::Notify(_)

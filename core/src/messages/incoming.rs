@@ -15,6 +15,8 @@ use alloc::{
 pub(crate) struct IncomingMessages {
     inbox: Inbox,
     senders: BTreeMap<MemberId, Buffered>,
+    /// Sequence number of the next frame on each link that has carried one.
+    expected: BTreeMap<MemberId, u32>,
 }
 
 /// The unanswered messages of one sender.
@@ -35,6 +37,12 @@ impl IncomingMessages {
     pub(crate) fn set_inbox(&mut self, inbox: Inbox) -> Vec<MemberId> {
         self.inbox = inbox;
         self.senders.keys().copied().collect()
+    }
+
+    /// Fails unless `sequence` is the number of the next frame on the link to `from`.
+    pub(crate) fn on_frame(&mut self, from: MemberId, sequence: u32) -> Result<(), Misbehaviour> {
+        let expected = self.expected.insert(from, sequence.wrapping_add(1)).unwrap_or(0);
+        if sequence == expected { Ok(()) } else { Err(Misbehaviour::OutOfSequence) }
     }
 
     /// Appends bytes to the sender's current message. Fails if the sender exceeds the message size
@@ -75,6 +83,7 @@ impl IncomingMessages {
 
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.senders.remove(peer);
+        self.expected.remove(peer);
     }
 }
 

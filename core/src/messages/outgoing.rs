@@ -2,10 +2,13 @@
 
 use super::{MessageFrame, cost};
 use crate::{
-    api::action::{Notification, SendError},
+    api::{
+        action::{Notification, SendError},
+        event::Lane,
+    },
     id::MemberId,
     limits::{MESSAGE_DIAL_TIMEOUT, MESSAGE_WINDOW, MESSAGES_QUEUED_MAX, PAGE},
-    links::Outbox,
+    links::{Outbox, Stall},
     time::Mono,
 };
 use alloc::{
@@ -19,8 +22,8 @@ pub(crate) struct OutgoingMessages {
     queued: BTreeMap<MemberId, Queue>,
     /// Total cost of `queued`.
     queued_cost: usize,
-    /// Messages that are waiting for a response.
-    in_flight: BTreeMap<MemberId, InFlight>,
+    /// The links that have carried a frame.
+    channels: BTreeMap<MemberId, Channel>,
 }
 
 #[derive(Debug)]
@@ -30,18 +33,26 @@ struct Queue {
     deadline: Mono,
 }
 
+/// The sending side of one link.
 #[derive(Debug, Default)]
-struct InFlight {
-    /// Token and cost of each message. The token is `None` once a failure has been reported.
+struct Channel {
+    /// Token and cost of each unanswered message. The token is `None` once a failure has been reported.
     messages: VecDeque<(Option<u64>, usize)>,
     cost: usize,
+    /// Sequence number of the next frame.
+    sequence: u32,
+    stall: Stall,
+    /// Whether new messages must wait for the next link.
+    is_draining: bool,
+    has_sent_close: bool,
+    has_received_close: bool,
 }
 
 impl OutgoingMessages {
     /// Returns `true` if another message to `to` is within the limits.
     pub(crate) fn has_capacity(&self, to: &MemberId, is_connected: bool) -> bool {
         if is_connected {
-            return self.in_flight.get(to).is_none_or(|sent| sent.cost < MESSAGE_WINDOW);
+            return self.channels.get(to).is_none_or(|sent| sent.cost < MESSAGE_WINDOW);
         }
         self.queued_cost < MESSAGES_QUEUED_MAX
             && self.queued.get(to).is_none_or(|queue| queue.cost < MESSAGE_WINDOW)
@@ -57,6 +68,16 @@ impl OutgoingMessages {
         self.queued_cost += cost(bytes.len());
     }
 
+    /// Restarts the dial timeouts of the recipients whose link is still draining, as it does while
+    /// either inbox is paused.
+    pub(crate) fn postpone_dials(&mut self, now: Mono) {
+        for (to, queue) in &mut self.queued {
+            if self.channels.get(to).is_some_and(|channel| channel.is_draining) {
+                queue.deadline = now + MESSAGE_DIAL_TIMEOUT;
+            }
+        }
+    }
+
     /// Sends a message over the link to `to`.
     pub(crate) fn transmit(
         &mut self,
@@ -68,27 +89,64 @@ impl OutgoingMessages {
         self.await_response(to, token, bytes.len());
         while bytes.len() > PAGE {
             let (part, rest) = bytes.split_at(PAGE);
-            MessageFrame::Data { bytes: part, is_last: false }.send(to, out);
+            self.send(to, MessageFrame::Data { bytes: part, is_last: false }, out);
             bytes = rest;
         }
-        MessageFrame::Data { bytes, is_last: true }.send(to, out);
+        self.send(to, MessageFrame::Data { bytes, is_last: true }, out);
+    }
+
+    pub(crate) fn send(&mut self, to: MemberId, frame: MessageFrame<'_>, out: &mut Outbox) {
+        let Channel { sequence, .. } = self.channels.entry(to).or_default();
+        out.send(to, Lane::App, frame.encode(*sequence));
+        *sequence = sequence.wrapping_add(1);
+    }
+
+    /// Stops sending new messages on the link to `to`. `by_peer` is `true` if its `Close` has arrived.
+    pub(crate) fn drain(&mut self, to: MemberId, by_peer: bool) {
+        let channel = self.channels.entry(to).or_default();
+        channel.is_draining = true;
+        channel.has_received_close |= by_peer;
+    }
+
+    pub(crate) fn is_draining(&self, to: &MemberId) -> bool {
+        self.channels.get(to).is_some_and(|channel| channel.is_draining)
+    }
+
+    /// Sends `Close` if it is due. Returns `true` if the link has drained in both directions.
+    pub(crate) fn poll_drain(&mut self, to: MemberId, out: &mut Outbox) -> bool {
+        let channel = self.channels.get_mut(&to);
+        let Some(channel) = channel.filter(|it| it.is_draining && it.messages.is_empty()) else {
+            return false;
+        };
+        let is_drained = channel.has_received_close;
+        if !core::mem::replace(&mut channel.has_sent_close, true) {
+            self.send(to, MessageFrame::Close, out);
+        }
+        is_drained
+    }
+
+    /// Reports the recipients that have stopped responding although their messages have been written.
+    pub(crate) fn sweep(&mut self, out: &mut Outbox) {
+        for (peer, Channel { messages, stall, .. }) in &mut self.channels {
+            if stall.on_sweep(!messages.is_empty() && out.queued(peer, Lane::App) == 0) {
+                out.notify(Notification::LaneStalled { peer: *peer, lane: Lane::App });
+            }
+        }
     }
 
     /// Records that a message of `len` bytes is in flight.
     pub(crate) fn await_response(&mut self, to: MemberId, token: u64, len: usize) {
-        let sent = self.in_flight.entry(to).or_default();
+        let sent = self.channels.entry(to).or_default();
         sent.messages.push_back((Some(token), cost(len)));
         sent.cost += cost(len);
     }
 
     /// Completes the oldest message in flight to `to`. Ignores unsolicited responses.
     pub(crate) fn on_response(&mut self, to: MemberId, is_accepted: bool, out: &mut Outbox) {
-        let Some(sent) = self.in_flight.get_mut(&to) else { return };
+        let Some(sent) = self.channels.get_mut(&to) else { return };
         let Some((token, cost)) = sent.messages.pop_front() else { return };
         sent.cost -= cost;
-        if sent.messages.is_empty() {
-            self.in_flight.remove(&to);
-        }
+        sent.stall = Stall::default();
         if let Some(token) = token {
             let result = if is_accepted { Ok(()) } else { Err(SendError::Refused) };
             out.notify(Notification::Sent { to, token, result });
@@ -103,13 +161,13 @@ impl OutgoingMessages {
 
     pub(crate) fn on_link_down(&mut self, to: MemberId, out: &mut Outbox) {
         self.fail_in_flight(to, out);
-        self.in_flight.remove(&to);
+        self.channels.remove(&to);
     }
 
     /// Reports the messages in flight as lost. They keep their share of the window, because the
     /// link may survive and still deliver their responses.
     pub(crate) fn fail_in_flight(&mut self, to: MemberId, out: &mut Outbox) {
-        let messages = self.in_flight.get_mut(&to).into_iter().flat_map(|sent| &mut sent.messages);
+        let messages = self.channels.get_mut(&to).into_iter().flat_map(|sent| &mut sent.messages);
         for token in messages.filter_map(|(token, _)| token.take()) {
             out.notify(Notification::Sent { to, token, result: Err(SendError::Lost) });
         }
@@ -134,6 +192,6 @@ impl OutgoingMessages {
     }
 
     pub(crate) fn has_in_flight(&self, to: &MemberId) -> bool {
-        self.in_flight.contains_key(to)
+        self.channels.get(to).is_some_and(|sent| !sent.messages.is_empty())
     }
 }

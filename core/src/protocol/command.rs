@@ -24,6 +24,8 @@ impl Protocol {
             | Event::PeerAlive { .. }
             | Event::Written { .. }
             | Event::SetInbox(_)
+            | Event::LinkUsed { .. }
+            | Event::CloseLink { .. }
             | Event::RunQueueDelay(_)
             | Event::Persisted { .. } => Ok(()),
             Event::Send { to, bytes, .. } => {

@@ -21,11 +21,30 @@ impl Protocol {
         if len > MESSAGE_MAX {
             return Err(Refused::TooLarge { limit: MESSAGE_MAX });
         }
-        let is_connected = *to == self.me || self.out.is_connected(to);
+        let is_connected = *to == self.me || self.is_open(to);
         // A response may arrive before `Event::Written`, and a full lane would drop frames.
         let has_capacity = self.outgoing.has_capacity(to, is_connected)
             && self.out.queued(to, Lane::App) < MESSAGE_WINDOW;
         if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
+    }
+
+    /// Returns `true` if there is a link to the member that takes new messages.
+    fn is_open(&self, member: &MemberId) -> bool {
+        self.out.is_connected(member) && !self.outgoing.is_draining(member)
+    }
+
+    /// Closes a link once the messages in both directions have been answered.
+    pub(super) fn drain_link(&mut self, peer: MemberId) {
+        if self.links.contains(&peer) {
+            self.outgoing.drain(peer, false);
+            self.poll_drain(peer);
+        }
+    }
+
+    fn poll_drain(&mut self, peer: MemberId) {
+        if self.outgoing.poll_drain(peer, &mut self.out) {
+            self.disconnect(peer, DisconnectReason::Drained);
+        }
     }
 
     /// Returns `true` if the member is unknown, is down, has left or was revoked.
@@ -40,7 +59,7 @@ impl Protocol {
         } else if to == self.me {
             self.outgoing.await_response(to, token, bytes.len());
             self.on_message_data(to, bytes, true, now);
-        } else if self.out.is_connected(&to) {
+        } else if self.is_open(&to) {
             self.outgoing.transmit(to, token, bytes, &mut self.out);
         } else {
             self.outgoing.enqueue(to, token, bytes, now);
@@ -52,21 +71,25 @@ impl Protocol {
     /// Handles a frame on [`Lane::App`].
     pub(super) fn on_message_frame(&mut self, from: MemberId, frame: &[u8], now: Mono) {
         self.message_work.charge(from, frame, self.links.len(), now);
-        if !self.links.contains(&from) {
+        if !self.links.on_received(&from, now) {
             return; // the link was already closed locally
         }
-        self.links.on_message(&from, now);
+        self.links.on_used(&from, now);
         self.counters.received.frame(frame);
-        match MessageFrame::decode(frame) {
+        let frame = MessageFrame::decode(frame)
+            .and_then(|(sequence, frame)| self.incoming.on_frame(from, sequence).map(|()| frame));
+        match frame {
             Ok(Some(MessageFrame::Data { bytes, is_last })) => {
                 self.on_message_data(from, bytes, is_last, now);
             }
             Ok(Some(MessageFrame::Response { is_accepted })) => {
                 self.outgoing.on_response(from, is_accepted, &mut self.out);
             }
+            Ok(Some(MessageFrame::Close)) => self.outgoing.drain(from, true),
             Ok(None) => self.counters.unknown += 1,
             Err(kind) => self.on_misbehaviour(from, kind, now),
         }
+        self.poll_drain(from);
     }
 
     fn on_message_data(&mut self, from: MemberId, bytes: &[u8], is_last: bool, now: Mono) {
@@ -97,13 +120,14 @@ impl Protocol {
             if from == self.me {
                 self.outgoing.on_response(from, is_accepted, &mut self.out);
             } else {
-                MessageFrame::Response { is_accepted }.send(from, &mut self.out);
+                self.outgoing.send(from, MessageFrame::Response { is_accepted }, &mut self.out);
             }
         }
     }
 
     /// Dials the recipients of queued messages, and fails the messages that cannot be sent.
     pub(super) fn poll_messages(&mut self, now: Mono) {
+        self.outgoing.postpone_dials(now);
         for (to, deadline) in self.outgoing.to_dial().collect::<Vec<_>>() {
             if deadline <= now || self.own.is_leaving() || self.is_gone(&to) {
                 self.outgoing.fail_queued(to, &mut self.out);

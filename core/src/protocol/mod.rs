@@ -308,7 +308,7 @@ impl Protocol {
         self.on_time(delay, now);
         self.outcomes.on_event(&event);
         // Set for events that cause no work before the next deadline.
-        let mut can_skip_turn = matches!(event, Event::Written { .. });
+        let mut can_skip_turn = matches!(event, Event::Written { .. } | Event::LinkUsed { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
@@ -336,9 +336,7 @@ impl Protocol {
             Event::PeerAlive { member, round_trip } => {
                 can_skip_turn = !self.on_acked(member, round_trip, now);
             }
-            Event::Written { member, lane, bytes } => {
-                self.out.on_written(&member, lane, bytes as usize)
-            }
+            Event::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes),
             Event::Persisted { seq } => {
                 if let Some(ceiling) = self.persistence.on_persisted(seq) {
                     self.own.on_persisted(ceiling);
@@ -355,6 +353,11 @@ impl Protocol {
             }
             Event::Send { to, token, bytes } => {
                 can_skip_turn = !self.on_send(to, token, bytes, now.mono)
+            }
+            Event::LinkUsed { member } => self.links.on_used(&member, now.mono),
+            Event::CloseLink { member } => {
+                self.links.on_used(&member, now.mono); // starts the idle timeout
+                self.drain_link(member);
             }
             Event::SetInbox(inbox) => self.set_inbox(inbox),
             // No timer may fire before the input that waited is read.
@@ -573,7 +576,8 @@ impl Protocol {
         self.membership.settle_timing(now.mono);
         self.membership.review_parked(now.mono);
         self.dialer.sweep(now.mono);
-        self.out.quota().sweep(now.mono);
+        self.out.sweep(now.mono);
+        self.outgoing.sweep(&mut self.out);
         self.work.sweep(self.links.len(), now.mono);
         self.message_work.sweep(self.links.len(), now.mono);
         self.notes.sweep(now.mono);
@@ -582,13 +586,17 @@ impl Protocol {
         self.liveness.sweep(now.mono);
         // Links to skippable members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| {
-            self.detector.is_neighbour(id)
-                || self.membership.is_timed_out(id)
-                || self.has_messages(id)
+            let is_wanted = self.detector.is_neighbour(id) || self.membership.is_timed_out(id);
+            is_wanted && !self.outgoing.is_draining(id) || self.has_messages(id)
         };
         let idle = self.links.idle(is_needed, self.membership.slow_delta(), now.mono);
-        if self.bootstrap.has_joined() {
-            self.disconnect_all(idle, DisconnectReason::Idle);
+        for peer in idle {
+            if self.outgoing.is_draining(&peer) {
+                // The peer has not responded since the last sweep.
+                self.disconnect(peer, DisconnectReason::Idle);
+            } else if self.bootstrap.has_joined() {
+                self.drain_link(peer);
+            }
         }
         let expired = self.links.expired(&self.membership, now);
         self.disconnect_all(expired, DisconnectReason::Expired);

@@ -120,6 +120,7 @@ impl RunningDigest {
             }
             Notification::Unreported(kind) => self.put(&[29, *kind as u8]),
             Notification::Overloaded { slowdown } => self.put(&[33]).number((*slowdown).into()),
+            Notification::LaneStalled { peer, lane } => self.put(&[34, *lane as u8]).put(&peer.0),
             Notification::TimingChanged => self.put(&[30]),
             Notification::Died { member, cause } => {
                 self.put(&[23]).put(&member.0).put(&cause.encode())
@@ -161,6 +162,7 @@ fn disconnect_reason(reason: DisconnectReason) -> u8 {
         DisconnectReason::Expired => 3,
         DisconnectReason::Crowded => 4,
         DisconnectReason::Leaving => 5,
+        DisconnectReason::Drained => 6,
     }
 }
 
@@ -185,6 +187,7 @@ fn misbehaviour(kind: Misbehaviour) -> u8 {
         Misbehaviour::IllegalMask => 3,
         Misbehaviour::TooLarge => 4,
         Misbehaviour::ForeignCertificate => 5,
+        Misbehaviour::OutOfSequence => 6,
     }
 }
 

@@ -36,6 +36,8 @@ pub(super) fn event(event: &Event<'_>) -> String {
         }
         Event::SetInbox(inbox) => format!("set the inbox to {inbox:?}"),
         Event::RunQueueDelay(delay) => format!("waited {delay:?} for a CPU"),
+        Event::LinkUsed { member } => format!("link to {} is in use", member.short()),
+        Event::CloseLink { member } => format!("close the link to {}", member.short()),
         Event::Wake => String::from("timer expired"),
         Event::Command(command) => format!("command: {}", self::command(command)),
     }
@@ -127,6 +129,7 @@ fn frame(bytes: &[u8]) -> String {
         Some(&(codes::FRAME_MESSAGE | codes::FRAME_MESSAGE_PART)) => "message data",
         Some(&codes::FRAME_MESSAGE_ACCEPTED) => "a message acknowledgement",
         Some(&codes::FRAME_MESSAGE_REFUSED) => "a message refusal",
+        Some(&codes::FRAME_MESSAGE_CLOSE) => "the end of the messages",
         _ => "an unknown frame",
     };
     with_bytes(name, bytes)

@@ -213,11 +213,11 @@ pub const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// (R16), so dead seeds must not hold up the queue. If handshakes take longer than this, more than
 /// [`DIALS_MAX`] seeds are dialled concurrently.
 pub const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
-/// Delay before each attempt to move a link from a seed address to the peer's advertised address.
-/// It avoids the requests that both members tend to send as soon as they see each other.
+/// Delay before moving a link from a seed address to the peer's advertised address. The move then
+/// does not delay the messages that both members tend to send as soon as they see each other.
 pub const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which such a link is moved even if that interrupts application traffic, because a
-/// relay could keep it busy by delaying responses.
+/// Time after which such a link is closed although its messages have not drained, because a relay
+/// could keep it busy by delaying responses.
 pub const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
 pub const DIALS_PENDING_MAX: usize = 64;
@@ -236,6 +236,9 @@ pub const UNREACHABLE_ADDRS_MAX: usize = 4096;
 pub const DIALS_WAITING_MAX: usize = 1024;
 /// Time that a second link to a member waits for activity on the first link before replacing it.
 pub const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum time for which a retired link stays open, in multiples of Δ, so that the streams that the
+/// peer opened before it retired the link can arrive.
+pub(crate) const RETIRED_LINK_DELTAS: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keep-alive interval for links with open requests: a third of [`IDLE_TIMEOUT`].

@@ -67,7 +67,7 @@ use ifrit_core::{
 };
 use rustls::crypto::CryptoProvider;
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -126,9 +126,10 @@ pub struct Node {
     retry_at: Mono,
     /// Remaining work budget for streams in this turn.
     budget: usize,
-    /// Members that the core has disconnected from, but whose link is kept open for pending
-    /// requests.
-    lingering: BTreeSet<MemberId>,
+    /// Members with a retired link, and the time from which it may be closed.
+    retired: BTreeMap<MemberId, Mono>,
+    /// Time at which the use of the links is next reviewed.
+    review_at: Mono,
     /// Members reached through a seed address whose link may still have to move to an advertised
     /// address.
     seed_links: BTreeMap<MemberId, SeedLink>,
@@ -257,7 +258,8 @@ impl Node {
             is_blocked: false,
             retry_at: Mono(0),
             budget: TURN_WORK,
-            lingering: BTreeSet::new(),
+            retired: BTreeMap::new(),
+            review_at: Mono(0),
             seed_links: BTreeMap::new(),
             has_new_seeds: false,
             is_draining: false,

@@ -26,6 +26,7 @@ impl Offence {
             Self::Core(Misbehaviour::IllegalMask) => "illegal_mask",
             Self::Core(Misbehaviour::TooLarge) => "too_large",
             Self::Core(Misbehaviour::ForeignCertificate) => "foreign_certificate",
+            Self::Core(Misbehaviour::OutOfSequence) => "out_of_sequence",
             Self::Framing => "framing",
             Self::Broadcast => "broadcast",
         }

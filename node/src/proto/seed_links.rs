@@ -2,46 +2,49 @@
 //! uses one. A seed address may belong to an attacker that relays to the real member and
 //! selectively drops traffic.
 //!
-//! A move replaces the connection, so it waits until no request, message or stream is using it. The
-//! peer is not warned: what it sends within a round trip of the move is reported to it as lost.
+//! Once the peer has responded at the new address, the core drains its messages from the old link. Both
+//! ends then retire that link, on which running requests and streams finish. Nothing is lost unless a
+//! message is still unanswered after [`SEED_LINK_MOVE_DELAY_MAX`].
 
-use super::Node;
+use super::{Node, transport::LinkKey};
 use crate::limits::{SEED_LINK_MOVE_DELAY_MAX, SEED_LINK_MOVE_INTERVAL};
 use ifrit_core::{MemberId, Mono, Now};
 
 /// The progress of one link's move.
 #[derive(Debug)]
 pub(super) struct SeedLink {
-    /// Time of the next attempt, or `None` while the advertised address is being dialled.
-    next_attempt: Option<Mono>,
-    /// Time from which application traffic no longer delays the move.
-    deadline: Mono,
-}
-
-impl SeedLink {
-    fn new(now: Mono) -> Self {
-        let next_attempt = Some(now + SEED_LINK_MOVE_INTERVAL);
-        Self { next_attempt, deadline: now + SEED_LINK_MOVE_DELAY_MAX }
-    }
+    link: Option<LinkKey>,
+    /// Time from which the delays run: the join, or else the time at which the link came up.
+    since: Mono,
+    /// Number of advertised addresses that have been dialled.
+    dialled: usize,
+    /// Whether the peer has responded at one of them.
+    is_draining: bool,
 }
 
 impl Node {
-    /// Schedules the move of a link that was opened through a seed. A move that is already
-    /// scheduled keeps its deadline.
+    /// Schedules the move of a link that was opened through a seed.
     pub(super) fn add_seed_link(&mut self, now: Now, member: MemberId) {
-        let link = self.seed_links.entry(member).or_insert_with(|| SeedLink::new(now.mono));
-        link.next_attempt.get_or_insert(now.mono);
+        let link = self.transport.link_to(&member);
+        if self.seed_links.get(&member).is_none_or(|known| known.link != link) {
+            let seed_link = SeedLink { link, since: now.mono, dialled: 0, is_draining: false };
+            self.seed_links.insert(member, seed_link);
+        }
     }
 
-    /// Advances all moves. Must precede the transport's work, which may complete a move. Needs no
-    /// timer, because pings cause turns.
+    pub(super) fn on_seed_link_replaceable(&mut self, member: &MemberId) {
+        if let Some(link) = self.seed_links.get_mut(member) {
+            link.is_draining = true;
+        }
+    }
+
+    /// Advances all moves. Needs no timer, because pings cause turns.
     pub(super) fn migrate_seed_links(&mut self, now: Now) {
         if self.seed_links.is_empty() || self.stopped {
             return;
         }
         if !self.protocol.view().joined() {
-            // The delays run from the join.
-            self.seed_links.values_mut().for_each(|link| *link = SeedLink::new(now.mono));
+            self.seed_links.values_mut().for_each(|link| link.since = now.mono);
             return;
         }
         let mut links = std::mem::take(&mut self.seed_links);
@@ -51,32 +54,24 @@ impl Node {
 
     /// Returns `false` once the link has moved, does not need to, or cannot.
     fn migrate_seed_link(&mut self, now: Now, member: MemberId, link: &mut SeedLink) -> bool {
-        if link.next_attempt.is_some_and(|at| at > now.mono) {
-            return true;
-        }
-        let is_dialing = self.transport.is_dialing(&member);
-        if link.next_attempt.is_none() && !is_dialing {
+        if self.transport.link_to(&member) != link.link {
             return false;
         }
-        let has_messages = || self.messages.values().any(|to| *to == member);
-        if now.mono < link.deadline && (self.is_used_by_app(&member) || has_messages()) {
-            self.transport.cancel_move(&member);
-            link.next_attempt = Some(now.mono + SEED_LINK_MOVE_INTERVAL);
-            return true;
+        let age = now.mono.since(link.since);
+        if link.is_draining && age >= SEED_LINK_MOVE_DELAY_MAX {
+            self.transport.abort_link(now, &member);
         }
-        if is_dialing {
+        if link.is_draining || age < SEED_LINK_MOVE_INTERVAL || self.transport.is_dialing(&member) {
             return true;
         }
         let known = self.protocol.view().member(&member);
         let (Some(current), Some(known)) = (self.transport.addr_of(&member), known) else {
             return false;
         };
-        let Some(advertised) = known.addrs.first().filter(|_| !known.addrs.contains(&current))
-        else {
-            return false;
-        };
+        let next = known.addrs.get(link.dialled).filter(|_| !known.addrs.contains(&current));
+        let Some(advertised) = next else { return false };
         self.transport.move_link(now, member, *advertised);
-        link.next_attempt = None;
+        link.dialled += 1;
         true
     }
 }

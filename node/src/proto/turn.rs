@@ -7,7 +7,7 @@ use super::{
     offenders::Offence,
     transport::{DialToken, Frame, LinkEvent},
 };
-use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
+use crate::limits::{REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS};
 use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
@@ -35,7 +35,6 @@ impl Node {
             self.transport.retry_frames();
         }
         self.session(now).wake();
-        self.close_lingering(now);
         self.update_seeds(now);
         (self.may_wake, self.may_wake_links) = (true, true);
         now
@@ -120,6 +119,7 @@ impl Node {
         self.dispatch_link_event(now)
             || self.execute_actions(now)
             || self.wake_core(now)
+            || self.review_links(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
@@ -176,9 +176,6 @@ impl Node {
 
     /// Forwards `event` to the core if it is relevant to the protocol.
     fn forward_to_core(&mut self, now: Now, event: &LinkEvent) -> Result<(), Refused> {
-        if self.is_from_lingering_link(event) {
-            return Ok(());
-        }
         let event = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
@@ -194,6 +191,15 @@ impl Node {
             }
             LinkEvent::Written { member, lane, bytes } => {
                 Event::Written { member: *member, lane: *lane, bytes: *bytes }
+            }
+            LinkEvent::Replaceable { member } => {
+                self.on_seed_link_replaceable(member);
+                Event::CloseLink { member: *member }
+            }
+            LinkEvent::Retired { member, .. } => {
+                let grace = self.view().params().delta * RETIRED_LINK_DELTAS;
+                self.retired.insert(*member, now.mono + grace);
+                return Ok(());
             }
             LinkEvent::Opened { .. }
             | LinkEvent::Readable { .. }
@@ -217,22 +223,6 @@ impl Node {
             // The core may have learned a different root in the meantime, or the member may be
             // leaving.
             _ => Ok(()),
-        }
-    }
-
-    /// Returns `true` if `event` belongs to a lingering link, which the core already considers
-    /// closed. A link stops lingering when it goes down or is replaced.
-    fn is_from_lingering_link(&mut self, event: &LinkEvent) -> bool {
-        match event {
-            LinkEvent::Down { member } => self.lingering.remove(member),
-            LinkEvent::Up { member, .. } => {
-                self.lingering.remove(member);
-                false
-            }
-            LinkEvent::Datagram { from: member, .. }
-            | LinkEvent::Acked { member, .. }
-            | LinkEvent::Written { member, .. } => self.lingering.contains(member),
-            _ => false,
         }
     }
 
@@ -295,6 +285,9 @@ impl Node {
                 Action::Packet { to, local, bytes } => {
                     self.transport.send_core_packet(to, local, bytes)
                 }
+                // The core has numbered this frame for an earlier link.
+                Action::Frame { to, lane: Lane::App, .. }
+                    if self.transport.events().has_up(&to) => {}
                 Action::Frame { to, lane, bytes } => {
                     _ = self.transport.send_frame(now, to, lane, &bytes)
                 }
@@ -302,24 +295,20 @@ impl Node {
                     if is_down {
                         self.transport.probes().mark_unreachable(addr);
                     }
-                    if !self.revive_link(member) {
-                        self.transport.dial(now, member, addr);
-                    }
+                    self.transport.dial(now, member, addr);
                 }
                 Action::DialSeed { seed } if self.seeds.request(seed) => {
                     self.awaited.insert(Awaitable::Resolve(seed), now.mono);
                     self.pending.push_back(PendingOutput::Resolve(seed));
                 }
                 Action::DialSeed { .. } => {}
-                Action::Disconnect { member, reason: DisconnectReason::Idle }
-                    if self.is_used_by_app(&member) =>
-                {
-                    self.lingering.insert(member);
+                // Unless the transport has already moved on to the next link.
+                Action::Disconnect { member, reason: DisconnectReason::Drained } => {
+                    if !self.transport.events().has_up(&member) {
+                        self.transport.retire(now, member);
+                    }
                 }
-                Action::Disconnect { member, reason } => {
-                    self.lingering.remove(&member);
-                    self.transport.close(now, member, reason);
-                }
+                Action::Disconnect { member, reason } => self.transport.close(now, member, reason),
                 Action::Persist { seq, what } => {
                     let what = match what {
                         Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
@@ -354,6 +343,9 @@ impl Node {
             // The node reports these outcomes itself. Dials can be queued, and it warns about
             // names.
             Notification::Unreported(_) => return,
+            Notification::LaneStalled { peer, lane } => {
+                return tracing::debug!(%peer, ?lane, "a peer is not reading");
+            }
             notification => {
                 self.on_membership_event(now, &notification);
                 NodeEvent::Member(notification)
@@ -428,16 +420,6 @@ impl Node {
         }
     }
 
-    /// Hands a lingering link back to the core, which needs it again. Returns `false` if the link
-    /// is not lingering. Replacing the link instead would break the streams that use it.
-    fn revive_link(&mut self, member: MemberId) -> bool {
-        let view = self.protocol.view();
-        let certificate = view.certificate(&member).filter(|_| self.lingering.contains(&member));
-        let Some(certificate) = certificate.map(<[u8]>::to_vec) else { return false };
-        self.transport.events().push_front(LinkEvent::Up { member, certificate });
-        true
-    }
-
     /// Handles a root rotation: uses the new root for links and saves it for the next run.
     fn on_root_rotated(&mut self) {
         let view = self.protocol.view();
@@ -507,8 +489,7 @@ impl Node {
     fn dispatch_frame(&mut self, now: Now, frame: Frame) {
         let before = self.protocol.work_done();
         let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
-        let is_reviving = frame.lane == Lane::App && self.revive_link(frame.from);
-        if is_reviving || self.core(now, event) == Err(Refused::Backpressure) {
+        if self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
@@ -521,17 +502,27 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    pub(super) fn is_used_by_app(&self, member: &MemberId) -> bool {
-        self.transport.link_to(member).is_some_and(|link| self.app.uses(member, link))
-    }
-
-    /// Closes links that were kept open only for requests and streams, once those have finished.
-    fn close_lingering(&mut self, now: Now) {
-        let unused = self.lingering.iter().copied().filter(|member| !self.is_used_by_app(member));
-        let unused: Vec<_> = unused.collect();
-        for member in unused {
-            self.lingering.remove(&member);
-            self.transport.close(now, member, DisconnectReason::Idle);
+    /// Once per Δ, tells the core which links the application uses, and closes the retired links that it
+    /// no longer uses. Returns `false` if that is not due. Needs no timer, because pings cause turns.
+    fn review_links(&mut self, now: Now) -> bool {
+        if now.mono < self.review_at {
+            return false;
         }
+        self.review_at = now.mono + self.view().params().delta;
+        let Self { retired, transport, app, protocol, .. } = self;
+        retired.retain(|member, until| {
+            let Some(link) = transport.retired_link(member) else { return false };
+            // The core no longer knows this link, so it does not close it when the certificate expires.
+            let is_needed = app.uses(member, link) && protocol.view().accepts_messages_from(member);
+            if *until <= now.mono && !is_needed {
+                transport.close_retired(now, member);
+            }
+            true
+        });
+        for member in self.app.take_used(&self.transport) {
+            // This event is never rejected.
+            let _ = self.core(now, Event::LinkUsed { member });
+        }
+        true
     }
 }

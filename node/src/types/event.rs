@@ -515,5 +515,6 @@ fn misbehaviour(kind: Misbehaviour) -> &'static str {
         Misbehaviour::IllegalMask => "sent a note with an invalid ring mask",
         Misbehaviour::TooLarge => "exceeded a size limit",
         Misbehaviour::ForeignCertificate => "sent a certificate from another network",
+        Misbehaviour::OutOfSequence => "sent a message out of sequence",
     }
 }

@@ -7,7 +7,7 @@ use ifrit_core::{
     limits::{FRAME_WORK, MESSAGE_MAX, WORK_BURST, WORK_PER_SECOND},
     view::State,
 };
-use ifrit_node::NodeEvent;
+use ifrit_node::{NodeEvent, Target};
 use ifrit_sim::{
     Options, Setup, World, run,
     scenario::Scenario,
@@ -23,6 +23,15 @@ fn outcomes(world: &World, sender: usize) -> Vec<Result<(), SendError>> {
         _ => None,
     })
     .collect()
+}
+
+fn frame(tag: u8, sequence: u32, content: &[u8]) -> Vec<u8> {
+    [&[tag], &sequence.to_be_bytes()[..], content].concat()
+}
+
+/// Returns the number of notifications that satisfy `matches`, on all members.
+fn count(world: &World, matches: impl Fn(&Notification) -> bool) -> usize {
+    world.observations().iter().filter(|seen| matches(&seen.notice)).count()
 }
 
 #[test]
@@ -73,9 +82,9 @@ fn r26_every_message_to_a_crashed_member_has_an_outcome() {
 fn r26_endless_message_closes_the_link() {
     let mut world = converged(5, 3, 1);
     world.mark_byzantine(1);
-    world.inject_frame(1, 0, Lane::App, &[FRAME_MESSAGE_ACCEPTED]);
-    for _ in 0..70 {
-        world.inject_frame(1, 0, Lane::App, &[FRAME_MESSAGE_PART; 1001]);
+    world.inject_frame(1, 0, Lane::App, &frame(FRAME_MESSAGE_ACCEPTED, 0, &[]));
+    for sequence in 1..=70 {
+        world.inject_frame(1, 0, Lane::App, &frame(FRAME_MESSAGE_PART, sequence, &[0; 1000]));
     }
     world.run_for(s(1));
     assert_eq!(outcomes(&world, 0), [], "an unsolicited response is not an outcome");
@@ -111,13 +120,14 @@ fn r26_idle_link_stays_open_while_the_peer_uses_it() {
 
 /// Sends the smallest frames that need a response, at about three times the budget.
 #[derive(Debug)]
-struct MessageFlooder(MemberId);
+struct MessageFlooder(MemberId, u32);
 
 impl Interceptor for MessageFlooder {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + s(1) / 100);
         for _ in 0..3_000 {
-            ctx.send_frame(self.0, Lane::App, vec![FRAME_MESSAGE]);
+            ctx.send_frame(self.0, Lane::App, frame(FRAME_MESSAGE, self.1, &[]));
+            self.1 += 1;
         }
     }
 
@@ -129,7 +139,7 @@ impl Interceptor for MessageFlooder {
 #[test]
 fn r11_message_flood_is_rate_limited_and_starves_no_other_sender() {
     let mut world = converged(5, 7, 1);
-    world.corrupt(1, Box::new(MessageFlooder(world.id(0))));
+    world.corrupt(1, Box::new(MessageFlooder(world.id(0), 0)));
     world.run_for(s(1) / 2);
     world.send_message(2, 0, b"hello").unwrap();
     world.run_for(s(1) / 2);
@@ -166,4 +176,108 @@ fn r26_restarted_member_is_heard_before_it_has_passed_a_test() {
     world.run_until_condition(s(5), |world| !outcomes(world, 0).is_empty()).unwrap();
     assert_eq!(world.sees(1, 0).unwrap().state, State::Down);
     assert_eq!(outcomes(&world, 0), [Ok(())]);
+}
+
+/// A transport that loses the frame with this sequence number on the application lane, once.
+#[derive(Debug)]
+struct LosesFrame(Option<u8>);
+
+impl Interceptor for LosesFrame {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        let Message::Frame(Lane::App, frame) = message else { return true };
+        self.0.take_if(|lost| *lost == frame[4]).is_none()
+    }
+}
+
+#[test]
+fn r26_lost_frame_is_reported_and_confirms_nothing() {
+    // A whole message, the first or a middle part of one, and a response.
+    for (lossy, lost, len) in [(0, 0, 1), (0, 0, 60_000), (0, 1, 60_000), (1, 0, 1)] {
+        let mut world = converged(3, 7, 1);
+        world.corrupt(lossy, Box::new(LosesFrame(Some(lost))));
+        for _ in 0..2 {
+            world.send_message(0, 1, &vec![7; len]).unwrap();
+        }
+        world.run_for(s(2));
+        assert_eq!(outcomes(&world, 0), [Err(SendError::Lost); 2]);
+        let is_truncated = |it: &Notification| matches!(it, Notification::Message { bytes, .. } if bytes.len() != len);
+        let is_gap = |it: &Notification| {
+            matches!(it, Notification::Misbehaviour { kind: Misbehaviour::OutOfSequence, .. })
+        };
+        assert_eq!((count(&world, is_truncated), count(&world, is_gap)), (0, 1));
+    }
+}
+
+#[test]
+fn r26_stalled_lane_is_reported_once() {
+    let is_stall =
+        |it: &Notification| matches!(it, Notification::LaneStalled { lane: Lane::App, .. });
+    // The frame is never written, or the message is never answered.
+    for is_written in [false, true] {
+        let mut world = World::converged(Setup::new(3, 1));
+        world.send_message(0, 2, b"answered").unwrap();
+        if is_written {
+            world.corrupt(1, Box::new(MessageSink));
+        } else {
+            world.corrupt(0, Box::new(LosesFrame(Some(0))));
+        }
+        world.send_message(0, 1, b"hello").unwrap();
+        world.run_for(s(60));
+        assert_eq!(count(&world, is_stall), 1);
+    }
+}
+
+#[derive(Debug)]
+struct MessageSink;
+
+impl Interceptor for MessageSink {
+    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(Lane::App, _))
+    }
+}
+
+/// The traffic starts just before, during and just after the close, from either end.
+#[test]
+fn r26_closing_an_idle_link_loses_no_message_or_request() {
+    let start = || {
+        let mut world = World::converged(Setup::new(8, 1).rings(1).quic());
+        world.run_for(s(30));
+        let peer = (1..8).find(|node| !world.linked(0).contains(node)).unwrap();
+        world.send_message(0, peer, b"hello").unwrap();
+        world.run_for(s(1));
+        (world, peer)
+    };
+    let (mut world, peer) = start();
+    let began = world.now();
+    let is_closed = |world: &World| !world.linked(0).contains(&peer);
+    world.run_until_condition(s(60), is_closed).unwrap();
+    let idle = world.now().since(began);
+    for early_ms in [12, 8, 6, 4, 2, 0] {
+        for (from, to) in [(0, peer), (peer, 0)] {
+            let (mut world, _) = start();
+            world.run_for(idle - s(1) / 1000 * early_ms);
+            let (before, id) = (outcomes(&world, from).len(), world.id(to));
+            world.send_message(from, to, b"message").unwrap();
+            let echo = Target::Echo(id);
+            world.with_node(from, |node, now| node.requests(now).send(echo, "".into(), s(9)));
+            world.run_for(s(10));
+            assert_eq!(outcomes(&world, from)[before..], [Ok(())], "{early_ms} ms, from {from}");
+            let events = world.take_node_events(from);
+            let is_echoed = |it: &NodeEvent| matches!(it, NodeEvent::Reply { result: Ok(_), .. });
+            assert!(events.iter().any(is_echoed), "{early_ms} ms, from {from}: {events:?}");
+
+            // A paused inbox keeps the link draining for longer than a dial may take.
+            let (mut world, _) = start();
+            world.run_for(idle - s(1) / 1000 * early_ms);
+            world.with_node(to, |node, now| node.set_inbox(now, ifrit_core::Inbox::Paused));
+            world.send_message(from, to, b"message").unwrap();
+            world.run_for(s(1));
+            world.send_message(to, from, b"reply").unwrap();
+            world.run_for(s(25));
+            world.with_node(to, |node, now| node.set_inbox(now, ifrit_core::Inbox::Open));
+            world.run_for(s(10));
+            let all = [outcomes(&world, from), outcomes(&world, to)].concat();
+            assert_eq!(all, [Ok(()); 3], "{early_ms} ms, from {from}");
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::proto::{
     transport::{LinkKey, StreamKey, Transport},
 };
 use ifrit_core::{MemberId, Now};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Access to the transport, the view and the application for the duration of one operation.
 pub(crate) struct Io<'a> {
@@ -37,7 +37,7 @@ impl Io<'_> {
         owner: Owner,
     ) -> Option<StreamKey> {
         let key = self.transport.open_stream(&to, header)?;
-        self.streams.insert(key, owner);
+        self.streams.assign(key, to, owner);
         Some(key)
     }
 }
@@ -70,11 +70,28 @@ pub(crate) struct StreamTable {
     entries: BTreeMap<StreamKey, Entry>,
     /// Streams that may have data to read, without duplicates.
     readable: VecDeque<StreamKey>,
+    /// The peers of the requests and message streams opened since [`StreamTable::take_used`].
+    used: BTreeSet<MemberId>,
 }
 
 impl StreamTable {
     pub(super) fn insert(&mut self, key: StreamKey, owner: Owner) {
         self.entries.insert(key, Entry { owner, is_queued: false, header: Vec::new() });
+    }
+
+    /// Like [`StreamTable::insert`], but also records that the link to `peer` is in use.
+    pub(super) fn assign(&mut self, key: StreamKey, peer: MemberId, owner: Owner) {
+        self.insert(key, owner);
+        if let Owner::Out(_) | Owner::In(_) | Owner::Messages(_) = owner {
+            self.used.insert(peer);
+        }
+    }
+
+    /// Returns the peers that have been in use since the last call.
+    pub(super) fn take_used(&mut self, is_in_use: impl Fn(&MemberId) -> bool) -> Vec<MemberId> {
+        let used = self.used.iter().copied().collect();
+        self.used.retain(is_in_use);
+        used
     }
 
     pub(super) fn remove(&mut self, key: StreamKey) {

@@ -176,6 +176,14 @@ impl App {
         self.uses.contains(link) || self.parts.incoming.is_serving(peer, link)
     }
 
+    /// Returns the peers that requests or message streams have used since the last call.
+    pub(crate) fn take_used(&mut self, transport: &Transport) -> Vec<MemberId> {
+        let Self { streams, uses, parts, .. } = self;
+        let is_used =
+            |peer: &MemberId, link| uses.contains(link) || parts.incoming.is_serving(peer, link);
+        streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
+    }
+
     /// Handles a view change, which may affect the ring neighbours.
     pub(crate) fn on_members_changed(&mut self) {
         self.parts.relay.on_members_changed();
@@ -314,8 +322,9 @@ impl<'a> Session<'a> {
         if io.view.is_revoked(&member) {
             parts.relay.remove_neighbour(member, io);
         }
-        let Some(link) = io.transport.link_to(&member) else { return };
-        for (key, owner) in io.streams.of_link(link) {
+        let links: Vec<_> = io.transport.links_to(&member).collect();
+        for (key, owner) in Vec::from_iter(links.iter().flat_map(|link| io.streams.of_link(*link)))
+        {
             match owner {
                 Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
@@ -330,7 +339,7 @@ impl<'a> Session<'a> {
                 }
             }
         }
-        parts.incoming.on_link_lost(link);
+        links.into_iter().for_each(|link| parts.incoming.on_link_lost(link));
         self.open_ready();
     }
 
@@ -379,14 +388,17 @@ impl<'a> Session<'a> {
             // A single packet can trigger hundreds of these events, so only service the peer that
             // sent it.
             LinkEvent::Available { member } => {
-                if let Some(link) = io.transport.link_to(&member) {
+                for link in io.transport.links_to(&member) {
                     parts.messages.credit.send(member, link, io);
                 }
                 io.dials.set_ready(member);
                 self.open_ready();
                 self.parts.relay.flush_to(member, &mut self.io);
             }
-            LinkEvent::Down { member } => {
+            LinkEvent::Down { member } | LinkEvent::Retired { member, .. } => {
+                if let LinkEvent::Retired { link, .. } = *event {
+                    parts.relay.on_link_lost(link, io);
+                }
                 let waiters =
                     io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
                 parts.fail_waiters(waiters, io);
@@ -417,6 +429,7 @@ impl<'a> Session<'a> {
             LinkEvent::Gone { link } => self.on_link_lost(link),
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
             LinkEvent::Dialing { .. }
+            | LinkEvent::Replaceable { .. }
             | LinkEvent::Datagram { .. }
             | LinkEvent::Acked { .. }
             | LinkEvent::Written { .. } => {}
@@ -477,7 +490,7 @@ impl<'a> Session<'a> {
         });
         if let Some(owner) = owner {
             io.transport.flow_control(key.link).on_stream_accepted();
-            io.streams.insert(key, owner);
+            io.streams.assign(key, from, owner);
         } else {
             tracing::trace!(%from, "refusing stream");
             io.counters.streams_refused += 1;

@@ -390,9 +390,11 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
         world.run(Duration::from_secs(5));
         let now = world.at();
         let flooder = world.end(2);
-        // Each frame takes 5 bytes on the wire.
-        for _ in 0..100_000 {
-            assert!(flooder.send_raw(now, id(1), lane, &[250]));
+        // The shortest valid frames: a tag, and on the application lane a sequence number.
+        let len = if lane == Lane::App { 5 } else { 1 };
+        for sequence in 0..100_000.min((ifrit_core::limits::LANE_QUEUE_MAX / len) as u32) {
+            let frame = [&[250], &sequence.to_be_bytes()[..]].concat();
+            assert!(flooder.send_raw(now, id(1), lane, &frame[..len]));
         }
         let frames = |world: &World| world.ends[&1].counters().transport.frames_in;
         let (before, mut longest) = (frames(&world), 0);

@@ -113,3 +113,43 @@ fn busy_link_moves_eventually() {
     }
     assert!(has_moved(&mut world));
 }
+
+#[test]
+fn steady_traffic_in_both_directions_survives_the_move() {
+    let mut world = joined_through_relay();
+    world.until(|world| world.all_live(2));
+    let mut requests = Vec::new();
+    let mut rounds_after_move = 0;
+    while rounds_after_move < 10 {
+        assert!(requests.len() < 10_000, "the link has not moved");
+        for (from, to) in [(1, 2), (2, 1)] {
+            world.call(from, |node, now| node.send(now, id(to), b"hello")).unwrap();
+            let echo = Target::Echo(id(to));
+            let request =
+                world.call(from, |node, now| node.requests(now).send(echo, "?".into(), LONG));
+            requests.push((from, request));
+        }
+        world.run(world.rtt / 2);
+        rounds_after_move += usize::from(has_moved(&mut world));
+    }
+    world.run(Duration::from_secs(1));
+    for (from, request) in &requests {
+        assert_eq!(world.reply(*from, *request), Some(Ok(b"?".to_vec())));
+    }
+    let events = world.ends.values().flat_map(|end| &end.events);
+    let confirmed = events.filter(|event| matches!(event, NodeEvent::Sent { result: Ok(()), .. }));
+    assert_eq!(confirmed.count(), requests.len());
+}
+
+#[test]
+fn request_outlasts_the_move_and_the_old_link_closes_afterwards() {
+    let mut world = joined_through_relay();
+    let request = world.call(2, |node, now| node.requests(now).send(id(1), "?".into(), LONG * 4));
+    world.until(has_moved);
+    world.run(SEED_LINK_MOVE_DELAY_MAX + LONG);
+    let (token, ..) = world.first_request(1).expect("request has arrived");
+    world.respond(1, token, Ok(b"!".to_vec()));
+    world.until(|world| world.reply(2, request).is_some());
+    assert_eq!(world.reply(2, request), Some(Ok(b"!".to_vec())));
+    world.until(|world| world.ends[&2].node.transport.retired_link(&id(1)).is_none());
+}

@@ -12,7 +12,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::SPARE_TIMEOUT;
-use ifrit_core::MemberId;
+use ifrit_core::{MemberId, Now};
 use std::time::Instant;
 
 impl Transport {
@@ -61,7 +61,7 @@ impl Transport {
     /// Handles a dial that has authenticated its peer. The peer may still refuse the link.
     fn on_dial_authenticated(&mut self, slot: usize, id: MemberId, at: Instant) {
         let other = self.peers.dial(&id).filter(|&other| other != slot);
-        if let Some(active) = self.active(&id) {
+        if self.is_up(&id) {
             if !self.connections.get(slot).is_some_and(Link::is_replacement) {
                 // Either this was a dial by address, or the peer's dial completed first. Keep the
                 // existing link.
@@ -70,8 +70,7 @@ impl Transport {
                 return self.close_silently(slot, at, CloseReason::Duplicate);
             }
             // The peer accepts the new link once it knows that the old one has ended.
-            self.close_silently(active, at, CloseReason::Duplicate);
-            self.events.push(LinkEvent::Down { member: id });
+            self.events.push(LinkEvent::Replaceable { member: id });
         }
         match other {
             Some(other) if self.connections.member(other).is_some() => {
@@ -94,10 +93,42 @@ impl Transport {
     pub(super) fn on_confirmed(&mut self, slot: usize, id: MemberId, at: Instant) {
         self.finish_dial(slot);
         if let Some(old) = self.peers.active(&id) {
-            self.close_silently(old, at, CloseReason::Duplicate);
+            // The peer may have retired the old link, and its last frame may still be under way.
+            self.retire_slot(old, id, at);
             self.events.push(LinkEvent::Down { member: id });
         }
         self.activate(slot, id);
+    }
+
+    /// Takes the active link to a member out of service. It carries no more frames or new streams, but
+    /// stays open until [`Transport::close_retired`]. A spare link takes over.
+    pub(crate) fn retire(&mut self, now: Now, member: MemberId) {
+        let at = self.endpoint.tick(now);
+        if let Some(slot) = self.peers.active(&member) {
+            self.retire_slot(slot, member, at);
+            self.promote_spare(member);
+        }
+    }
+
+    fn retire_slot(&mut self, slot: usize, member: MemberId, at: Instant) {
+        let Some(link) = self.connections.key(slot).filter(|_| self.is_up(&member)) else {
+            return self.close_silently(slot, at, CloseReason::Idle);
+        };
+        if let Some(evicted) = self.peers.retire(member) {
+            self.close_silently(evicted, at, CloseReason::Idle);
+        }
+        self.lanes.release(link, &mut self.connections);
+        self.connections.with(slot, |link| link.set_stage(Stage::Retired));
+        self.connections.mark_busy(slot);
+        self.counters.links -= 1;
+        self.events.push(LinkEvent::Retired { member, link });
+    }
+
+    pub(crate) fn close_retired(&mut self, now: Now, member: &MemberId) {
+        let at = self.endpoint.tick(now);
+        if let Some(slot) = self.peers.retired(member) {
+            self.close_silently(slot, at, CloseReason::Idle);
+        }
     }
 
     /// Makes the link in `slot` the active link to `member`.

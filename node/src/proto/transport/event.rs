@@ -41,6 +41,11 @@ pub(crate) enum LinkEvent {
     Finished { stream: StreamKey },
     /// More streams to a member can be opened.
     Available { member: MemberId },
+    /// A member has responded at the address to which its link should move. The new link takes over
+    /// once the active one has been retired at both ends.
+    Replaceable { member: MemberId },
+    /// A link is no longer active. Its streams continue.
+    Retired { member: MemberId, link: LinkKey },
     /// A link is gone, along with all its streams.
     Gone { link: LinkKey },
 }

@@ -34,23 +34,15 @@ impl Transport {
         self.enqueue(now, DialTarget::Any(token), addr);
     }
 
-    /// Moves the link to `member` to a new address. Emits `Down` and `Up` if the member responds
-    /// there; otherwise the existing link is kept.
+    /// Moves the link to `member` to a new address. Emits `Replaceable` if the member responds
+    /// there, and `Up` once the existing link has ended or been retired.
     pub(crate) fn move_link(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
         if self.is_up(&member)
             && !self.is_dialing(&member)
             && let Some(link) = self.connect(at, Some(member), addr)
         {
-            link.set_replacement(true);
-        }
-    }
-
-    /// Cancels [`Transport::move_link`]: the new link is closed once its handshake completes.
-    pub(crate) fn cancel_move(&mut self, member: &MemberId) {
-        if let Some(link) = self.peers.dial(member).and_then(|slot| self.connections.get_mut(slot))
-        {
-            link.set_replacement(false);
+            link.set_replacement();
         }
     }
 

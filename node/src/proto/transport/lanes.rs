@@ -72,7 +72,13 @@ impl Lanes {
         match read {
             Ok(Some(bytes)) => {
                 self.readable[lane as usize].push_back(key);
-                Some(LaneRead::Frame(Frame { from, lane, bytes, link: key }))
+                // A retired link's frames are discarded, or they would fill its receive window.
+                (stage != Stage::Retired).then_some(LaneRead::Frame(Frame {
+                    from,
+                    lane,
+                    bytes,
+                    link: key,
+                }))
             }
             _ if stage == Stage::Lost => {
                 self.set_wide(key, lane, false, connections);

@@ -75,7 +75,7 @@ impl Transport {
         else {
             return;
         };
-        let Some(member) = link.active_member() else { return };
+        let Some(member) = link.stream_member() else { return };
         let stream = |id| StreamKey::new(key, id);
         self.events.push(match event {
             StreamEvent::Readable { id } if id.dir() == Dir::Uni => {
@@ -105,7 +105,7 @@ impl Transport {
         else {
             return;
         };
-        let (stage @ (Stage::Up | Stage::Unconfirmed), Some(member)) =
+        let (stage @ (Stage::Up | Stage::Unconfirmed | Stage::Retired), Some(member)) =
             (link.stage(), link.member())
         else {
             return;
@@ -129,7 +129,11 @@ impl Transport {
         {
             self.events.push(LinkEvent::Opened { stream: StreamKey::new(key, id), from: member });
         }
-        let on_written = |lane, bytes| self.events.push(LinkEvent::Written { member, lane, bytes });
+        let on_written = |lane, bytes| {
+            if stage != Stage::Retired {
+                self.events.push(LinkEvent::Written { member, lane, bytes });
+            }
+        };
         if self.connections.with(slot, |link| link.flush(on_written)) == Some(Err(FramingError)) {
             self.on_malformed(slot, at);
         }
@@ -241,7 +245,7 @@ impl Transport {
                     self.promote_spare(member);
                 }
             }
-            Stage::Spare { .. } | Stage::Closed => {}
+            Stage::Spare { .. } | Stage::Retired | Stage::Closed => {}
         }
     }
 
@@ -269,6 +273,7 @@ impl Transport {
                 self.counters.links -= 1;
                 self.events.push(LinkEvent::Gone { link: key });
             }
+            Stage::Retired => self.events.push(LinkEvent::Gone { link: key }),
             Stage::Spare { .. } | Stage::Closed => {}
         }
         stage

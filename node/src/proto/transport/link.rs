@@ -42,6 +42,8 @@ pub(super) enum Stage {
     },
     /// The active link to its member.
     Up,
+    /// The core has finished with the link, which stays open for the streams that it already carries.
+    Retired,
     /// The connection was lost. Data that arrived earlier is still being read.
     Lost,
     /// The connection is closed, but quinn has not finished draining it.
@@ -149,6 +151,11 @@ impl Link {
         if self.stage == Stage::Up { self.member } else { None }
     }
 
+    /// Returns the peer if the link carries streams.
+    pub(super) fn stream_member(&self) -> Option<MemberId> {
+        if self.stage == Stage::Retired { self.member } else { self.active_member() }
+    }
+
     /// Returns the member that was dialled by id.
     pub(super) fn target(&self) -> Option<MemberId> {
         match self.direction {
@@ -175,8 +182,8 @@ impl Link {
         self.is_replacement
     }
 
-    pub(super) fn set_replacement(&mut self, is_replacement: bool) {
-        self.is_replacement = is_replacement;
+    pub(super) fn set_replacement(&mut self) {
+        self.is_replacement = true;
     }
 
     pub(super) fn add_tokens(&mut self, tokens: impl IntoIterator<Item = DialToken>) {
@@ -281,7 +288,7 @@ impl Link {
             }
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),
-            Stage::Up => self.keep_alive,
+            Stage::Up | Stage::Retired => self.keep_alive,
             Stage::Lost | Stage::Closed => None,
         }
     }

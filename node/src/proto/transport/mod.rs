@@ -8,7 +8,7 @@
 //! | [`Endpoint`] | the QUIC endpoint, its TLS configuration and its clock |
 //! | [`Connections`] | all [`Link`]s, their deadlines and work queues; isolates panics |
 //! | [`Acceptor`], [`Dialer`] | admission of incoming and outgoing handshakes |
-//! | [`Peers`] | the active link, spare links and dial of each member |
+//! | [`Peers`] | the active, spare and retired links and the dial of each member |
 //! | [`Lanes`] | fair scheduling of the core's frames |
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
 //! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
@@ -157,7 +157,12 @@ impl Transport {
     /// there is no link or no stream credit: try again after [`LinkEvent::Up`] or
     /// [`LinkEvent::Available`].
     pub(crate) fn open_stream(&mut self, to: &MemberId, header: Vec<u8>) -> Option<StreamKey> {
-        let link = self.link_to(to)?;
+        self.open_stream_on(self.link_to(to)?, header)
+    }
+
+    /// Like [`Transport::open_stream`], but on a given link, which may be retired.
+    pub(crate) fn open_stream_on(&mut self, link: LinkKey, header: Vec<u8>) -> Option<StreamKey> {
+        self.connections.by_key(link)?;
         let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
         let key = StreamKey::new(link, id);
         let mut stream = self.stream(key);
@@ -368,6 +373,23 @@ impl Transport {
     /// Returns the active link to a member.
     pub(crate) fn link_to(&self, member: &MemberId) -> Option<LinkKey> {
         self.connections.key(self.active(member)?)
+    }
+
+    pub(crate) fn retired_link(&self, member: &MemberId) -> Option<LinkKey> {
+        self.connections.key(self.peers.retired(member)?)
+    }
+
+    /// Returns the links that carry streams to a member.
+    pub(crate) fn links_to(&self, member: &MemberId) -> impl Iterator<Item = LinkKey> + use<> {
+        self.link_to(member).into_iter().chain(self.retired_link(member))
+    }
+
+    /// Closes the active link to a member, and reports it as lost.
+    pub(crate) fn abort_link(&mut self, now: Now, member: &MemberId) {
+        let at = self.endpoint.tick(now);
+        if let Some(slot) = self.active(member) {
+            self.abort(slot, at, CloseReason::Duplicate);
+        }
     }
 
     pub(crate) fn is_up(&self, member: &MemberId) -> bool {

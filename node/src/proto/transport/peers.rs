@@ -15,6 +15,8 @@ struct PeerLinks {
     spares: [Option<usize>; 2],
     /// The outgoing handshake in progress.
     dial: Option<usize>,
+    /// The previous active link, while its streams finish.
+    retired: Option<usize>,
 }
 
 impl Peers {
@@ -24,6 +26,16 @@ impl Peers {
 
     pub(super) fn dial(&self, member: &MemberId) -> Option<usize> {
         self.0.get(member)?.dial
+    }
+
+    pub(super) fn retired(&self, member: &MemberId) -> Option<usize> {
+        self.0.get(member)?.retired
+    }
+
+    /// Retires the active link. Evicts and returns the link that was retired before.
+    pub(super) fn retire(&mut self, member: MemberId) -> Option<usize> {
+        let peer = self.0.entry(member).or_default();
+        std::mem::replace(&mut peer.retired, peer.active.take())
     }
 
     /// Returns `true` if the member has an active or a spare link.
@@ -57,8 +69,8 @@ impl Peers {
 
     pub(super) fn remove_link(&mut self, member: &MemberId, slot: usize) {
         let Some(peer) = self.0.get_mut(member) else { return };
-        let PeerLinks { active, spares: [older, newer], dial } = peer;
-        for role in [active, older, newer, dial] {
+        let PeerLinks { active, spares: [older, newer], dial, retired } = peer;
+        for role in [active, older, newer, dial, retired] {
             role.take_if(|other| *other == slot);
         }
         if *peer == PeerLinks::default() {
@@ -69,7 +81,7 @@ impl Peers {
     /// Removes a member, and returns the slots of all its links.
     pub(super) fn remove(&mut self, member: &MemberId) -> impl Iterator<Item = usize> + use<> {
         let peer = self.0.remove(member).unwrap_or_default();
-        [peer.active, peer.dial].into_iter().chain(peer.spares).flatten()
+        [peer.active, peer.dial, peer.retired].into_iter().chain(peer.spares).flatten()
     }
 
     /// Returns the number of active links, and the number of spares and dials.

@@ -2,6 +2,7 @@
 
 use super::event::{LinkEvent, Packet};
 use crate::limits::PACKETS_WAITING_MAX;
+use ifrit_core::MemberId;
 use quinn_proto::Transmit;
 use std::{
     collections::VecDeque,
@@ -99,6 +100,13 @@ impl EventQueue {
         let event = self.events.pop_front()?;
         self.pings -= usize::from(matches!(event, LinkEvent::Datagram { .. }));
         Some(event)
+    }
+
+    /// Returns `true` if a [`LinkEvent::Up`] for `peer` is queued.
+    pub(crate) fn has_up(&self, peer: &MemberId) -> bool {
+        self.events
+            .iter()
+            .any(|event| matches!(event, LinkEvent::Up { member, .. } if member == peer))
     }
 
     pub(super) fn pings(&self) -> usize {

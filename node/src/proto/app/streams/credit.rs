@@ -163,8 +163,8 @@ impl Credit {
                 share.send_buf = encode(key.number(), granted);
             }
             if share.send_stream.is_none() {
-                share.send_stream =
-                    io.open_stream(to, vec![stream_type::CREDIT], Owner::Credit(to));
+                share.send_stream = io.transport.open_stream_on(link, vec![stream_type::CREDIT]);
+                share.send_stream.inspect(|key| io.streams.insert(*key, Owner::Credit(to)));
             }
             let Some(send_stream) = share.send_stream else { return };
             match io.transport.stream(send_stream).write(&share.send_buf) {
