@@ -160,7 +160,7 @@ pub use self::{
         excused_removals, is_member_trace, member_page, report_page, report_summary, run_command,
     },
     run::{
-        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NO_CRASH, Options,
+        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED, Options,
         Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,

@@ -3,10 +3,12 @@
 use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
 use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
+use ifrit_core::limits::MESSAGE_DIAL_TIMEOUT;
 use serde::{Deserialize, Serialize};
 
-/// The [detail](super::Violation::detail) of `expect.detected_by_all` if no crash could be timed.
-pub const NO_CRASH: &str = "not by all, or no member crashed";
+/// The start of the [detail](super::Violation::detail) of an expectation that the run could neither
+/// confirm nor refute. The run fails nevertheless.
+pub const NOT_EXERCISED: &str = "not exercised";
 
 /// Statistics that are only needed to check expectations.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +20,12 @@ pub(super) struct Extra {
     /// Longest time for which a crash has gone undetected by a healthy member at the end of the
     /// run.
     pub(super) unnoticed: Option<Duration>,
+    /// The same, at the time when the crashed member restarted.
+    pub(super) unnoticed_at_restart: Duration,
+    /// Whether any member was disturbed or partitioned.
+    pub(super) has_disturbed: bool,
+    /// Time from the last `send` entry to the end of the run.
+    pub(super) since_send: Duration,
     /// Mean bytes sent per member, divided by the total size of all certificates and notes.
     pub(super) bytes_per_records: f64,
     pub(super) messages: MessageTotals,
@@ -79,33 +87,24 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     check("false_removals_min", holds, removed);
     let reports = outcome.held_out.reports;
     check("removals", expect.removals.map(|most| count(reports, most)), reports.to_string());
-    let all = outcome.detection.all_s;
     let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
-    let detected = |most: Duration| {
-        extra.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64())
-    };
-    let found = match (extra.unnoticed, all) {
-        (Some(waited), _) => format!("not by all after {} s", round(waited.as_secs_f64())),
-        (None, Some(all)) => format!("after {all} s"),
-        (None, None) => NO_CRASH.into(),
-    };
-    check(
-        "detected_by_all",
-        expect.detected_by_all.map(|most| (detected(most), within(most))),
-        found,
-    );
-    let late = outcome.converged_at_s.map(|at| round(at - extra.calm.as_secs_f64()));
+    if let Some(most) = expect.detected_by_all {
+        let (holds, found) = detection(most, outcome.detection.all_s, extra);
+        check("detected_by_all", Some((holds, within(most))), found);
+    }
+    let late = outcome.converged_after_s;
     let found = match late {
         None => "some view is wrong at the end".into(),
         Some(late) if late <= 0.0 => "before the last disturbance ended".into(),
         Some(late) => format!("{late} s after the last disturbance"),
     };
-    let in_time = |most: Duration| late.is_some_and(|late| late <= most.as_secs_f64());
-    check(
-        "converged_within",
-        expect.converged_within.map(|most| (in_time(most), within(most))),
-        found.clone(),
-    );
+    if let Some(most) = expect.converged_within {
+        let holds = late.is_some_and(|late| late <= most.as_secs_f64());
+        let is_cut_short = late.is_none() && extra.until < extra.calm + most;
+        let found =
+            if is_cut_short { not_exercised("the run is too short") } else { found.clone() };
+        check("converged_within", Some((holds, within(most))), found);
+    }
     let holds = expect
         .not_converged
         .map(|wanted| (wanted == late.is_none(), if wanted { "yes" } else { "no" }.into()));
@@ -121,7 +120,7 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         .view_max
         .map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
     check("view_max", holds, found);
-    let MessageTotals { requested, delivered, wrong } = extra.messages;
+    let MessageTotals { requested, delivered, failed, wrong } = extra.messages;
     let holds = expect
         .messages_delivered
         .map(|least| (delivered >= least && wrong == 0, format!("≥ {least}")));
@@ -130,7 +129,15 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     } else {
         String::new()
     };
-    check("messages_delivered", holds, format!("{delivered} of {requested}{faults}"));
+    let is_pending = |least: u64| {
+        delivered < least && least + failed <= requested && extra.since_send < MESSAGE_DIAL_TIMEOUT
+    };
+    let found = match expect.messages_delivered.filter(|_| wrong == 0) {
+        Some(least) if requested < least => not_exercised(&format!("only {requested} sent")),
+        Some(least) if is_pending(least) => not_exercised("the run is too short"),
+        _ => format!("{delivered} of {requested}{faults}"),
+    };
+    check("messages_delivered", holds, found);
 
     let healthy = outcome.transitions.healthy;
     check(
@@ -140,7 +147,13 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     );
     let disturbed = outcome.transitions.disturbed_max;
     let holds = expect.disturbed_transitions_max.map(|most| count(disturbed, most));
-    check("disturbed_transitions_max", holds, disturbed.to_string());
+    let holds = holds.map(|(holds, limit)| (holds && extra.has_disturbed, limit));
+    let found = if extra.has_disturbed {
+        disturbed.to_string()
+    } else {
+        not_exercised("no disturbed member")
+    };
+    check("disturbed_transitions_max", holds, found);
     let rates = outcome.traffic.bytes_per_member_per_s;
     let holds = expect.bytes_per_member_per_s.map(|limit| most(rates.mean, limit));
     check("bytes_per_member_per_s", holds, rates.mean.to_string());
@@ -154,4 +167,22 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         check("violations", Some((found, "expected".into())), format!("{name} {words}"));
     }
     expectations
+}
+
+fn not_exercised(why: &str) -> String {
+    format!("{NOT_EXERCISED}: {why}")
+}
+
+/// Judges `detected_by_all`, given the slowest of the detections that took place.
+fn detection(most: Duration, slowest_s: Option<f64>, extra: Extra) -> (bool, String) {
+    let waited = extra.unnoticed.unwrap_or_default().max(extra.unnoticed_at_restart);
+    match slowest_s {
+        _ if waited > most => {
+            (false, format!("not by all after {} s", round(waited.as_secs_f64())))
+        }
+        Some(slowest) if slowest > most.as_secs_f64() => (false, format!("after {slowest} s")),
+        _ if extra.unnoticed.is_some() => (false, not_exercised("the run is too short")),
+        Some(slowest) => (true, format!("after {slowest} s")),
+        None => (false, not_exercised("no crash to detect")),
+    }
 }

@@ -1,7 +1,7 @@
 //! Sends the messages of `send` entries, and checks what arrives (R26).
 
 use crate::world::World;
-use ifrit_core::Refused;
+use ifrit_core::{Mono, Refused};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug, Default)]
@@ -9,12 +9,15 @@ pub(super) struct Messages {
     /// State per sender and recipient.
     pairs: BTreeMap<(usize, usize), Pair>,
     pub(super) totals: MessageTotals,
+    pub(super) last_send: Mono,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MessageTotals {
     pub(super) requested: u64,
     pub(super) delivered: u64,
+    /// Messages whose sender was told that they failed.
+    pub(super) failed: u64,
     /// Messages that were duplicated, reordered or corrupted.
     pub(super) wrong: u64,
 }
@@ -43,6 +46,7 @@ impl Messages {
         bytes: usize,
         count: u32,
     ) {
+        self.last_send = world.now();
         self.totals.requested += u64::from(count);
         self.pairs.entry(pair).or_default().backlog.push_back((bytes, count));
         self.resume(world, pair);

@@ -22,8 +22,7 @@ mod selector;
 mod stats;
 mod timeline;
 
-pub use self::expectations::NO_CRASH;
-pub use expectations::Expectation;
+pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
     Detection, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,

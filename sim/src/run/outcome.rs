@@ -29,6 +29,9 @@ pub struct Outcome {
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
     /// is still wrong.
     pub converged_at_s: Option<f64>,
+    /// The same time, relative to the end of the last disturbance, or 0 if it was earlier.
+    #[serde(default)]
+    pub converged_after_s: Option<f64>,
     /// Correct, healthy members that a correct member declared down based on a note from their
     /// current incarnation.
     pub false_removals: FalseRemovals,

@@ -30,6 +30,8 @@ pub(super) struct Stats {
     /// Detection latency for each pair of crashed member and observer.
     detected: Vec<Duration>,
     undetected: Vec<Undetected>,
+    /// Longest time for which a crash had gone undetected when the member restarted.
+    unnoticed_at_restart: Duration,
     /// Per member, the bytes sent and the uptime before the run.
     before: Vec<(u64, Duration)>,
 }
@@ -64,6 +66,7 @@ impl Stats {
             crashes: BTreeMap::new(),
             detected: Vec::new(),
             undetected: Vec::new(),
+            unnoticed_at_restart: Duration::ZERO,
             before: vec![(0, Duration::ZERO); members],
         }
     }
@@ -86,6 +89,18 @@ impl Stats {
         for observer in 0..self.joined.len() {
             self.met.set(observer, member, views.live(observer, member), now);
         }
+    }
+
+    /// Records that a restart is about to end the wait for the detection of a crash.
+    pub(super) fn on_restart(&mut self, member: usize, truth: &GroundTruth, now: Mono) {
+        let waiting =
+            self.crashes.get(&member).into_iter().flat_map(|it| self.waiting(it, truth, now));
+        let longest = waiting.map(|(_, waited)| waited).max().unwrap_or_default();
+        self.unnoticed_at_restart = self.unnoticed_at_restart.max(longest);
+    }
+
+    pub(super) fn unnoticed_at_restart(&self) -> Duration {
+        self.unnoticed_at_restart
     }
 
     /// Records that a member has joined, meaning that enough contacts have confirmed its view.

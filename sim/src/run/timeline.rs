@@ -84,6 +84,7 @@ mod tests {
             t: s(10),
             every: Some(s(2)),
             until: Some(s(2010)),
+            optional: false,
             action: Action::Heal {},
             line: Line(0),
         };

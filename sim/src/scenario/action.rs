@@ -17,6 +17,9 @@ pub struct At {
     /// Time at which repetition stops, or `None` for the end of the run.
     #[serde(default, with = "value::duration")]
     pub until: Option<Duration>,
+    /// Whether the action may affect none of its members. Otherwise that is an error, unless it repeats.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub optional: bool,
     /// The action to perform.
     #[serde(rename = "do")]
     pub action: Action,

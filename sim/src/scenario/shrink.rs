@@ -26,7 +26,7 @@ pub struct ShrinkResult {
 ///
 /// Large changes are tried first: a shorter run, fewer timeline entries, more reliable links, fewer
 /// adversaries, fewer members, and finally smaller values. A change is accepted if the scenario
-/// still reproduces one of the original failures. This repeats until no change is accepted.
+/// still reproduces all of the original failures. This repeats until no change is accepted.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -48,7 +48,7 @@ pub fn shrink(
                 return ShrinkResult { scenario: best, runs, is_minimal: false };
             }
             left -= 1;
-            if fails(&smaller).is_disjoint(failures) {
+            if !fails(&smaller).is_superset(failures) {
                 skip += 1;
                 continue;
             }

@@ -173,6 +173,7 @@ fn outcome() -> Outcome {
         excused: vec![violation("false-removal", 12.0, Some(8), "messages may take longer than Δ")],
         view: ViewSizes { min: 9, mean: 9.0, max: 9, expected: 9 },
         converged_at_s: Some(33.5),
+        converged_after_s: Some(3.5),
         false_removals: FalseRemovals { pairs: 1, members: 1 },
         excused_removals: [(ifrit_sim::world::Excuse::SlowNetwork, 1)].into(),
         held_out: HeldOut { reports: 3, members: 2, pair_s: 9, worst_s: 1.0 },

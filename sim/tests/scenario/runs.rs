@@ -58,7 +58,7 @@ fn detected_by_all_enforces_its_deadline() {
         let outcome = outcome(&format!("members = 8\nuntil = \"{until}\"\n{at}\n{expect}"), 1);
         outcome.violations.into_iter().map(|broken| broken.detail).collect::<Vec<_>>()
     };
-    assert_eq!(missed("5500ms", "600ms"), ["not by all after 0.5 s"], "run is too short to decide");
+    assert_eq!(missed("5500ms", "600ms"), ["not exercised: the run is too short"]);
     assert_eq!([missed("10s", "1s").len(), missed("10s", "4s").len()], [1, 0]);
 }
 
@@ -219,4 +219,70 @@ fn crash_that_nobody_detected_misses_the_expectation() {
     );
     let missed: Vec<_> = outcome(&text, 1).violations.into_iter().map(|v| v.invariant).collect();
     assert_eq!(missed, ["expect.detected_by_all"]);
+}
+
+/// Returns a scenario of five members with these times and actions.
+fn timeline(steps: &[(&str, &str)], until: &str, expect: &str) -> Scenario {
+    let steps =
+        steps.iter().map(|(t, action)| format!("[[at]]\nt = \"{t}\"\ndo = {{ {action} }}\n"));
+    let steps: String = steps.collect();
+    let head = format!("format = 1\nname = \"x\"\nmembers = 5\nuntil = \"{until}\"");
+    Scenario::parse("x.toml", &format!("{head}\n{steps}[expect]\n{expect}"), None).unwrap()
+}
+
+const CRASH: &str = "crash = { ids = [1] }";
+const LEAVE: &str = "leave = { ids = [1] }";
+const RESTART: &str = "restart = { ids = [1] }";
+const SEND: &str = "send = { members = { ids = [1] }, to = { ids = [2] } }";
+
+#[test]
+fn step_without_an_effect_is_an_error() {
+    for (first, second) in [
+        (SEND, RESTART),
+        (SEND, "heal = {}"),
+        (LEAVE, RESTART),
+        (LEAVE, LEAVE),
+        (CRASH, CRASH),
+        (CRASH, SEND),
+        (CRASH, "kill = { ids = [1] }"),
+        (CRASH, "pause = { members = { ids = [1] }, for = \"1s\" }"),
+        (CRASH, "publish = { members = { ids = [1] }, bytes = 1 }"),
+    ] {
+        let mut scenario = timeline(&[("1s", first), ("2s", second)], "3s", "");
+        let error = run(&scenario, 1, Options::default()).expect_err(second).to_string();
+        assert!(error.contains("at[1]") && error.contains("has no effect"), "{error}");
+        scenario.at[1].optional = true;
+        run(&scenario, 1, Options::default()).expect(second);
+    }
+}
+
+#[test]
+fn member_that_left_can_restart() {
+    let graceful = [("1s", LEAVE), ("4s", RESTART)];
+    for steps in [&graceful[..], &[("1s", LEAVE), ("1500ms", CRASH), ("2s", RESTART)]] {
+        let outcome = run(&timeline(steps, "30s", ""), 1, Options::default()).unwrap();
+        assert!(outcome.passed(), "{:?}", outcome.violations);
+        assert_eq!((outcome.view.min, outcome.view.expected), (5, 5));
+    }
+}
+
+#[test]
+fn expectation_is_refuted_or_not_exercised() {
+    let quick_restart = [("1s", "kill = { ids = [2] }"), ("2s", CRASH), ("3900ms", RESTART)];
+    for (steps, until, expect, is_exercised) in [
+        (&[][..], "2s", "detected_by_all = \"1s\"", false),
+        (&[("1s", CRASH)], "2s", "detected_by_all = \"2s\"", false),
+        (&[("1s", CRASH)], "3s", "detected_by_all = \"1s\"", true),
+        (&quick_restart, "10s", "detected_by_all = \"1s\"", true),
+        (&[("1s", CRASH)], "2s", "converged_within = \"2s\"", false),
+        (&[("1s", SEND)], "2s", "messages_delivered = 2", false),
+        (&[("1s", SEND)], "1000100us", "messages_delivered = 1", false),
+        (&[("1s", "crash = { ids = [2] }"), ("9s", SEND)], "10s", "messages_delivered = 1", true),
+        (&[], "2s", "disturbed_transitions_max = 2", false),
+    ] {
+        let outcome = run(&timeline(steps, until, expect), 1, Options::default()).unwrap();
+        let [violation] = &outcome.violations[..] else { panic!("{expect}: {outcome:?}") };
+        let is_marked = violation.detail.starts_with(ifrit_sim::NOT_EXERCISED);
+        assert_eq!(is_marked, !is_exercised, "{expect}: {violation:?}");
+    }
 }

@@ -31,8 +31,7 @@ impl Runner<'_> {
         let (pool, all) = match entry.action {
             Action::Restart(_) => {
                 let facts = &self.state.truth.facts;
-                let crashed = |member: &usize| facts[*member].crashed.is_some();
-                let pool: Vec<_> = (0..facts.len()).filter(crashed).collect();
+                let pool: Vec<_> = (0..facts.len()).filter(|it| self.has_exited(*it)).collect();
                 let all = pool.len();
                 (pool, all)
             }
@@ -65,6 +64,7 @@ impl Runner<'_> {
             Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
                 runner.state.world.tamper_with(member);
                 runner.chooser.release(member);
+                true
             })?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
@@ -151,52 +151,77 @@ impl Runner<'_> {
             Action::Send { members, to, bytes, count } => {
                 // Sending is not a disturbance, so both sides stay eligible for other actions.
                 let chooser = self.chooser.clone();
-                let (members, to) =
+                let (mut members, to) =
                     (self.choose(members, occurrence, 0)?, self.choose(to, occurrence, 1)?);
                 self.chooser = chooser;
+                members.retain(|member| self.is_active(*member));
                 for pair in members.iter().flat_map(|from| to.iter().map(|to| (*from, *to))) {
                     self.messages.send(&mut self.state.world, pair, *bytes, *count);
                 }
                 members
             }
             Action::Publish { members, bytes } => {
-                let members = self.choose(members, occurrence, 0)?;
+                let mut members = self.choose(members, occurrence, 0)?;
+                members.retain(|member| self.is_active(*member));
                 let value = vec![occurrence.nth as u8; *bytes as usize];
-                let facts = &self.state.truth.facts;
-                let is_active = |member: &&usize| {
-                    facts[**member].is_running() && facts[**member].left.is_none()
-                };
-                for member in members.iter().filter(is_active) {
+                for member in &members {
                     self.state.world.publish(*member, "value", Some(&value));
                 }
                 members
             }
         };
+        let affects_all = matches!(
+            action,
+            Action::Latency { members: None, .. } | Action::Loss { members: None, .. }
+        );
+        if members.is_empty() && !affects_all {
+            let at = &scenario.at[occurrence.entry];
+            if at.optional || at.every.is_some() {
+                return Ok(());
+            }
+            let key = format!("at[{}].do.{}", occurrence.entry, action.name());
+            let reason = format!(
+                "has no effect: {}; set `optional = true` to allow that",
+                precondition(action)
+            );
+            return Err(scenario.error(at.line, &key, reason));
+        }
         if let Some(listener) = &mut self.options.listener {
             listener.on_action(&self.state.snapshot(), action, &members);
         }
         Ok(())
     }
 
+    /// Applies `action` to the selected members, and returns those on which it had an effect.
     fn each(
         &mut self,
         selector: &Selector,
         occurrence: Occurrence,
-        action: fn(&mut Self, usize, Mono),
+        action: fn(&mut Self, usize, Mono) -> bool,
     ) -> Result<Vec<usize>, Error> {
-        let members = self.choose(selector, occurrence, 0)?;
+        let mut members = self.choose(selector, occurrence, 0)?;
         let now = self.state.world.now();
-        for member in &members {
-            action(self, *member, now);
-        }
+        members.retain(|member| action(self, *member, now));
         Ok(members)
     }
 
-    pub(super) fn crash(&mut self, member: usize, now: Mono) {
-        let RunState { world, truth, views, .. } = &mut self.state;
-        if !truth.facts[member].is_running() {
-            return;
+    /// Returns `true` if the member's process has started, and it has not left.
+    fn is_active(&self, member: usize) -> bool {
+        self.state.world.running_member(member).is_some()
+            && self.state.truth.facts[member].left.is_none()
+    }
+
+    /// Returns `true` if the member has crashed, or has left and its process has ended.
+    fn has_exited(&self, member: usize) -> bool {
+        self.state.truth.facts[member].crashed.is_some()
+            || self.leavers.contains(&member) && self.state.world.running_member(member).is_none()
+    }
+
+    pub(super) fn crash(&mut self, member: usize, now: Mono) -> bool {
+        if !self.state.truth.facts[member].is_running() || self.has_exited(member) {
+            return false;
         }
+        let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].crashed = Some(now);
         truth.facts[member].last_epoch =
             world.running_member(member).map_or(0, |real| real.view().epoch());
@@ -206,24 +231,33 @@ impl Runner<'_> {
         if let Some(twin) = world.twin_of(member) {
             world.crash(twin);
         }
+        true
     }
 
-    fn kill(&mut self, member: usize, now: Mono) {
+    fn kill(&mut self, member: usize, now: Mono) -> bool {
         let world = &self.state.world;
-        let Some(view) = world.running_member(member).map(|real| real.view()) else { return };
+        let Some(view) = world.running_member(member).map(|real| real.view()) else { return false };
         let neighbours: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
         let will = world.will(member, Cause::OutOfMemory);
         self.crash(member, now);
         for neighbour in neighbours {
             self.state.world.send_will(neighbour, &will);
         }
+        true
     }
 
-    fn restart(&mut self, member: usize, now: Mono) {
-        if self.state.truth.facts[member].crashed.is_some() {
-            self.chooser.release(member);
-            self.start(member, now);
+    fn restart(&mut self, member: usize, now: Mono) -> bool {
+        if !self.has_exited(member) {
+            return false;
         }
+        let truth = &mut self.state.truth;
+        if self.leavers.remove(&member) && truth.facts[member].revoked.is_none() {
+            truth.facts[member].left = None;
+        }
+        self.stats.on_restart(member, truth, now);
+        self.chooser.release(member);
+        self.start(member, now);
+        true
     }
 
     fn start(&mut self, member: usize, now: Mono) {
@@ -245,20 +279,26 @@ impl Runner<'_> {
 
     /// Starts a twin in the last unused process, so that newcomers keep their numbers. It is not a
     /// member of its own, so the ground truth never counts it as started.
-    fn twin(&mut self, member: usize, _: Mono) {
+    fn twin(&mut self, member: usize, _: Mono) -> bool {
         let RunState { world, truth, .. } = &mut self.state;
         let is_unused = |twin: &usize| world.identity(*twin) == world.id(*twin);
         let twin = (0..world.len()).rfind(is_unused).expect("each twin has a process");
         world.start_twin(member, twin);
         truth.facts[member].correct = false;
         truth.facts[twin].correct = false;
+        true
     }
 
-    fn leave(&mut self, member: usize, now: Mono) {
+    fn leave(&mut self, member: usize, now: Mono) -> bool {
+        if !self.is_active(member) {
+            return false;
+        }
+        self.leavers.insert(member);
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].left = Some(now);
         self.stats.on_exit(member, false, truth, views, now);
         world.start_leaving(member);
+        true
     }
 
     fn join(
@@ -396,5 +436,15 @@ impl Runner<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Explains why an action affected none of its members.
+fn precondition(action: &Action) -> &'static str {
+    match action {
+        Action::Restart(_) => "none of its members has crashed, or left at least 2 s earlier",
+        Action::Heal {} => "there is no partition",
+        Action::Pause { .. } => "its members are stopped or already paused",
+        _ => "none of its members is running",
     }
 }

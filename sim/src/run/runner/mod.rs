@@ -30,6 +30,7 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{Mono, Notification, params::Params};
+use std::collections::BTreeSet;
 
 /// Maximum number of violations recorded per invariant.
 const VIOLATIONS_MAX: usize = 20;
@@ -94,6 +95,8 @@ pub(super) struct Runner<'a> {
     violations: Vec<Violation>,
     excused: Vec<Violation>,
     next_newcomer: usize,
+    /// The members that have left gracefully and may restart.
+    leavers: BTreeSet<usize>,
     /// Per member, the number of certificates issued to it during the run.
     certificates: Vec<u32>,
     /// Number of revocation lists signed by the CA.
@@ -147,6 +150,7 @@ impl<'a> Runner<'a> {
             violations: Vec::new(),
             excused: Vec::new(),
             next_newcomer: scenario.members,
+            leavers: BTreeSet::new(),
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
@@ -283,7 +287,8 @@ impl<'a> Runner<'a> {
                 let from = self.state.world.index(from);
                 return self.messages.on_delivered((from, observed.observer), bytes);
             }
-            Notification::Sent { to, .. } => {
+            Notification::Sent { to, result, .. } => {
+                self.messages.totals.failed += u64::from(result.is_err());
                 let pair = (observed.observer, self.state.world.index(to));
                 return self.messages.resume(&mut self.state.world, pair);
             }
@@ -373,6 +378,7 @@ impl<'a> Runner<'a> {
             }
             Scheduled::Forgotten(member, nth) if self.certificates[member] == nth => {
                 self.state.truth.facts[member].left = Some(now);
+                self.leavers.remove(&member);
             }
             Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
@@ -413,6 +419,8 @@ impl<'a> Runner<'a> {
         let (rates, bytes) = self.stats.traffic(truth, world);
         let records = world.records_bytes();
         let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
+        let (converged_at, calm) =
+            (self.expected.converged_at(), truth.last_disturbance.max(self.origin));
         let outcome = Outcome {
             format: 1,
             scenario: self.scenario.name.clone(),
@@ -422,7 +430,8 @@ impl<'a> Runner<'a> {
             violations: self.violations,
             excused: self.excused,
             view: view_sizes(truth, views, &self.expected),
-            converged_at_s: self.expected.converged_at().map(seconds),
+            converged_at_s: converged_at.map(seconds),
+            converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),
             false_removals: self.stats.false_removals(world.len()),
             excused_removals: self.stats.excused_removals(),
             held_out: self.held_out.stats(),
@@ -440,6 +449,12 @@ impl<'a> Runner<'a> {
             calm: truth.last_disturbance.since(self.origin),
             messages: self.messages.totals,
             unnoticed: self.stats.unnoticed(truth, now),
+            unnoticed_at_restart: self.stats.unnoticed_at_restart(),
+            has_disturbed: truth
+                .facts
+                .iter()
+                .any(|fact| fact.disturbed_until.max(fact.partitioned_until) > Mono(0)),
+            since_send: now.since(self.messages.last_send),
             bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
         };
         let (outcome, checks) = evaluate(&self.scenario.expect, outcome, extra);

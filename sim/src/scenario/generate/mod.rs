@@ -190,7 +190,12 @@ fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u6
         }
         1 if free > 3 => entry_at(text, at, "{ revoke = { members = { count = 1 } } }"),
         2 | 3 if free > 2 && text.contains("bootstrap") => {
-            line(text, format_args!("\n[[at]]\nt = \"300ms\"\ndo = {{ crash = {{ ids = [0] }} }}"));
+            line(
+                text,
+                format_args!(
+                    "\n[[at]]\nt = \"300ms\"\noptional = true\ndo = {{ crash = {{ ids = [0] }} }}"
+                ),
+            );
         }
         _ => {}
     }
@@ -337,7 +342,7 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
 }
 
 fn entry_at(text: &mut String, at: u64, what: &str) {
-    line(text, format_args!("\n[[at]]\nt = \"{at}s\"\ndo = {what}"));
+    line(text, format_args!("\n[[at]]\nt = \"{at}s\"\noptional = true\ndo = {what}"));
 }
 
 fn line(text: &mut String, what: std::fmt::Arguments<'_>) {

@@ -135,7 +135,10 @@ impl Draft {
         let what = format_args!(
             "{{ pause = {{ members = {{ fraction = {share} }}, for = \"{span_ms}ms\" }} }}"
         );
-        line(&mut self.tables, format_args!("\n[[at]]\nt = \"{at_ms}ms\"\ndo = {what}"));
+        line(
+            &mut self.tables,
+            format_args!("\n[[at]]\nt = \"{at_ms}ms\"\noptional = true\ndo = {what}"),
+        );
     }
 }
 

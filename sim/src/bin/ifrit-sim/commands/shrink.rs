@@ -1,7 +1,7 @@
 //! `shrink FILE --seed N`: minimises a failing scenario while preserving the failure.
 
 use super::{CommandResult, jobs::Job, progress};
-use ifrit_sim::NO_CRASH;
+use ifrit_sim::NOT_EXERCISED;
 use ifrit_sim::{
     Outcome, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let failures = failures(&file, &scenario, args.seed)?;
     if failures.is_empty() {
         return Err(format!(
-            "{} passes with seed {}: nothing to shrink",
+            "{} passes every check that seed {} exercises: nothing to shrink",
             args.file.display(),
             args.seed
         ));
@@ -81,12 +81,12 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
     std::fs::write(file, scenario.to_toml())
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let named = |outcome: Outcome| {
-        // An expectation about crashes also fails if none is left, which is a different failure.
-        let name = |violation: ifrit_sim::Violation| match violation.detail.as_str() {
-            NO_CRASH => format!("{} without a crash", violation.invariant),
-            _ => violation.invariant,
+        let expected = [&scenario.expect.violations, &scenario.expect.violations_allowed];
+        let is_failure = |it: &ifrit_sim::Violation| {
+            !it.detail.starts_with(NOT_EXERCISED)
+                && !expected.iter().any(|names| names.contains(&it.invariant))
         };
-        outcome.violations.into_iter().map(name).collect()
+        outcome.violations.into_iter().filter(is_failure).map(|it| it.invariant).collect()
     };
     match (Job { file: file.to_owned(), seed, members: None }).outcome() {
         Ok(outcome) => Ok(named(outcome)),

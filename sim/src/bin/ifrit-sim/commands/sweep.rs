@@ -122,7 +122,7 @@ fn key(job: &Job) -> Result<Key, String> {
 type Metric = (&'static str, fn(&Outcome) -> Option<f64>, &'static str);
 
 const METRICS: &[Metric] = &[
-    ("slowest convergence", |outcome| outcome.converged_at_s, "s"),
+    ("slowest convergence after the last disturbance", |outcome| outcome.converged_after_s, "s"),
     ("slowest detection", |outcome| outcome.detection.all_s, "s"),
     ("most false removals, in pairs", |outcome| Some(outcome.false_removals.pairs as f64), ""),
     (
