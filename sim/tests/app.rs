@@ -2,7 +2,7 @@
 //! seed.
 
 use ifrit_node::{
-    client::{Broadcast, Builder, Client, Event, StartError, State},
+    client::{Broadcast, Builder, Client, Event, ShutdownError, StartError, State},
     driver::Runtime,
 };
 use ifrit_sim::app::Network;
@@ -188,4 +188,45 @@ fn packets_are_deterministic_per_seed() {
     };
     assert_eq!(digest(5), digest(5));
     assert_ne!(digest(5), digest(6));
+}
+
+/// Starts `count` members, and waits until they all see each other.
+fn joined(seed: u64, count: usize) -> (Network, Vec<Client>) {
+    let mut net = Network::new(seed);
+    let members = net.start(count, echo);
+    for member in &members {
+        net.run(member.wait_for(move |view| view.live() == count)).expect("member is running");
+    }
+    (net, members)
+}
+
+#[test]
+fn leave_delivers_the_last_value_or_says_that_it_could_not() {
+    for (size, changes, is_cut_off) in
+        [(5, 25, false), (5_000, 25, false), (5, 25, true), (5, 0, true)]
+    {
+        let (mut net, members) = joined(1, 3);
+        net.set_loss(0.1);
+        // These changes exhaust the budget, so the last one is delayed.
+        for n in 0..changes {
+            net.run(members[0].values().set("offset", n.to_string())).expect("value is small");
+            net.run_for(Duration::from_millis(100));
+        }
+        if is_cut_off {
+            net.cut(&[0]);
+        }
+        let last = vec![7; size];
+        net.run(members[0].values().set("offset", last.clone())).expect("value is small");
+        let left = net.run(members[0].leave());
+        if is_cut_off {
+            assert!(
+                matches!(left, Err(ShutdownError::Unfinished(work)) if work.values),
+                "{left:?}"
+            );
+            continue;
+        }
+        assert_eq!(left, Ok(()));
+        let values = net.run(members[1].values().of(members[0].id())).expect("member is running");
+        assert_eq!(values["offset"], last);
+    }
 }

@@ -225,6 +225,9 @@ pub enum Command {
     /// Peers receive the values once this member has joined. Frequent updates are delayed and
     /// coalesced, so peers may not see every intermediate state (R21).
     SetValues(Vec<SetValue>),
+    /// Asks the neighbours whether they have this member's values. Before leaving, repeat it until
+    /// [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is `false`.
+    ConfirmValues,
 }
 
 /// An update to a single value.

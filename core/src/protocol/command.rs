@@ -83,6 +83,7 @@ impl Protocol {
             Command::SetRevocations(list) => self.validate_revocations(list).map(|_| ()),
             Command::SetRoot(bundle) => self.validate_root(bundle).map(|_| ()),
             Command::Leave
+            | Command::ConfirmValues
             | Command::SetTags(_)
             | Command::SetAddrs(_)
             | Command::SetSeeds(_)
@@ -170,6 +171,10 @@ impl Protocol {
                 self.set_root(root, now);
             }
             Command::SetValues(changes) => self.set_values(changes, now.mono),
+            Command::ConfirmValues => {
+                let (values, mut context) = self.values(now.mono);
+                values.request_confirmations(&mut context);
+            }
             Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),
         }
         Ok(())

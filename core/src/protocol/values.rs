@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 
 impl Protocol {
     /// Returns the values component together with the context it needs from other components.
-    fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
+    pub(super) fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
         let Self { me, values, membership: members, detector, out, rng, .. } = self;
         (
             values,

@@ -285,6 +285,13 @@ impl View<'_> {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
+    /// Returns `true` if leaving now could lose a change to the local member's values: it is delayed (R21),
+    /// or fewer than `neighbours` have [confirmed](crate::Command::ConfirmValues) it. After 4Δ, one suffices.
+    pub fn has_unconfirmed_values(&self, neighbours: usize) -> bool {
+        let since = self.0.now.mono - self.0.membership.delta() * 4;
+        self.joined() && self.0.values.is_unconfirmed(neighbours, since)
+    }
+
     /// Returns the sequence number of a member's latest value set, or 0 if there is none. It
     /// increases with every change.
     pub fn values_number(&self, id: &MemberId) -> u64 {

@@ -45,6 +45,7 @@ pub(super) fn event(event: &Event<'_>) -> String {
 
 fn command(command: &Command) -> String {
     match command {
+        Command::ConfirmValues => String::from("confirm the values"),
         Command::Leave => String::from("leave"),
         Command::SetTags(tags) => format!("set {} bytes of tags", tags.len()),
         Command::SetAddrs(addrs) => format!("set addresses {addrs:?}"),

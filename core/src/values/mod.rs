@@ -72,6 +72,9 @@ pub(crate) struct Values {
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
     completeness: Completeness,
+    /// Time at which the last local set was signed, and the neighbours that have confirmed it.
+    signed_at: Option<Mono>,
+    confirmed: BTreeSet<MemberId>,
     /// For members that have returned with newer values, the lowest set that may be shown (R24).
     required: BTreeMap<MemberId, u64>,
     /// Members whose values changed since the last [`Values::take_changed`].
@@ -231,7 +234,23 @@ impl Values {
             self.local.on_withdrawn(cost, limit, now);
         }
         self.put(set, cost, limit, ctx);
+        (self.signed_at, self.confirmed) = (Some(now), BTreeSet::new());
         Some((hash, size))
+    }
+
+    /// Asks the neighbours that have not confirmed the last local set for the version that they store.
+    pub(crate) fn request_confirmations(&self, ctx: &mut ValuesContext<'_>) {
+        let own = AdvertisedSet { id: ctx.me.prefix(), version: self.store.version(&ctx.me) };
+        for peer in ctx.neighbours.iter().filter(|peer| !self.confirmed.contains(peer)) {
+            ctx.out.send(*peer, Lane::Sync, Frame::ValuesWant(alloc::vec![own]).encode());
+        }
+    }
+
+    /// Returns `true` if a local change is unsigned, or has been confirmed by fewer than `neighbours`. One
+    /// suffices if it was signed before `since`, because it has then had time to spread.
+    pub(crate) fn is_unconfirmed(&self, neighbours: usize, since: Mono) -> bool {
+        let needed = self.signed_at.map_or(0, |at| if at > since { neighbours } else { 1 });
+        neighbours > 0 && (self.local.is_stale() || self.confirmed.len() < needed)
     }
 
     /// Stores a set, and lets each peer download the change. With a fixed rate instead, the changes
@@ -283,10 +302,13 @@ impl Values {
             if may_exchange && self.store.version(&id) < advertised.version {
                 self.add_request(id, from, Some(advertised.version), ctx);
             }
+            if is_neighbour && id == ctx.me && self.store.version(&id) == advertised.version {
+                self.confirmed.insert(from);
+            }
             if wants {
                 self.serve(from, &id, advertised.version, may_exchange, ctx);
             } else if let Some(request) = self.requests.get(&id, &from)
-                && request.base == advertised.version
+                && request.base >= advertised.version
                 && request.failed_delta.is_none()
             {
                 self.requests.set(id, from, None); // the peer has nothing newer
@@ -328,7 +350,9 @@ impl Values {
             // An echo is no larger than its request. Charging for it would let a third party spend
             // the requester's budget.
             None => {
-                let echo = AdvertisedSet { id: id.prefix(), version: peer_version };
+                // An owner learns whether its set has arrived.
+                let stored = if to == *id { self.store.version(id) } else { peer_version };
+                let echo = AdvertisedSet { id: id.prefix(), version: stored.min(peer_version) };
                 ctx.out.send(to, Lane::Sync, Frame::ValuesAnnounce(alloc::vec![echo]).encode());
             }
         }

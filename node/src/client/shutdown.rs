@@ -9,7 +9,8 @@ use futures_channel::oneshot;
 use std::time::Duration;
 
 impl Client {
-    /// Leaves the network gracefully: drains the member like [`Client::stop`], notifies all members
+    /// Leaves the network gracefully: drains the member like [`Client::stop`], also waits until
+    /// neighbours have its last [values](Client::values), notifies all members
     /// so that no accusation is needed, and then stops. Notifying them takes at most the network's
     /// Δ plus [`LEAVE_MARGIN`](super::LEAVE_MARGIN).
     ///

@@ -654,7 +654,9 @@ impl<R: Runtime> Driver<R> {
 
     fn unfinished(&self) -> Unfinished {
         let handlers = self.handlers.len() + self.mux.handlers() + self.registry.backlog();
-        Unfinished { handlers, ..self.node.unfinished() }
+        let unfinished = self.node.unfinished();
+        let values = unfinished.values && matches!(self.phase, Phase::Draining(_, Shutdown::Leave));
+        Unfinished { handlers, values, ..unfinished }
     }
 
     /// Leaves or stops, once all work is complete or `deadline` has passed.

@@ -109,6 +109,8 @@ pub const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
 pub const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
 /// Retention period of a broadcast, long enough to cover a restart or a short partition.
 pub const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
+/// Interval at which a draining node asks its neighbours to confirm its broadcasts and values.
+pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of runs tracked per author, in case an author restarts before all members have
 /// caught up.
 pub const BROADCAST_RUNS_MAX: usize = 4;

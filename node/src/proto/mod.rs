@@ -135,7 +135,8 @@ pub struct Node {
     seed_links: BTreeMap<MemberId, SeedLink>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
-    is_draining: bool,
+    /// While draining, the time at which the neighbours are next asked to confirm the values.
+    confirm_at: Option<Mono>,
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R25).
     wills_signed_for: Option<(u64, usize)>,
@@ -262,7 +263,7 @@ impl Node {
             review_at: Mono(0),
             seed_links: BTreeMap::new(),
             has_new_seeds: false,
-            is_draining: false,
+            confirm_at: None,
             stopped: false,
             wills_signed_for: None,
         };
@@ -421,7 +422,7 @@ impl Node {
     /// [`NodeEvent::Message`].
     pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
         let now = self.advance(now);
-        if !self.is_draining {
+        if self.confirm_at.is_none() {
             // This event is never rejected.
             let _ = self.core(now, Event::SetInbox(inbox));
         }
@@ -566,14 +567,14 @@ impl Node {
     }
 
     /// Prepares to leave or stop without losing work. The node refuses new requests, streams and
-    /// messages, delivers no more broadcasts, and hands its own broadcasts over to its neighbours.
+    /// messages, delivers no more broadcasts, and hands its own broadcasts and values over to its neighbours.
     ///
     /// Keep running it until [`Node::unfinished`] is empty or your deadline has passed. Then either
     /// call [`Node::stop`], or first send [`Command::Leave`](ifrit_core::Command::Leave) and wait
     /// for [`Node::has_left`].
     pub fn drain(&mut self, now: Now) {
         self.set_inbox(now, Inbox::Closed);
-        self.is_draining = true;
+        self.confirm_at = Some(now.mono);
         self.session(now).drain();
     }
 
@@ -588,7 +589,8 @@ impl Node {
             || view.members().any(|member| member.state == ifrit_core::view::State::Down);
         // As with a newcomer's contacts, at least one of these is assumed to be correct (R16).
         let neighbours = connected.min(view.params().contacts).max(has_peers.into());
-        Unfinished { messages: self.messages.len(), ..self.app.unfinished(neighbours) }
+        let values = view.has_unconfirmed_values(neighbours);
+        Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(neighbours) }
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been

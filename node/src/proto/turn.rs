@@ -7,7 +7,9 @@ use super::{
     offenders::Offence,
     transport::{DialToken, Frame, LinkEvent},
 };
-use crate::limits::{REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS};
+use crate::limits::{
+    CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS,
+};
 use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
@@ -36,6 +38,7 @@ impl Node {
         }
         self.session(now).wake();
         self.update_seeds(now);
+        self.confirm_values(now);
         (self.may_wake, self.may_wake_links) = (true, true);
         now
     }
@@ -91,6 +94,15 @@ impl Node {
                 .ok();
         }
         Ok(())
+    }
+
+    /// Asks the neighbours to confirm the values while draining. The relay's timer causes the turns.
+    fn confirm_values(&mut self, now: Now) {
+        if self.confirm_at.is_some_and(|at| at <= now.mono) && self.unfinished().values {
+            self.confirm_at = Some(now.mono + CONFIRM_INTERVAL);
+            // After back-pressure, the next interval retries. After leaving, it is too late.
+            let _ = self.core(now, Event::Command(Command::ConfirmValues));
+        }
     }
 
     /// Reports a changed seed count to the core. Under backpressure, the update stays pending.

@@ -219,6 +219,9 @@ impl RequestError {
 pub struct Unfinished {
     /// Own broadcasts that too few neighbours have confirmed.
     pub broadcasts: usize,
+    /// Whether a change to the own values is delayed by the rate limit, or too few neighbours have
+    /// confirmed it. It matters only when leaving, because the next run replaces the values.
+    pub values: bool,
     /// Own messages without an outcome.
     pub messages: usize,
     /// Incoming requests whose response has not been delivered.
@@ -242,6 +245,7 @@ impl fmt::Display for Unfinished {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = [
             ("unconfirmed broadcasts", self.broadcasts),
+            ("unconfirmed value updates", self.values.into()),
             ("unconfirmed messages", self.messages),
             ("unanswered requests", self.requests),
             ("unfinished streams", self.streams),

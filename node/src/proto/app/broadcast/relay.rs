@@ -6,7 +6,7 @@
 
 use super::{BroadcastEvent, BroadcastState, FrameReader, RelayFrame, Validator, untimely};
 use crate::{
-    limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX},
+    limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX, CONFIRM_INTERVAL},
     pki::verifier::RingVerifier,
     proto::{
         app::{
@@ -30,9 +30,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-
-/// Interval at which a draining node asks its neighbours to confirm its broadcasts.
-const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The state of a relay whose node is about to stop.
 #[derive(Debug)]
