@@ -2,7 +2,10 @@
 
 use super::{Client, DRAIN_TIMEOUT, ShutdownError, Stopped};
 use crate::{
-    driver::inbox::{Call, Shutdown, ShutdownOutcome},
+    driver::{
+        inbox::{Call, Shutdown, ShutdownOutcome},
+        tasks::is_handler_of,
+    },
     proto::Unfinished,
 };
 use futures_channel::oneshot;
@@ -29,7 +32,9 @@ impl Client {
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
     pub async fn leave_with(&self, drain_timeout: Duration) -> Result<(), ShutdownError> {
-        let outcome = self.shutdown(Shutdown::Leave, drain_timeout).await?;
+        let Some(outcome) = self.shutdown(Shutdown::Leave, drain_timeout).await? else {
+            return Ok(());
+        };
         if outcome.has_left { completed(outcome.cut_off) } else { Err(ShutdownError::NotLeft) }
     }
 
@@ -38,7 +43,10 @@ impl Client {
     /// First the member is *drained* for up to [`DRAIN_TIMEOUT`]. It refuses new requests, streams
     /// and messages, and waits until its handlers have returned, their responses are delivered, and
     /// its own broadcasts and messages are confirmed. A stream handler that waits for its peer
-    /// counts as running, and so does a handler that awaits this call; spawn a task for it instead.
+    /// counts as running.
+    ///
+    /// **In one of the member's handlers**, this call and [`Client::leave`] only begin the shutdown, because it waits for that
+    /// handler and its response. `Ok` then says nothing about the outcome; spawn a task to await that.
     ///
     /// The member then closes its links, completes pending saves, and releases the socket and the
     /// data directory, which takes at most [`STOP_TIMEOUT`](super::STOP_TIMEOUT).
@@ -58,7 +66,8 @@ impl Client {
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
     pub async fn stop_with(&self, drain_timeout: Duration) -> Result<(), ShutdownError> {
-        completed(self.shutdown(Shutdown::Stop, drain_timeout).await?.cut_off)
+        let outcome = self.shutdown(Shutdown::Stop, drain_timeout).await?;
+        outcome.map_or(Ok(()), |outcome| completed(outcome.cut_off))
     }
 
     /// Stops the member immediately, as if the process had been killed: nothing more is sent and
@@ -71,14 +80,18 @@ impl Client {
         self.shutdown(Shutdown::Abort, Duration::ZERO).await.map(drop)
     }
 
+    /// Returns `None` if the outcome would depend on the caller.
     async fn shutdown(
         &self,
         mode: Shutdown,
         timeout: Duration,
-    ) -> Result<ShutdownOutcome, Stopped> {
+    ) -> Result<Option<ShutdownOutcome>, Stopped> {
         let (done, ended) = oneshot::channel();
         self.call(Call::Shutdown { mode, timeout, done }).await?;
-        ended.await.map_err(|_| Stopped)
+        if mode != Shutdown::Abort && is_handler_of(self.id()) {
+            return Ok(None);
+        }
+        ended.await.map(Some).map_err(|_| Stopped)
     }
 }
 

@@ -130,7 +130,6 @@ impl HandlerPool {
 mod tests {
     use super::*;
     use crate::driver::inbox::Peer;
-    use crate::driver::testing::ImmediateRuntime;
     use bytes::Bytes;
     use std::sync::Arc;
 
@@ -146,7 +145,7 @@ mod tests {
     }
 
     fn call_now(handler: AsyncFn<Message, HandlerResult>) -> HandlerResult {
-        let (tasks, results) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, results) = Tasks::immediate();
         let job = Job { id: JobId::Reply(0), handler, message: (peer(PEER), "hi".into()) };
         let mut pool = HandlerPool::new(Limits::default());
         pool.start(&tasks, job).unwrap();
@@ -183,7 +182,7 @@ mod tests {
 
     #[test]
     fn per_member_limit_applies_until_handler_finishes() {
-        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, _results) = Tasks::immediate();
         let mut pool =
             HandlerPool::new(Limits { handlers: 40, handlers_per_member: 10, ..Limits::default() });
         for id in 0..10 {
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn cancelling_frees_the_quota_but_cannot_pile_up_tasks() {
-        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, _results) = Tasks::immediate();
         let mut pool = HandlerPool::new(Limits { handlers_per_member: 2, ..Limits::default() });
         // No task ever ends, as on a runtime that is blocked.
         for id in 0..100 {
@@ -213,7 +212,7 @@ mod tests {
 
     #[test]
     fn stuck_handlers_do_not_starve_other_members() {
-        let (tasks, _results) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, _results) = Tasks::immediate();
         let (mut pool, mut ids) = (HandlerPool::new(Limits::default()), 0..);
         for from in 0..20 {
             let mut start = || pool.start(&tasks, stuck(ids.next().unwrap(), from));

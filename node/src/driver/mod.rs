@@ -201,7 +201,7 @@ impl<R: Runtime> Driver<R> {
     pub(crate) fn new(config: DriverConfig<R>) -> Self {
         // Only a loop with its own thread stays on the thread that creates it.
         let run_queue = config.spawner.as_ref().and_then(|_| RunQueue::of_this_thread());
-        let (tasks, results) = Tasks::new(config.runtime, config.spawner);
+        let (tasks, results) = Tasks::new(config.runtime, config.spawner, config.node.view().me());
         let mux = StreamMux::new(tasks.results.clone());
         let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
         Self {

@@ -194,7 +194,7 @@ impl SaveRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{driver::testing::ImmediateRuntime, store::StoreError};
+    use crate::store::StoreError;
 
     fn ceiling(dir: &tempfile::TempDir) -> u64 {
         Store::open(dir.path()).expect("store is unlocked").load().stored.epoch_ceiling
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn saves_are_serialised_and_coalesced_by_kind() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         for n in 1..=4 {
             assert_eq!(persister.save(&tasks, Some(n), Save::EpochCeiling(n * 1_000)), None);
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn r14_root_is_saved_before_its_certificate() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         // The first save is in flight, so the next two are queued and then run in priority order.
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn failed_save_is_retried_and_confirmed_only_on_success() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else {
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn failing_save_does_not_block_other_kinds() {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         persister.save(&tasks, Some(1), Save::Root(b"not a root".to_vec()));
         persister.save(&tasks, Some(2), Save::Certificate(vec![1]));
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn save_without_store_is_confirmed_immediately() {
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         assert_eq!(Persister::new(None).save(&tasks, Some(7), Save::EpochCeiling(1)), Some(7));
         assert!(done.is_empty());
     }

@@ -6,12 +6,38 @@ use super::{
 };
 use crate::types::addr::dialable;
 use async_channel::{Receiver, Sender};
-use std::{collections::BTreeMap, future::Future, net::ToSocketAddrs};
+use ifrit_core::MemberId;
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    future::{Future, poll_fn},
+    net::ToSocketAddrs,
+    pin::pin,
+};
 use tracing::{Instrument, Span};
 
 /// Maximum number of concurrent DNS lookups. If the name server is unresponsive, each lookup blocks
 /// a thread.
 const LOOKUPS_MAX: usize = 4;
+
+thread_local! {
+    /// The member whose handler this thread is polling.
+    static POLLED: Cell<Option<MemberId>> = const { Cell::new(None) };
+}
+
+/// Returns `true` if the caller is one of the member's handlers, and not, say, a task that it spawned.
+pub(crate) fn is_handler_of(member: MemberId) -> bool {
+    POLLED.get() == Some(member)
+}
+
+/// Restores the previous value of [`POLLED`], even if the task panics.
+struct Polling(Option<MemberId>);
+
+impl Drop for Polling {
+    fn drop(&mut self) {
+        POLLED.set(self.0);
+    }
+}
 
 /// Spawns background tasks. Each kind of task has its own limit, so the result channel can be
 /// unbounded.
@@ -20,14 +46,19 @@ pub(crate) struct Tasks<R> {
     pub(crate) results: Sender<TaskResult>,
     /// Spawns on the application's runtime, if the event loop has its own thread.
     spawner: Option<Spawner>,
+    me: MemberId,
 }
 
 pub(crate) type Spawner = Box<dyn Fn(Task) + Send + Sync>;
 
 impl<R: Runtime> Tasks<R> {
-    pub(crate) fn new(runtime: R, spawner: Option<Spawner>) -> (Self, Receiver<TaskResult>) {
+    pub(crate) fn new(
+        runtime: R,
+        spawner: Option<Spawner>,
+        me: MemberId,
+    ) -> (Self, Receiver<TaskResult>) {
         let (results, receiver) = async_channel::unbounded();
-        (Self { runtime, results, spawner }, receiver)
+        (Self { runtime, results, spawner, me }, receiver)
     }
 
     /// Runs `task` in the background, in the current span so that its log lines identify the
@@ -38,6 +69,15 @@ impl<R: Runtime> Tasks<R> {
 
     /// Runs application code in the background, on the application's runtime.
     pub(super) fn spawn_handler(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let me = self.me;
+        let task = async move {
+            let mut task = pin!(task);
+            poll_fn(|cx| {
+                let _previous = Polling(POLLED.replace(Some(me)));
+                task.as_mut().poll(cx)
+            })
+            .await;
+        };
         match &self.spawner {
             Some(spawn) => spawn(Box::pin(task.in_current_span())),
             None => self.spawn(task),
@@ -142,9 +182,23 @@ mod tests {
     use super::*;
     use crate::driver::testing::ImmediateRuntime;
 
+    impl Tasks<ImmediateRuntime> {
+        pub(crate) fn immediate() -> (Self, Receiver<TaskResult>) {
+            Self::new(ImmediateRuntime, None, MemberId([0; 32]))
+        }
+    }
+
+    #[test]
+    fn handler_belongs_only_to_its_own_member() {
+        let ((tasks, _), (seen, results)) = (Tasks::immediate(), async_channel::bounded(1));
+        let owners = || [0, 1].map(|n| is_handler_of(MemberId([n; 32])));
+        tasks.spawn_handler(async move { _ = seen.try_send(owners()) });
+        assert_eq!((results.try_recv(), owners()), (Ok([true, false]), [false, false]));
+    }
+
     #[test]
     fn lookups_are_bounded_and_use_latest_name_per_seed() {
-        let (tasks, done) = Tasks::new(ImmediateRuntime, None);
+        let (tasks, done) = Tasks::immediate();
         let mut lookups = Lookups::default();
         for seed in 0..10 {
             lookups.resolve(&tasks, seed, "127.0.0.1:1".to_owned());

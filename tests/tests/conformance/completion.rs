@@ -11,7 +11,7 @@ use futures_util::{
     future::{Either, join, join_all, select},
 };
 use ifrit_node::{
-    client::{Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError},
+    client::{Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State},
     limits::{HANDLERS_PER_MEMBER, REQUEST_MAX},
 };
 use std::{future::pending, pin::pin, time::Duration};
@@ -64,6 +64,21 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
     let request = slow.request_with(id, "", Duration::from_secs(60));
     let (response, left) = D::within("leave", join(request, leave)).await;
     assert_eq!((response.map(|body| body.len()), left), (Ok(REQUEST_MAX), Ok(())));
+    cluster.stop::<D>().await;
+}
+
+pub(crate) async fn handler_that_leaves_runs_to_its_end_and_responds<D: Driver>() {
+    let mut cluster = Cluster::joined::<D>(2).await;
+    let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
+    let handlers = Handlers::new().on_request(|context, _| async move {
+        let left = context.client()?.leave_with(Duration::from_secs(60)).await;
+        Ok(format!("{left:?}"))
+    });
+    server.register(handlers).await.expect("name is free");
+    let id = server.id();
+    assert_eq!(D::within("response", client.request(id, "")).await, Ok("Ok(())".into()));
+    let has_left = client.wait_for(move |view| view.state_of(&id) == Some(State::Left));
+    D::within("departure", has_left).await.expect("member is running");
     cluster.stop::<D>().await;
 }
 
