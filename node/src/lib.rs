@@ -90,7 +90,7 @@ pub use self::{
         Transition, TransportCounters, Unfinished, Verdict, WaitFor, Wills,
     },
     types::{
-        addr::{dialable, host_of},
+        addr::{Contact, dialable, host_of},
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},

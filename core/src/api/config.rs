@@ -103,6 +103,7 @@ impl Config {
         if self.addrs.len() > ADDRS_MAX {
             return Err(ConfigError::TooManyAddrs);
         }
+        canonicalise(&mut self.addrs);
         if self.tags.len() > TAGS_MAX {
             return Err(ConfigError::TagsTooLong);
         }
@@ -112,6 +113,11 @@ impl Config {
         }
         Ok((certificate, revoked))
     }
+}
+
+/// Converts IPv4-mapped addresses, which a peer with an IPv4 socket could not dial, to IPv4.
+pub(crate) fn canonicalise(addrs: &mut [SocketAddr]) {
+    addrs.iter_mut().for_each(|addr| addr.set_ip(addr.ip().to_canonical()));
 }
 
 /// Policy for the *probation* of a member that has gone down twice in ten minutes (R31): the time for

@@ -3,6 +3,7 @@
 use super::Protocol;
 use crate::{
     api::action::Notification,
+    api::config::canonicalise,
     api::event::{Command, Event, Lane, Refused},
     certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
@@ -147,7 +148,8 @@ impl Protocol {
                 self.report_update(self.own.contents().1 != tags);
                 self.own.set_tags(tags, now.mono);
             }
-            Command::SetAddrs(addrs) => {
+            Command::SetAddrs(mut addrs) => {
+                canonicalise(&mut addrs);
                 self.report_update(self.own.contents().0 != addrs);
                 self.detector.set_reachable(!addrs.is_empty());
                 self.own.set_addrs(addrs, now.mono);

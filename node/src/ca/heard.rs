@@ -15,10 +15,12 @@ use super::{
     error::CaError,
     rows::{CheckInRecord, Row},
 };
-use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
+use crate::{
+    limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts, types::addr::Contact,
+};
 use ifrit_core::{MemberId, RngSeed, Wall};
 use redb::{ReadableDatabase, ReadableTable, WriteTransaction};
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 /// Maximum time for which a member is assumed to be running without a check-in.
 const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
@@ -34,7 +36,7 @@ impl Ca {
         &self,
         write: &WriteTransaction,
         me: Option<&MemberId>,
-        addr: Option<SocketAddr>,
+        addr: Option<&Contact>,
         now: Wall,
     ) -> Result<Contacts, CaError> {
         let started_at = *self.started_at.get_or_init(|| now);
@@ -61,11 +63,13 @@ impl Ca {
         if others == 0 {
             addrs = departed;
         }
-        if let Some(addr) = addr {
-            addrs.remove(&addr);
-        }
+        // Containers on different hosts may share an internal address.
+        let own = addr.map_or(&[][..], Contact::addrs);
+        let without_own = |contact: &Contact| {
+            Contact::new(contact.addrs().iter().copied().filter(|it| !own.contains(it)))
+        };
         Ok(Contacts {
-            addrs: sample(addrs.into_iter().collect()),
+            addrs: sample(addrs.iter().filter_map(without_own).collect()),
             others: is_complete.then_some(others),
         })
     }
@@ -79,8 +83,8 @@ impl Ca {
     }
 }
 
-/// Returns a random sample of up to [`CONTACTS_MAX`] addresses.
-fn sample(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
+/// Returns a random sample of up to [`CONTACTS_MAX`] contacts.
+fn sample(mut addrs: Vec<Contact>) -> Vec<Contact> {
     let mut seed = RngSeed([0; 32]);
     fill_random(&mut seed.0);
     let mut rng = seed.rng();
@@ -98,7 +102,7 @@ fn sample(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
 pub(super) fn record_check_in(
     write: &WriteTransaction,
     id: &MemberId,
-    addr: SocketAddr,
+    addr: Contact,
     interval: Duration,
     now: Wall,
 ) -> Result<(), CaError> {

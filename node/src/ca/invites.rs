@@ -130,9 +130,13 @@ impl Ca {
             &format!("{} for {uses} members", id_from_hash(&invite_hash)),
             OPERATOR,
         )?;
-        let mut members = self.contacts(&write, None, None, now)?.addrs;
+        let contacts = self.contacts(&write, None, None, now)?.addrs;
         write.commit()?;
-        members.truncate(Params::derive(&self.root().params).contacts.min(INVITE_MEMBERS_MAX));
+        let contacts = contacts.iter().take(Params::derive(&self.root().params).contacts);
+        // Every contact's first address precedes any second one, so that no contact displaces another.
+        let mut addrs: Vec<_> = contacts.flat_map(|it| it.addrs().iter().enumerate()).collect();
+        addrs.sort_by_key(|(rank, _)| *rank);
+        let members = addrs.iter().map(|(_, addr)| **addr).take(INVITE_MEMBERS_MAX).collect();
         let root = self.root();
         Ok(Invite {
             ca: ca.into(),

@@ -14,6 +14,7 @@ use crate::{
     limits::FIRST_CHECK_IN_DELAY_MAX,
     pki::{authority::backdated, identity::fill_random, invite::SECRET_LEN},
     proto::Contacts,
+    types::addr::Contact,
 };
 use ifrit_core::{
     MemberId, Wall,
@@ -21,7 +22,7 @@ use ifrit_core::{
     crypto::PublicKey,
 };
 use redb::{ReadableTable, WriteTransaction};
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 /// Minimum time between check-ins. Earlier check-ins are answered, but not recorded.
 const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
@@ -59,7 +60,7 @@ impl Ca {
         &self,
         secret: &[u8; SECRET_LEN],
         csr: &[u8],
-        addr: Option<SocketAddr>,
+        addr: Option<Contact>,
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
@@ -69,7 +70,7 @@ impl Ca {
     pub(super) fn admit(
         &self,
         Applicant { invite, key, previous }: &Applicant,
-        addr: Option<SocketAddr>,
+        addr: Option<Contact>,
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
@@ -98,7 +99,7 @@ impl Ca {
             (Some(last), _)
                 if is_retry && self.is_from_current_root(&last)? && now < last.not_after()? =>
             {
-                let contacts = self.contacts(&write, Some(&id), addr, now)?;
+                let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
                 return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
             }
             // Replacing a renewable certificate with the invite that admitted it consumes no use.
@@ -112,7 +113,7 @@ impl Ca {
         })?;
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
-        let contacts = self.contacts(&write, Some(&id), addr, now)?;
+        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
         if let Some(addr) = addr {
             record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
@@ -204,7 +205,7 @@ impl Ca {
         &self,
         certificate: &[u8],
         csr: &[u8],
-        addr: Option<SocketAddr>,
+        addr: Option<Contact>,
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
@@ -214,7 +215,7 @@ impl Ca {
     pub(super) fn check_in_for(
         &self,
         caller: &Caller,
-        addr: Option<SocketAddr>,
+        addr: Option<Contact>,
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
@@ -223,14 +224,15 @@ impl Ca {
         let last = last_check_in(&write, &caller.id)?;
         let is_early =
             last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
-        let contacts = self.contacts(&write, Some(&caller.id), addr, now)?;
+        let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref(), now)?;
         let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
         let known = if interval.is_zero() { last.map(|last| last.addr) } else { None };
         let addr = addr.or(known).filter(|_| !(is_early && is_same));
+        let is_changed = is_recovered || addr.is_some();
         if let Some(addr) = addr {
             record_check_in(&write, &caller.id, addr, interval, now)?;
         }
-        finish(write, is_recovered || addr.is_some())?;
+        finish(write, is_changed)?;
         Ok((contacts, is_early))
     }
 

@@ -3,13 +3,14 @@
 
 use super::error::{CaError, Refusal};
 use crate::limits::FIRST_CHECK_IN_DELAY_MAX;
+use crate::types::addr::Contact;
 use data_encoding::BASE64;
 use ifrit_core::{
     MemberId, Wall,
     certificate::{Grant, expiry_of},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 pub(super) trait Row: Serialize + DeserializeOwned {
     const NAME: &'static str;
@@ -96,7 +97,7 @@ impl CertificateRecord {
 /// A member's latest check-in and address.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckInRecord {
-    pub(super) addr: SocketAddr,
+    pub(super) addr: Contact,
     pub(super) at_ms: u64,
     /// Announced time until the next check-in, or 0 if the member has left.
     pub(super) again_ms: u64,

@@ -14,6 +14,7 @@ use crate::{
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
     pki::{authority::CsrError, invite::parse_base32},
     proto::list_id,
+    types::addr::Contact,
     types::addr::host_of,
 };
 use ifrit_core::{Now, crypto::PublicKey, limits::LISTS_ADVERTISED_MAX};
@@ -218,16 +219,20 @@ impl Service {
         request: CheckInRequest,
     ) -> Result<Response, Refusal> {
         let CheckInRequest { addr, again_s, held, root, .. } = request;
-        let (contacts, is_early) =
-            match self.ca.check_in_for(caller, addr, Duration::from_secs(again_s), now.wall) {
-                Ok((mut contacts, is_early)) => {
-                    contacts.addrs.truncate(self.contacts);
-                    (Some(contacts), is_early)
-                }
-                // Respond with the signed list, so that the member can verify its own revocation.
-                Err(Refusal::Revoked) => (None, true),
-                Err(refusal) => return Err(refusal),
-            };
+        let (contacts, is_early) = match self.ca.check_in_for(
+            caller,
+            addr.clone(),
+            Duration::from_secs(again_s),
+            now.wall,
+        ) {
+            Ok((mut contacts, is_early)) => {
+                contacts.addrs.truncate(self.contacts);
+                (Some(contacts), is_early)
+            }
+            // Respond with the signed list, so that the member can verify its own revocation.
+            Err(Refusal::Revoked) => (None, true),
+            Err(refusal) => return Err(refusal),
+        };
         let mut roots = Vec::new();
         if let Some(Bytes(root)) = root.filter(|root| root.0 != self.ca.root().der()) {
             self.ca.recover_root(&root, &format_source(source), now.wall)?;
@@ -246,7 +251,7 @@ impl Service {
         let held = revocations.lists().take(LISTS_ADVERTISED_MAX).map(list_id).collect();
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { addr } else { None };
-        let is_reached = probed.and_then(|addr| probe_member(addr, source));
+        let is_reached = probed.and_then(|addr| probe_member(&addr, source));
         Ok(json(
             200,
             &CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached },
@@ -269,7 +274,7 @@ impl Service {
 
 /// An authenticated request.
 enum Request {
-    Enrol(Applicant, Option<SocketAddr>),
+    Enrol(Applicant, Option<Contact>),
     Renew(Caller),
     CheckIn(Caller, CheckInRequest),
     Return(Caller, Vec<u8>),
@@ -306,15 +311,24 @@ fn format_source(source: IpAddr) -> String {
 }
 
 /// Rejects addresses that peers cannot connect to.
-fn validate_addr(addr: &SocketAddr) -> Result<(), Response> {
-    if addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast() {
+fn validate_addr(contact: &Contact) -> Result<(), Response> {
+    let is_valid = |addr: &SocketAddr| {
+        addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast()
+    };
+    if contact.addrs().iter().all(is_valid) {
         return Ok(());
     }
     Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
 }
 
-/// Returns whether the CA can reach the member at `addr`, or `None` if this cannot be determined.
-fn probe_member(addr: SocketAddr, source: IpAddr) -> Option<bool> {
+/// Returns whether the CA can reach the member at any address, or `None` if this cannot be determined.
+fn probe_member(contact: &Contact, source: IpAddr) -> Option<bool> {
+    let results = contact.addrs().iter().filter_map(|addr| probe_addr(*addr, source));
+    let mut results = results.peekable();
+    results.peek().is_some().then(|| results.any(|is_reached| is_reached))
+}
+
+fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
     if addr.ip().to_canonical().is_loopback() && !source.to_canonical().is_loopback() {
         return Some(false);
     }

@@ -4,7 +4,7 @@ use super::{
     inbox::TaskResult,
     runtime::{Runtime, Task},
 };
-use crate::types::addr::dialable;
+use crate::types::addr::{canonical, dialable};
 use async_channel::{Receiver, Sender};
 use ifrit_core::MemberId;
 use std::{
@@ -137,7 +137,7 @@ impl Lookups {
             self.running += 1;
             let look_up = move || {
                 name.to_socket_addrs()
-                    .map(|addrs| addrs.map(dialable).collect())
+                    .map(|addrs| addrs.map(canonical).map(dialable).collect())
                     .unwrap_or_default()
             };
             let (runtime, results) = (tasks.runtime.clone(), tasks.results.clone());

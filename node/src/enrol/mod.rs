@@ -32,6 +32,7 @@ use crate::{
     pki::{authority::generate_csr, identity::Identity, invite::Invite},
     proto::{CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse},
     store::Store,
+    types::addr::Contact,
 };
 use ifrit_core::{Wall, crypto::P256Signer};
 use serde::de::IgnoredAny;
@@ -111,7 +112,7 @@ pub fn enrol(
 pub fn request(
     invite: &Invite,
     key: &P256Signer,
-    addr: Option<SocketAddr>,
+    addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
     request_enrolment(invite, key, None, addr, now)
@@ -136,7 +137,7 @@ pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, Enro
 pub fn check_in(
     ca: &str,
     identity: &Identity,
-    addr: Option<SocketAddr>,
+    addr: Option<Contact>,
     interval: Duration,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
@@ -155,7 +156,7 @@ pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError>
 fn post_check_in(
     ca: &str,
     identity: &Identity,
-    addr: Option<SocketAddr>,
+    addr: Option<Contact>,
     again_s: u64,
     held: Vec<String>,
     now: Wall,

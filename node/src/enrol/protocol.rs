@@ -2,9 +2,10 @@
 //! forward compatibility.
 
 use crate::proto::Contacts;
+use crate::types::addr::Contact;
 use data_encoding::BASE64;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 /// Path for enrolment (`POST`).
 pub(crate) const ENROL_PATH: &str = "/v1/enrol";
@@ -30,7 +31,7 @@ pub(crate) struct CheckInRequest {
     pub(crate) certificate: Bytes,
     pub(crate) csr: Bytes,
     /// The member's advertised address.
-    pub(crate) addr: Option<SocketAddr>,
+    pub(crate) addr: Option<Contact>,
     /// Maximum number of seconds until the next check-in, or 0 if the member is leaving.
     pub(crate) again_s: u64,
     /// The [identifiers](crate::proto::list_id) of the member's revocation lists.
@@ -67,7 +68,7 @@ pub(crate) struct EnrolRequest {
     pub(crate) csr: Bytes,
     /// The address that the member will advertise.
     #[serde(default)]
-    pub(crate) addr: Option<SocketAddr>,
+    pub(crate) addr: Option<Contact>,
     /// The certificate that this enrolment replaces, if any.
     #[serde(default)]
     pub(crate) previous: Option<Bytes>,

@@ -16,6 +16,7 @@ use crate::{
         invite::{Invite, base32},
     },
     proto::Contacts,
+    types::addr::Contact,
 };
 use ifrit_core::{
     Wall,
@@ -23,7 +24,6 @@ use ifrit_core::{
     crypto::{Hash, P256Signer},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::net::SocketAddr;
 
 /// The result of an enrolment.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub(super) fn request_enrolment(
     invite: &Invite,
     key: &P256Signer,
     previous: Option<&[u8]>,
-    addr: Option<SocketAddr>,
+    addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
     let (secret, previous) = (base32(&invite.secret), previous.map(|der| Bytes(der.to_vec())));

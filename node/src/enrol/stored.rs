@@ -14,6 +14,7 @@ use crate::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
         load_existing_key, load_root, save_key,
     },
+    types::addr::Contact,
 };
 use data_encoding::HEXLOWER;
 use ifrit_core::{
@@ -21,7 +22,7 @@ use ifrit_core::{
     certificate::{Root, claimed_id},
     crypto::P256Signer,
 };
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::net::SocketAddr;
 
 /// Returns a usable identity for the store's directory, and saves it there.
 ///
@@ -184,11 +185,19 @@ fn replace(
         return Err(refusal);
     };
     let key = load_or_generate_key(store)?;
-    let mut enrolment =
-        request_enrolment(invite, &key, files.certificate.as_deref(), addrs.first().copied(), now)?;
-    let (contacts, mut seen) = (&mut enrolment.contacts.addrs, BTreeSet::new());
-    contacts.extend(invite.members.iter().filter(|member| !addrs.contains(member)));
-    contacts.retain(|contact| seen.insert(*contact));
+    let mut enrolment = request_enrolment(
+        invite,
+        &key,
+        files.certificate.as_deref(),
+        Contact::new(addrs.iter().copied()),
+        now,
+    )?;
+    let contacts = &mut enrolment.contacts.addrs;
+    for member in invite.members.iter().filter(|member| !addrs.contains(member)) {
+        if !contacts.iter().any(|contact| contact.addrs().contains(member)) {
+            contacts.push((*member).into());
+        }
+    }
     Ok(save(store, &invite.ca, enrolment))
 }
 

@@ -73,7 +73,7 @@ fn enrolment_persists_identity_and_contacts() {
         store.identity().expect("failed to load identity").expect("identity should exist").id(),
         identity.id()
     );
-    assert_eq!(store.load().contacts.addrs, [addr(1)]);
+    assert_eq!(store.load().contacts.addrs, [addr(1).into()]);
 }
 
 #[test]
@@ -226,8 +226,10 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
     let ca = host.server.ca();
     let identity =
         request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
-    let fetch_updates =
-        || check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
+    let fetch_updates = || {
+        check_in(host.addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
+            .expect("failed to check in")
+    };
     let before = fetch_updates();
     assert!(
         before.revocations.is_empty() && before.contacts.is_some(),
@@ -243,7 +245,7 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
     let error = request(&host.invite(1), &identity.signer, None, *NOW)
         .expect_err("enrolment with a revoked key should fail");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
-    let error = check_in(TestCa::start().addr(), &identity, Some(addr(1)), HOUR, *NOW)
+    let error = check_in(TestCa::start().addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
         .expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
 }
@@ -260,8 +262,8 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     assert_eq!(rotated.until, *NOW + HOUR);
 
     // Both the identity and the old invite still pin the former root.
-    let updates =
-        check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
+    let updates = check_in(host.addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
+        .expect("failed to check in");
     assert_eq!(updates.revocations, [rotated.list.signed().bytes()]);
     let renewed =
         renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;

@@ -7,6 +7,7 @@ use super::{
     ca::{CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, MemberStatus, list_id},
 };
 use crate::pki::identity::Identity;
+use crate::types::addr::Contact;
 use ifrit_core::{Command, Now, limits::LISTS_ADVERTISED_MAX, records::Revocations};
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -19,7 +20,7 @@ impl Node {
         self.ca.update_identity(view.root(), view.own_certificate());
         let is_joining = !view.joined() && self.transport.counters().links > 0;
         let status = MemberStatus {
-            addr: view.member(&view.me()).and_then(|me| me.addrs.first().copied()),
+            addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
             live: view.live(),
             is_settled: view.is_ready() && !view.unconfirmed(),
             joins_within: is_joining.then(|| view.params().delta * 4),
@@ -132,7 +133,9 @@ impl Node {
         }
         let known: BTreeSet<SocketAddr> = view.members().flat_map(|member| member.addrs).collect();
         let is_settled = view.is_ready() && !view.unconfirmed();
-        if !is_settled || contacts.addrs.iter().any(|addr| !known.contains(addr)) {
+        if !is_settled
+            || contacts.addrs.iter().flat_map(Contact::addrs).any(|addr| !known.contains(addr))
+        {
             self.set_contacts(now, contacts);
         }
     }

@@ -2,12 +2,17 @@
 
 use super::{ca::Contacts, transport::DialToken};
 use crate::limits::SEED_ADDRS_MAX;
+use crate::types::addr::Contact;
 use ifrit_core::{Seeds as CoreSeeds, limits::SEEDS_MAX};
 use std::{collections::VecDeque, net::SocketAddr};
 
 #[derive(Debug)]
 struct Seed {
     name: String,
+    /// The addresses of a contact from the CA, which are dialled in parallel. `None` for a name.
+    contact: Option<Contact>,
+    /// Number of dials in progress.
+    dials: usize,
     /// Addresses that have not been tried yet.
     addrs: VecDeque<SocketAddr>,
     /// Whether the core is waiting for the result of dialling this seed.
@@ -43,12 +48,23 @@ impl Seeds {
 
     fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
-        let contacts =
-            self.contacts.iter().flat_map(|contacts| &contacts.addrs).map(SocketAddr::to_string);
-        let contacts = contacts.filter(|contact| !self.configured.contains(contact));
-        let seed = |name| Seed { name, addrs: VecDeque::new(), is_pending: false };
-        self.list =
-            self.configured.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
+        let seed = |name, contact| Seed {
+            name,
+            contact,
+            dials: 0,
+            addrs: VecDeque::new(),
+            is_pending: false,
+        };
+        let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs);
+        let contacts = contacts.map(|contact| seed(contact.to_string(), Some(contact.clone())));
+        let contacts = contacts.filter(|contact| !self.configured.contains(&contact.name));
+        let configured = self.configured.iter().map(|name| seed(name.clone(), None));
+        self.list = configured.chain(contacts).take(SEEDS_MAX).collect();
+    }
+
+    /// Returns the addresses of a seed that needs no lookup.
+    pub(super) fn known_addrs(&self, seed: u16) -> Option<Vec<SocketAddr>> {
+        Some(self.list.get(usize::from(seed))?.contact.as_ref()?.addrs().to_vec())
     }
 
     /// Returns the seed counts to report to the core.
@@ -64,7 +80,7 @@ impl Seeds {
         self.list.get(usize::from(seed)).map_or("", |seed| &seed.name)
     }
 
-    /// Marks a seed as requested by the core. Returns `true` if its name must be resolved.
+    /// Marks a seed as requested by the core. Returns `false` if it already was.
     pub(super) fn request(&mut self, seed: u16) -> bool {
         self.get(seed).is_some_and(|seed| !std::mem::replace(&mut seed.is_pending, true))
     }
@@ -76,9 +92,13 @@ impl Seeds {
         }
     }
 
-    /// Returns the next address to try, and the token for its dial.
-    pub(super) fn next(&mut self, seed: u16) -> Option<(DialToken, SocketAddr)> {
-        Some((self.token(seed), self.get(seed)?.addrs.pop_front()?))
+    /// Returns the addresses to dial next, after a lookup or a failed dial. Returns `None` once all
+    /// dials have failed.
+    pub(super) fn next(&mut self, seed: u16) -> Option<Vec<SocketAddr>> {
+        let seed = self.get(seed)?;
+        let count = if seed.contact.is_some() { seed.addrs.len() } else { seed.addrs.len().min(1) };
+        seed.dials = seed.dials.saturating_sub(1) + count;
+        (seed.dials > 0).then(|| seed.addrs.drain(..count).collect())
     }
 
     pub(super) fn token(&self, index: u16) -> DialToken {
@@ -103,7 +123,7 @@ impl Seeds {
     pub(super) fn finish(&mut self, seed: u16) {
         if let Some(seed) = self.get(seed) {
             seed.addrs.clear();
-            seed.is_pending = false;
+            (seed.is_pending, seed.dials) = (false, 0);
         }
     }
 

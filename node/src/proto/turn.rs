@@ -266,12 +266,15 @@ impl Node {
     }
 
     fn try_seed(&mut self, now: Now, seed: u16) -> Result<(), Refused> {
-        if let Some((token, addr)) = self.seeds.next(seed) {
-            match self.transport.member_at(addr) {
+        if let Some(addrs) = self.seeds.next(seed) {
+            let token = self.seeds.token(seed);
+            match addrs.iter().find_map(|addr| self.transport.member_at(*addr)) {
                 Some(member) => {
                     self.transport.events().push_front(LinkEvent::AddrUp { token, member })
                 }
-                None => self.transport.dial_addr(now, token, addr),
+                None => {
+                    addrs.into_iter().for_each(|addr| self.transport.dial_addr(now, token, addr))
+                }
             }
             return Ok(());
         }
@@ -310,6 +313,10 @@ impl Node {
                     self.transport.dial(now, member, addr);
                 }
                 Action::DialSeed { seed } if self.seeds.request(seed) => {
+                    if let Some(addrs) = self.seeds.known_addrs(seed) {
+                        self.resolved(now, seed, &addrs);
+                        continue;
+                    }
                     self.awaited.insert(Awaitable::Resolve(seed), now.mono);
                     self.pending.push_back(PendingOutput::Resolve(seed));
                 }
@@ -454,8 +461,8 @@ impl Node {
         self.wills_signed_for = current;
         let signer = self.app.signer();
         let note = Note::parse(view.note(&view.me())?, signer.network()).ok()?;
-        let addrs = view.neighbours().filter_map(|id| view.member(id)?.addrs.first().copied());
-        let to = addrs.take(WILL_CONTACTS).collect();
+        let contacts = view.neighbours().filter_map(|id| view.member(id)).take(WILL_CONTACTS);
+        let to = contacts.flat_map(|member| member.addrs).collect();
         (!note.leaving()).then(|| Wills::new(signer.clone(), note, to))
     }
 

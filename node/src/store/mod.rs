@@ -43,13 +43,13 @@ use crate::{
         invite::Invite,
     },
     proto::{Contacts, NodeConfig, Save},
+    types::addr::Contact,
 };
 use ifrit_core::{PersistedState, Wall, limits::EPOCH_BLOCK};
 use state::{Kind, StateFile, StateRead};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
-    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -381,7 +381,7 @@ impl Store {
     /// Returns [`StoreError::Io`] if the write fails. The contacts still apply to this run.
     pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
         contacts.addrs.truncate(CONTACTS_MAX);
-        let lines: Vec<String> = contacts.addrs.iter().map(SocketAddr::to_string).collect();
+        let lines: Vec<String> = contacts.addrs.iter().map(Contact::to_string).collect();
         self.loaded.contacts = contacts;
         self.contacts.write(lines.join("\n").as_bytes())
     }
@@ -401,8 +401,8 @@ impl Store {
         let contacts = self.contacts.read()?;
         let contacts = self.extract_payload(contacts, |store| store.contacts.path.clone());
         let lines = String::from_utf8_lossy(&contacts);
-        self.loaded.contacts.addrs =
-            lines.lines().filter_map(|line| line.parse().ok()).take(CONTACTS_MAX).collect();
+        let parse = |line: &str| Contact::new(line.split(',').filter_map(|addr| addr.parse().ok()));
+        self.loaded.contacts.addrs = lines.lines().filter_map(parse).take(CONTACTS_MAX).collect();
         let delivered = self.delivered.read()?;
         self.loaded.delivered =
             self.extract_payload(delivered, |store| store.delivered.path.clone());

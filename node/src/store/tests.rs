@@ -1,5 +1,6 @@
 use super::{KEY_FILE, save_key, *};
 use crate::pki::identity::generate_key;
+use std::net::SocketAddr;
 
 fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir().expect("failed to create temp dir")
@@ -24,7 +25,7 @@ fn fill(dir: &Path) {
         store.save(&Save::EpochCeiling(10_000 * generation)).expect("failed to save");
         store.save(&Save::Records(vec![generation as u8; 300])).expect("failed to save");
         store
-            .save_contacts(Contacts { addrs: vec![addr(generation as u16)], others: None })
+            .save_contacts(Contacts { addrs: vec![addr(generation as u16).into()], others: None })
             .expect("failed to save");
         store.save_ca(&format!("ca.example:{generation}")).expect("failed to save");
     }
@@ -38,7 +39,7 @@ fn saved_state_round_trips() {
     let expected = SavedState {
         delivered: Vec::new(),
         stored: PersistedState { epoch_ceiling: 20_000, records: vec![2; 300] },
-        contacts: Contacts { addrs: vec![addr(2)], others: None },
+        contacts: Contacts { addrs: vec![addr(2).into()], others: None },
         ca: Some("ca.example:2".into()),
         invite: None,
         warnings: vec![],
@@ -113,7 +114,7 @@ fn corruption_falls_back_to_previous_version() {
             let epoch = if name == "epoch" { 10_000 + EPOCH_BLOCK } else { 20_000 };
             assert_eq!(found.stored.epoch_ceiling, epoch);
             assert_eq!(found.stored.records, vec![if name == "records" { 1 } else { 2 }; 300]);
-            assert_eq!(found.contacts.addrs, [addr(if name == "contacts" { 1 } else { 2 })]);
+            assert_eq!(found.contacts.addrs, [addr(if name == "contacts" { 1 } else { 2 }).into()]);
         }
     }
 }

@@ -1,6 +1,77 @@
 //! IP address helpers.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use ifrit_core::limits::ADDRS_MAX;
+use serde::{Deserialize, Serialize};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+/// The addresses of one member: from one to [`ADDRS_MAX`], distinct, and none IPv4-mapped. Displays
+/// as a comma-separated list. In JSON, it is an array, or a string if there is only one address.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "OneOrMany", into = "OneOrMany")]
+pub struct Contact(Vec<SocketAddr>);
+
+impl Contact {
+    /// Returns the contact with the first [`ADDRS_MAX`] addresses, or `None` if there are none.
+    pub fn new(addrs: impl IntoIterator<Item = SocketAddr>) -> Option<Self> {
+        let mut distinct = Vec::new();
+        for addr in addrs.into_iter().take(ADDRS_MAX).map(canonical) {
+            if !distinct.contains(&addr) {
+                distinct.push(addr);
+            }
+        }
+        (!distinct.is_empty()).then_some(Self(distinct))
+    }
+
+    /// Returns the addresses.
+    pub fn addrs(&self) -> &[SocketAddr] {
+        &self.0
+    }
+}
+
+impl From<SocketAddr> for Contact {
+    fn from(addr: SocketAddr) -> Self {
+        Self(vec![canonical(addr)])
+    }
+}
+
+impl fmt::Display for Contact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(SocketAddr::to_string)).join(","))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected an address or a list of addresses")]
+enum OneOrMany {
+    One(SocketAddr),
+    Many(Vec<SocketAddr>),
+}
+
+impl TryFrom<OneOrMany> for Contact {
+    type Error = &'static str;
+
+    fn try_from(addrs: OneOrMany) -> Result<Self, Self::Error> {
+        match addrs {
+            OneOrMany::One(addr) => Ok(addr.into()),
+            OneOrMany::Many(addrs) => Self::new(addrs).ok_or("the list of addresses is empty"),
+        }
+    }
+}
+
+impl From<Contact> for OneOrMany {
+    fn from(Contact(addrs): Contact) -> Self {
+        if let [addr] = addrs[..] { Self::One(addr) } else { Self::Many(addrs) }
+    }
+}
+
+/// Converts an IPv4-mapped address, which an IPv4 socket cannot dial, to IPv4.
+pub(crate) fn canonical(mut addr: SocketAddr) -> SocketAddr {
+    addr.set_ip(addr.ip().to_canonical());
+    addr
+}
 
 /// Returns the address that identifies the host of `ip`: the address itself for IPv4, or the /64
 /// prefix for IPv6, since a host usually controls the entire prefix.
@@ -33,6 +104,15 @@ mod tests {
         assert_ne!(host("2001:db8:0:1::1"), host("2001:db8:0:2::1"));
         assert_ne!(host("192.0.2.1"), host("192.0.2.2"));
         assert_eq!(host("192.0.2.1"), host("::ffff:192.0.2.1"));
+    }
+
+    #[test]
+    fn contact_is_canonical_and_never_empty() {
+        let parse = |json| serde_json::from_str::<Contact>(json).map(|it| it.to_string()).ok();
+        assert_eq!(parse(r#""[::ffff:10.0.0.1]:7""#).as_deref(), Some("10.0.0.1:7"));
+        let list = r#"["[::1]:7", "10.0.0.1:7", "[::ffff:10.0.0.1]:7"]"#;
+        assert_eq!(parse(list).as_deref(), Some("[::1]:7,10.0.0.1:7"));
+        assert_eq!(parse("[]"), None);
     }
 
     #[test]

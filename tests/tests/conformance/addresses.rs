@@ -66,3 +66,24 @@ pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
     );
     cluster.stop::<D>().await;
 }
+
+pub(crate) async fn members_join_whichever_advertised_address_works<D: Driver>() {
+    let black_hole = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+    let mapped = SocketAddr::from((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0));
+    for first in
+        [black_hole.local_addr().expect("socket is bound"), (Ipv6Addr::LOCALHOST, 0).into()]
+    {
+        let (_dir, server) = crate::ca::server().await;
+        let mut cluster = Cluster::new();
+        for _ in 0..3 {
+            let dir = tempfile::tempdir().expect("temp dir is created");
+            let invite = server.invite().await.expect("invite is created");
+            let builder = D::builder().data_dir(dir.path()).invite(invite);
+            let member = builder.advertise(first).advertise(mapped).start().await;
+            cluster.members.push(member.expect("member starts"));
+            cluster.dirs.push(dir);
+        }
+        cluster.converge::<D>().await;
+        cluster.stop::<D>().await;
+    }
+}

@@ -24,7 +24,7 @@ const ANY: &str = "127.0.0.1:0";
 /// Number of idle connections; exceeds the server's connection limit.
 const IDLE: usize = 300;
 
-async fn server() -> (tempfile::TempDir, Server) {
+pub(crate) async fn server() -> (tempfile::TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let server = ca::serve(dir.path().join("ca"), ANY).await.expect("server starts");
     (dir, server)

@@ -106,6 +106,7 @@ on_both_drivers![
     live::events_before_first_subscription_are_not_lost,
     observed::registry_exports_agent_metrics_while_member_runs,
     observed::log_lines_identify_member,
+    addresses::members_join_whichever_advertised_address_works,
     addresses::members_connect_over_ipv6,
     addresses::dual_stack_socket_connects_to_ipv4_members,
     network::members_join_and_converge,

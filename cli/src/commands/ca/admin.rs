@@ -22,7 +22,6 @@ use ifrit_node::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -94,7 +93,7 @@ pub(super) enum Response {
     Issued {
         certificate: Vec<u8>,
         root: Vec<u8>,
-        contacts: Vec<SocketAddr>,
+        contacts: Vec<ifrit_node::Contact>,
         ca: Option<String>,
     },
     Invites(Vec<InviteRow>),

@@ -337,7 +337,7 @@ fn r14_renewal_keeps_id_and_key() {
 /// Enrols a member with the given port. Its first check-in is due within a minute.
 fn join(ca: &Ca, invite: &Invite, port: u16, now: Wall) -> (P256Signer, Enrolled) {
     let key = generate_key();
-    let enrolled = ca.enrol(&invite.secret, &generate_csr(&key), Some(addr(port)), "", now);
+    let enrolled = ca.enrol(&invite.secret, &generate_csr(&key), Some(addr(port).into()), "", now);
     (key, enrolled.expect("enrolment succeeds"))
 }
 
@@ -348,7 +348,7 @@ fn contacts_are_sampled_regardless_of_enrolment_order() {
     assert_eq!(join(&ca, &invite, 1, NOW).1.contacts, alone);
     assert_eq!(
         join(&ca, &invite, 2, NOW).1.contacts,
-        Contacts { addrs: vec![addr(1)], others: Some(1) }
+        Contacts { addrs: vec![addr(1).into()], others: Some(1) }
     );
     for port in 3..=16 {
         join(&ca, &invite, port, NOW);
@@ -362,8 +362,9 @@ fn contacts_are_sampled_regardless_of_enrolment_order() {
         // Reuse the same address so that no new contacts are added.
         let contacts = join(&ca, &invite, 99, NOW).1.contacts;
         assert_eq!(contacts.addrs.len(), CONTACTS_MAX);
-        assert!(!contacts.addrs.contains(&addr(99)), "a member must not be its own contact");
-        let correct = contacts.addrs.iter().filter(|addr| !attackers.contains(&addr.port()));
+        assert!(!contacts.addrs.contains(&addr(99).into()), "a member must not be its own contact");
+        let correct =
+            contacts.addrs.iter().filter(|addr| !attackers.contains(&addr.addrs()[0].port()));
         assert!(correct.count() > 0, "{contacts:?}");
         seen.extend(contacts.addrs);
     }
@@ -377,7 +378,13 @@ fn overdue_members_are_excluded_from_contacts() {
     let (dir, ca) = temp_ca();
     let invite = ca.invite("127.0.0.1:8300", 100, HOUR * 100, NOW).expect("invite is created");
     let check_in = |ca: &Ca, (key, enrolled): &(P256Signer, Enrolled), port, now| {
-        ca.check_in(&enrolled.certificate, &generate_csr(key), Some(addr(port)), HOUR / 4, now)
+        ca.check_in(
+            &enrolled.certificate,
+            &generate_csr(key),
+            Some(addr(port).into()),
+            HOUR / 4,
+            now,
+        )
     };
     let active = join(&ca, &invite, 1, NOW);
     let crowd: Vec<_> = (2..40).map(|port| join(&ca, &invite, port, NOW)).collect();
@@ -388,7 +395,7 @@ fn overdue_members_are_excluded_from_contacts() {
     let late = NOW + HOUR / 10;
     assert_eq!(
         join(&ca, &invite, 50, late).1.contacts,
-        Contacts { addrs: vec![addr(1)], others: Some(1) }
+        Contacts { addrs: vec![addr(1).into()], others: Some(1) }
     );
 
     // The member reports a new address.
@@ -411,7 +418,7 @@ fn overdue_members_are_excluded_from_contacts() {
     let (ca, much_later) = (Ca::open(dir.path()).expect("CA opens"), late + HOUR * 20);
     let mut found = join(&ca, &invite, 60, much_later).1.contacts;
     found.addrs.sort_unstable();
-    assert_eq!(found, Contacts { addrs: vec![addr(7), addr(50)], others: Some(2) });
+    assert_eq!(found, Contacts { addrs: vec![addr(7).into(), addr(50).into()], others: Some(2) });
     assert_eq!(
         join(&ca, &invite, 61, much_later + HOUR).1.contacts.others,
         Some(0),
@@ -439,13 +446,13 @@ fn departed_members_serve_only_as_fallback_contacts() {
     let seen = check_in(2, None, HOUR, NOW + second).0;
     assert_eq!((seen.addrs.len(), seen.others), (2, Some(0)), "departed members may have returned");
     let newcomer = join(&ca, &invite, 4, NOW + second * 2);
-    assert_eq!(newcomer.1.contacts, Contacts { addrs: vec![addr(3)], others: Some(1) });
+    assert_eq!(newcomer.1.contacts, Contacts { addrs: vec![addr(3).into()], others: Some(1) });
 
     // One member returns within seconds and checks in.
-    check_in(0, Some(addr(1)), HOUR, NOW + second * 3);
+    check_in(0, Some(addr(1).into()), HOUR, NOW + second * 3);
     check_in(2, None, Duration::ZERO, NOW + second * 3);
     assert_eq!(
-        check_in(1, Some(addr(2)), HOUR, NOW + second * 10).0.others,
+        check_in(1, Some(addr(2).into()), HOUR, NOW + second * 10).0.others,
         Some(2),
         "the first member and the newcomer should be counted"
     );

@@ -29,7 +29,7 @@ fn body(invite: &Invite, addr: &str) -> Vec<u8> {
     let request = EnrolRequest {
         secret: base32(&invite.secret),
         csr,
-        addr: addr.parse().ok(),
+        addr: Contact::new(addr.parse()),
         previous: None,
     };
     serde_json::to_vec(&request).expect("request serialises")

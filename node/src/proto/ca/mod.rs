@@ -5,13 +5,11 @@ mod schedule;
 
 pub(super) use self::schedule::{CaSchedule, MemberStatus};
 use crate::pki::{identity::Identity, invite::Invite};
+use crate::types::addr::Contact;
 use data_encoding::HEXLOWER;
 use ifrit_core::{Wall, records::Revocations};
 use serde::{Deserialize, Serialize};
-use std::{
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{net::IpAddr, time::Duration};
 
 /// A renewal or check-in that a node needs, from [`Output::Ca`](crate::Output::Ca). Call
 /// [`CaRequest::perform`], and pass the result to [`Input::Ca`](crate::Input::Ca).
@@ -29,7 +27,7 @@ pub(crate) enum CaRequestKind {
     Renew,
     /// Reports the member's address, and the time within which it will check in again.
     CheckIn {
-        addr: Option<SocketAddr>,
+        addr: Option<Contact>,
         interval: Duration,
         /// The identifiers of the local revocation lists.
         held: Vec<String>,
@@ -104,7 +102,7 @@ pub struct Contacts {
     /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random
     /// for each response.
     #[serde(rename = "contacts")]
-    pub addrs: Vec<SocketAddr>,
+    pub addrs: Vec<Contact>,
     /// Number of other members that have recently checked in with the CA. Zero means that this
     /// member is the first to join or the only one left. `None` if the CA has not been queried in
     /// this run, or has just been restored.

@@ -27,12 +27,13 @@ use super::{CaRequest, CaRequestKind, CheckInOutcome};
 use crate::{
     limits::FIRST_CHECK_IN_DELAY_MAX,
     pki::{identity::Identity, invite::Invite},
+    types::addr::Contact,
 };
 use ifrit_core::{
     Mono, Now, Rng, RngSeed, Wall,
     certificate::{Certificate, Root},
 };
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 /// Interval between a member's draws, and average interval between deadlines across all members.
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
@@ -62,10 +63,10 @@ const RETRY_MAX: Duration = Duration::from_secs(3600);
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The member's state, as far as it affects check-ins.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MemberStatus {
-    /// The first advertised address.
-    pub(crate) addr: Option<SocketAddr>,
+    /// The advertised addresses.
+    pub(crate) addr: Option<Contact>,
     /// Number of live members.
     pub(crate) live: usize,
     /// Whether the member has joined and is confirmed.
@@ -96,9 +97,9 @@ pub(crate) struct CaSchedule {
     joining_interval: Duration,
     in_flight: Option<CaRequestKind>,
     /// The address sent with the last check-in.
-    addr: Option<SocketAddr>,
+    addr: Option<Contact>,
     /// The advertised address at which the CA last failed to reach this member.
-    unreachable: Option<SocketAddr>,
+    unreachable: Option<Contact>,
     has_warned_alone: bool,
     is_leaving: bool,
     rng: Rng,
@@ -241,20 +242,20 @@ impl CaSchedule {
                 self.check_in_at = now.mono + delay;
             }
         }
-        if !self.is_drawn(now.mono, status) && self.check_in_at > now.mono {
+        if !self.is_drawn(now.mono, &status) && self.check_in_at > now.mono {
             return None;
         }
-        let interval = self.next_interval(status, now.wall);
+        let interval = self.next_interval(&status, now.wall);
         self.check_in_at = now.mono + interval;
         // The CA would not record a check-in that directly follows this one, nor its deadline.
         self.draw_at = now.mono + NETWORK_INTERVAL;
-        self.addr = status.addr;
+        self.addr.clone_from(&status.addr);
         Some(CaRequestKind::CheckIn { addr: status.addr, interval, held: Vec::new() })
     }
 
     /// Makes the draw that is due, if any. An unsettled member does not know the cluster's size,
     /// and checks in often anyway.
-    fn is_drawn(&mut self, now: Mono, status: MemberStatus) -> bool {
+    fn is_drawn(&mut self, now: Mono, status: &MemberStatus) -> bool {
         if self.draw_at > now {
             return false;
         }
@@ -338,12 +339,12 @@ impl CaSchedule {
 
     /// Logs whether the CA can reach this member, once per address.
     pub(crate) fn log_reachability(&mut self, outcome: &CheckInOutcome) {
-        let (Some(addr), Some(is_reachable)) = (self.addr, outcome.is_reachable) else { return };
+        let (Some(addr), Some(is_reachable)) = (&self.addr, outcome.is_reachable) else { return };
         if is_reachable {
             if self.unreachable.take().is_some() {
                 tracing::info!("the CA now reaches this member at {addr}");
             }
-        } else if self.unreachable.replace(addr) != Some(addr) {
+        } else if self.unreachable.replace(addr.clone()).as_ref() != Some(addr) {
             let source = outcome
                 .source
                 .map(|source| format!(" (check-ins arrive from {source})"))
@@ -351,14 +352,14 @@ impl CaSchedule {
             tracing::warn!(
                 "the CA cannot reach this member at its advertised address {addr}{source}: set --advertise to an address \
                  at which UDP packets reach it, or open port {} in the firewall",
-                addr.port()
+                addr.addrs()[0].port()
             );
         }
     }
 
     /// Warns once that the CA knows of other members, but has returned no contacts.
     pub(crate) fn log_isolation(&mut self) {
-        if let Some(addr) = self.addr.filter(|_| self.unreachable.is_none())
+        if let Some(addr) = self.addr.as_ref().filter(|_| self.unreachable.is_none())
             && !std::mem::replace(&mut self.has_warned_alone, true)
         {
             tracing::warn!(
@@ -401,7 +402,7 @@ impl CaSchedule {
 
     /// Returns the maximum time until the next check-in. It is announced to the CA, so it also
     /// applies while the CA is down.
-    fn next_interval(&mut self, status: MemberStatus, now: Wall) -> Duration {
+    fn next_interval(&mut self, status: &MemberStatus, now: Wall) -> Duration {
         if self.has_expired(now) {
             return jittered(EXPIRED_INTERVAL, &mut self.rng);
         }

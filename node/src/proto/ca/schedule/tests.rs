@@ -59,7 +59,7 @@ fn next_request(
     mut now: Duration,
     status: MemberStatus,
 ) -> (Duration, CaRequestKind) {
-    while schedule.poll(at(now), status).is_none() {
+    while schedule.poll(at(now), status.clone()).is_none() {
         now = schedule.deadline().unwrap().since(Mono(0)).max(now);
     }
     (now, schedule.on_response().unwrap())
@@ -84,7 +84,7 @@ fn check_ins(status: MemberStatus, count: usize) -> Vec<Duration> {
     let (mut schedule, mut now) = (schedule(DAY * 90, 1), Duration::ZERO);
     let next = || {
         let kind;
-        (now, kind) = next_request(&mut schedule, now, status);
+        (now, kind) = next_request(&mut schedule, now, status.clone());
         assert!(matches!(kind, CaRequestKind::CheckIn { .. }));
         now
     };
