@@ -47,7 +47,7 @@
 //! }
 //! ```
 //!
-//! smol's executor is single-threaded unless `SMOL_THREADS` is set. Everything except the runtime
+//! Handlers run on smol's global executor, or with [`builder_on`] on yours. Everything except the runtime
 //! integration is shared with `ifrit-tokio`, and the same tests run on both. See the `ifrit-tokio`
 //! documentation for an overview of the [`Client`]. The `ca` feature enables the `ca` and `testing`
 //! modules.
@@ -63,15 +63,18 @@ pub use ifrit_node;
 #[doc(inline)]
 pub use ifrit_node::client::*;
 
-use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Runtime, Socket, Udp};
+use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use smol::{Async, Executor, Timer, future::FutureExt, unblock};
 use std::{
     cell::RefCell,
+    fmt,
     future::Future,
     io,
     net::{SocketAddr, UdpSocket},
+    ops::Deref,
     panic::AssertUnwindSafe,
     rc::Rc,
+    sync::Arc,
     time::Instant,
 };
 
@@ -80,7 +83,19 @@ pub type Builder = ifrit_node::client::Builder<Smol>;
 
 /// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {
-    Builder::new(Smol)
+    Builder::new(Smol::new())
+}
+
+/// Like [`builder`], but the member's handlers run on `executor`, which the application must run.
+///
+/// ```
+/// let executor = std::sync::Arc::new(smol::Executor::new());
+/// let builder = ifrit_smol::builder_on(executor.clone());
+/// ```
+pub fn builder_on(
+    executor: impl Deref<Target = Executor<'static>> + Send + Sync + 'static,
+) -> Builder {
+    Builder::new(Smol(Some(Arc::new(executor))))
 }
 
 thread_local! {
@@ -88,9 +103,29 @@ thread_local! {
     static LOOP_EXECUTOR: RefCell<Option<Rc<Executor<'static>>>> = const { RefCell::new(None) };
 }
 
-/// Runs a member's handlers on smol's global executor. `SMOL_THREADS` sets the number of threads.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Smol;
+/// Runs a member's handlers on the [application's executor](builder_on), or else on smol's global one.
+#[derive(Clone, Default)]
+pub struct Smol(Option<Arc<dyn Deref<Target = Executor<'static>> + Send + Sync>>);
+
+impl Smol {
+    /// Uses the global executor. `SMOL_THREADS` sets its number of threads.
+    pub const fn new() -> Self {
+        Self(None)
+    }
+
+    fn spawn_on_application(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match &self.0 {
+            Some(executor) => executor.spawn(task).detach(),
+            None => smol::spawn(task).detach(),
+        }
+    }
+}
+
+impl fmt::Debug for Smol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Smol").finish_non_exhaustive()
+    }
+}
 
 impl Runtime for Smol {
     type Socket = SmolSocket;
@@ -111,13 +146,14 @@ impl Runtime for Smol {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match LOOP_EXECUTOR.with_borrow(Clone::clone) {
             Some(executor) => executor.spawn(task).detach(),
-            None => smol::spawn(task).detach(),
+            None => self.spawn_on_application(task),
         }
     }
 
     fn isolation(&self) -> Option<Isolation> {
+        let runtime = self.clone();
         Some(Isolation {
-            spawn: Box::new(|task| smol::spawn(task).detach()),
+            spawn: Box::new(move |task| runtime.spawn_on_application(task)),
             block_on: |task| {
                 let executor = Rc::new(Executor::new());
                 LOOP_EXECUTOR.set(Some(executor.clone()));

@@ -50,7 +50,7 @@ macro_rules! networks_for {
                 $crate::client::Builder<$runtime>,
             ) -> $crate::client::Builder<$runtime>,
         ) -> Result<Network, NetworkError> {
-            $crate::testing::network($runtime, count, with).await
+            $crate::testing::network(Default::default(), count, with).await
         }
     };
 }

@@ -48,7 +48,7 @@ fn main() {
     let mut numbers = env::args().filter_map(|arg| arg.parse().ok());
     let (members, seconds) = (numbers.next().unwrap_or(32), numbers.next().unwrap_or(30));
     if env::args().any(|arg| arg == "smol") {
-        smol::block_on(measure(ifrit_smol::Smol, members, seconds));
+        smol::block_on(measure(ifrit_smol::Smol::new(), members, seconds));
     } else {
         tokio::runtime::Runtime::new().unwrap().block_on(measure(
             ifrit_tokio::Tokio,

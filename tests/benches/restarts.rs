@@ -85,5 +85,5 @@ fn main() {
     drop(tokio);
     // smol does not expose a task count, but a leaked task would show up as a socket or memory
     // leak.
-    smol::block_on(measure("smol", ifrit_smol::Smol, starts, || 0));
+    smol::block_on(measure("smol", ifrit_smol::Smol::new(), starts, || 0));
 }

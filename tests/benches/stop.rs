@@ -122,5 +122,5 @@ fn main() {
     let tokio = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     tokio.block_on(measure("tokio", ifrit_tokio::Tokio, rounds));
     drop(tokio);
-    smol::block_on(measure("smol", ifrit_smol::Smol, rounds));
+    smol::block_on(measure("smol", ifrit_smol::Smol::new(), rounds));
 }

@@ -42,7 +42,7 @@ pub use self::{
 // in one line.
 pub use crate::{
     driver::{
-        DRAIN_TIMEOUT, LEAVE_MARGIN, STOP_TIMEOUT,
+        DRAIN_TIMEOUT, LEAVE_MARGIN, Runtime, STOP_TIMEOUT,
         inbox::{CALLS_MAX, HandlerError},
     },
     limits::Limits,

@@ -161,10 +161,25 @@ impl Live {
         key: impl AsRef<[u8]>,
         filter: impl Fn(&Member) -> bool,
     ) -> Option<&Member> {
-        let key = hash(key.as_ref());
+        self.owners_among(key, 1, filter).pop()
+    }
+
+    /// Returns the top `count` [owners](Client::owners) of `key` in this snapshot.
+    pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
+        self.owners_among(key, count, |_| true)
+    }
+
+    /// Like [`Live::owners`], but [among](Client::among) the members that match `filter`.
+    pub fn owners_among(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+        filter: impl Fn(&Member) -> bool,
+    ) -> Vec<&Member> {
         let live = self.members.values().chain(Some(&self.me).filter(|me| me.state.is_live()));
-        live.filter(|member| self.is_ready && filter(member))
-            .max_by_key(|member| (weight(key, &member.id), member.id))
+        let live = live.filter(|member| self.is_ready && filter(member));
+        let ranked = rank(hash(key.as_ref()), live.map(|member| member.id)).take(count);
+        ranked.map(|id| self.members.get(&id).unwrap_or(&self.me)).collect()
     }
 }
 

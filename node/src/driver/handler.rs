@@ -13,7 +13,7 @@ use crate::{
 use futures_channel::oneshot;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::MemberId;
-use std::{collections::BTreeMap, future::pending};
+use std::collections::BTreeMap;
 
 /// A call to a handler.
 pub(super) struct Job {
@@ -80,13 +80,7 @@ impl HandlerPool {
         let report = Report::new(tasks, TaskResult::Responded { id, response: Some(panicked()) });
         tasks.spawn_handler(async move {
             let response = {
-                let deadline = runtime.now().checked_add(limit);
-                let timeout = async {
-                    match deadline {
-                        Some(deadline) => runtime.sleep_until(deadline).await,
-                        None => pending().await,
-                    }
-                };
+                let timeout = runtime.sleep(limit);
                 let (handling, timeout) = (call_caught(&handler, message).fuse(), timeout.fuse());
                 pin_mut!(handling, timeout);
                 select_biased! {
@@ -131,7 +125,7 @@ mod tests {
     use super::*;
     use crate::driver::inbox::Peer;
     use bytes::Bytes;
-    use std::sync::Arc;
+    use std::{future::pending, sync::Arc};
 
     const PEER: MemberId = MemberId([1; 32]);
 

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use rustls::crypto::CryptoProvider;
 use std::{
     fmt,
-    future::Future,
+    future::{Future, pending},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -52,6 +52,17 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 
     /// Completes at or shortly after `at`, or immediately if `at` is in the past.
     fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send;
+
+    /// Completes once `duration` has passed.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        let deadline = self.now().checked_add(duration);
+        async move {
+            match deadline {
+                Some(deadline) => self.sleep_until(deadline).await,
+                None => pending().await,
+            }
+        }
+    }
 
     /// Runs `task` in the background until it completes or the runtime shuts down.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);

@@ -54,7 +54,7 @@ pub(crate) struct OnSmol<const IS_SINGLE_RUNTIME: bool>;
 impl<const IS_SINGLE_RUNTIME: bool> Driver for OnSmol<IS_SINGLE_RUNTIME> {
     const IS_SINGLE_RUNTIME: bool = IS_SINGLE_RUNTIME;
     type Runtime = ifrit_smol::Smol;
-    const RUNTIME: Self::Runtime = ifrit_smol::Smol;
+    const RUNTIME: Self::Runtime = ifrit_smol::Smol::new();
 
     fn run<T>(test: impl Future<Output = T>) -> T {
         smol::block_on(test)

@@ -67,6 +67,25 @@ fn blocked_smol_executor_stays_live() {
 }
 
 #[test]
+fn smol_handlers_run_on_the_executor_of_the_application() {
+    for is_single_runtime in [false, true] {
+        let (executor, thread) =
+            (std::sync::Arc::new(smol::Executor::new()), std::thread::current().id());
+        let builder = ifrit_smol::builder_on(executor.clone()).single_runtime(is_single_runtime);
+        let builder =
+            builder.identity(Cluster::new().identity()).on_request(move |_, _| async move {
+                Ok(format!("{}", std::thread::current().id() == thread))
+            });
+        smol::block_on(executor.run(async {
+            let me = builder.start().await.expect("member starts");
+            me.joined().await.expect("member is running");
+            assert_eq!(me.request(me.id(), "").await, Ok("true".into()));
+            me.stop().await.expect("member is running");
+        }));
+    }
+}
+
+#[test]
 fn stalled_member_reports_it() {
     OnTokio::<false>::run(stall::<OnTokio<false>>());
     OnTokio::<true>::run(stall::<OnTokio<true>>());

@@ -64,6 +64,26 @@ impl<R: Runtime> Builder<R> {
         }
     }
 
+    /// Returns the runtime, on which code that is generic over it can spawn tasks and sleep.
+    ///
+    /// ```
+    /// # use {ifrit_node::client::*, std::time::Duration};
+    /// async fn serve<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
+    ///     let runtime = builder.runtime();
+    ///     let me = builder.start().await?;
+    ///     let (timer, client) = (runtime.clone(), me.clone());
+    ///     runtime.spawn(async move {
+    ///         while client.broadcast("tick").await.is_ok() {
+    ///             timer.sleep(Duration::from_secs(1)).await;
+    ///         }
+    ///     });
+    ///     Ok(me)
+    /// }
+    /// ```
+    pub fn runtime(&self) -> R {
+        self.runtime.clone()
+    }
+
     /// Sets the member's identity. Defaults to the identity stored in [`Builder::data_dir`].
     pub fn identity(mut self, identity: Identity) -> Self {
         self.source.identity = Some(identity);
@@ -148,9 +168,8 @@ impl<R: Runtime> Builder<R> {
     /// attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition
     /// to those supplied by the CA.
     ///
-    /// If the seed advertises a different address and is reachable there, the link moves when it is
-    /// idle, or after a minute regardless. Requests, messages and streams that are in progress at
-    /// that moment fail with `Lost`. Use the advertised address to avoid this.
+    /// If the seed advertises a different address and is reachable there, the link moves. Running
+    /// requests and streams finish on the old connection.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its network.
