@@ -62,7 +62,9 @@ async fn main() -> Result<(), Error> {
     let register = Register::default();
     let all = register.clone();
     let send_snapshot = move |_, _| std::future::ready(Ok(all.lines()));
-    let me = builder().data_dir(dir).invite(invite).on_request(send_snapshot).start().await?;
+    // Applying a write twice is harmless, and a snapshot may lack the latest ones.
+    let builder = builder().data_dir(dir).invite(invite).broadcast_history(true);
+    let me = builder.on_request(send_snapshot).start().await?;
     let mut writes = me.broadcasts(); // subscribe before `catch_up`, so that no write is missed
     me.joined().await?;
     catch_up(&me, &register).await?;

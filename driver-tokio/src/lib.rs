@@ -23,7 +23,7 @@
 //! | a question to one member | [`Client::request`], [`Builder::on_request`] | 1 MiB | a reply or a [`RequestError`]; unordered |
 //! | events to one member | [`Client::send`], [`Builder::on_message`] | 64 KiB | at most once, in order, confirmed |
 //! | bulk data or a connection, as for hyper | [`Client::open_stream`], [`Builder::on_stream`] | any | in order, both ways, with back-pressure |
-//! | events to all current members | [`Client::broadcast`], [`Builder::on_broadcast`] | 64 KiB | once, in order for each author |
+//! | events to all current members | [`Client::broadcast`], [`Builder::on_broadcast`] | 64 KiB | once, in order for each author and name |
 //! | state to all members, also future ones | [`Client::values`] | 16 KiB per member | the latest value; updates are rate-limited |
 //! | labels that rarely change | [`Client::set_tags`] | 512 B | with the membership itself |
 //! | your own anti-entropy protocol | [`Client::set_gossip`], [`Builder::on_gossip`] | 64 KiB | periodically, to ring neighbours; may be lost |

@@ -2,7 +2,9 @@
 //! seed.
 
 use ifrit_node::{
-    client::{Broadcast, Builder, Client, Event, ShutdownError, StartError, State},
+    client::{
+        Broadcast, Broadcasts, Builder, Bytes, Client, Event, ShutdownError, StartError, State,
+    },
     driver::Runtime,
 };
 use ifrit_sim::app::Network;
@@ -228,5 +230,57 @@ fn leave_delivers_the_last_value_or_says_that_it_could_not() {
         assert_eq!(left, Ok(()));
         let values = net.run(members[1].values().of(members[0].id())).expect("member is running");
         assert_eq!(values["offset"], last);
+    }
+}
+
+/// Returns the bodies of the buffered broadcasts. Panics if there is a gap.
+fn bodies(broadcasts: &mut Broadcasts) -> Vec<Bytes> {
+    let body = |item| match item {
+        Broadcast::Message { body, .. } => body,
+        gap => panic!("{gap:?}"),
+    };
+    std::iter::from_fn(|| broadcasts.try_next()).map(body).collect()
+}
+
+#[test]
+fn newcomers_get_no_broadcast_from_before_their_start() {
+    let (mut net, members) = joined(1, 3);
+    net.run(members[0].broadcast("flush")).expect("member is running");
+    net.run_for(Duration::from_millis(100));
+    let newcomers = net.start(3, echo);
+    net.run(members[0].broadcast("news")).expect("member is running");
+    net.run_for(Duration::from_secs(5));
+    for newcomer in newcomers {
+        assert_eq!(bodies(&mut newcomer.broadcasts()), ["news"]);
+    }
+}
+
+#[test]
+fn bulky_name_does_not_displace_a_quiet_one() {
+    let (mut net, members) = joined(1, 3);
+    let named = |member: usize, name| members[member].named(name).expect("name is valid");
+    let mut config = named(2, "config").broadcasts();
+    net.cut(&[2]);
+    net.run(named(0, "config").broadcast("v2")).expect("member is running");
+    for _ in 0..90 {
+        net.run(named(0, "metrics").broadcast(vec![0; 60_000])).expect("member is running");
+    }
+    net.heal();
+    net.run_for(SETTLE_TIME);
+    assert_eq!(bodies(&mut config), ["v2"]);
+}
+
+#[test]
+fn distant_receiver_keeps_up_with_the_fastest_sender() {
+    for one_way in [100, 300].map(Duration::from_millis) {
+        let (mut net, members) = joined(1, 2);
+        net.set_delay(one_way, one_way);
+        let (mut broadcasts, mut received) = (members[1].broadcasts(), 0);
+        for _ in 0..1_500 {
+            net.run(members[0].broadcast(vec![0; 8_000])).expect("member is running");
+            received += bodies(&mut broadcasts).len();
+        }
+        net.run_for(SETTLE_TIME);
+        assert_eq!(received + bodies(&mut broadcasts).len(), 1_500);
     }
 }

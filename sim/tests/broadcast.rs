@@ -70,7 +70,7 @@ impl Net {
                         received.entry(*run).or_default().push(body.to_vec());
                     }
                 }
-                NodeEvent::Broadcast(Broadcast::Missed { author, run, from, to }) => {
+                NodeEvent::Broadcast(Broadcast::Missed { author, run, from, to, .. }) => {
                     let expected = next.entry((*author, *run)).or_default();
                     assert_eq!(from, expected, "{author} at {member}");
                     *expected = *to;

@@ -28,7 +28,7 @@ LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
 STREAMS = {1: "request", 2: "messages", 3: "gossip", 4: "relay", 5: "echo", 6: "credit"}
 STREAMS |= {128 + number: f"named-{STREAMS[number]}" for number in (1, 2)}
 ANSWERS = {0: "body", 1: "failure", 2: "too-large"}
-RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered"}
+RELAY = {1: "range", 2: "body", 3: "pull", 4: "again", 5: "tips", 6: "unknown", 7: "confirm", 8: "delivered", 9: "ask-age", 10: "age"}
 PRESETS = {1: "lan", 2: "wan", 3: "local"}
 NODES = {0: "same", 1: "members", 2: "children"}
 
@@ -353,18 +353,21 @@ def relay(r):
     while r.left():
         kind = RELAY[r.number(1, "frame", RELAY)]
         end = r.number(4, "length") + r.at
-        if kind in ("range", "pull"):
+        if kind in ("range", "pull", "confirm", "delivered"):
             r.take(32, "author")
             r.number(8, "run")
+            r.take(8, "name")
+        if kind in ("range", "pull"):
             r.number(8, "first")
-        if kind == "range":
+        if kind in ("range", "pull", "delivered"):
             r.number(8, "next")
+        if kind == "range":
             r.take(8, "tip")
-        elif kind == "pull":
-            r.number(4, "number")
-        elif kind in ("confirm", "delivered"):
-            r.number(8, "run" if kind == "confirm" else "next")
+            r.bool("start")
+        elif kind == "age":
+            r.number(8, "age")
         elif kind == "body":
+            r.number(4, "age")
             r.take(end - r.at, "broadcast")
         while r.at < end:
             r.take(8, "tip")

@@ -69,13 +69,16 @@ impl App {
         let missed =
             |count: u64| vec![("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
         let (headers, body) = match broadcast {
-            Broadcast::Message { author, run, sequence, body, .. } => {
+            Broadcast::Message { author, run, sequence, timestamp, body, .. } => {
                 let Ok(client) = client.upgrade() else { return };
                 let Ok(grant) = client.query(move |node| node.view().grant(&author)).await else {
                     return;
                 };
-                let position =
-                    [("ifrit-run", run.to_string()), ("ifrit-sequence", sequence.to_string())];
+                let position = [
+                    ("ifrit-run", run.to_string()),
+                    ("ifrit-sequence", sequence.to_string()),
+                    ("ifrit-timestamp", timestamp.0.to_string()),
+                ];
                 ([&sender("broadcast", author, &grant)[..], &position].concat(), body)
             }
             Broadcast::Missed { author, from, to, .. } => (

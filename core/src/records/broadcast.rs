@@ -2,7 +2,7 @@
 
 use crate::{
     codes::{BODY_BROADCAST, BODY_VERSION},
-    crypto::{Signature, Signed},
+    crypto::{Signature, Signed, hash},
     id::MemberId,
     limits::{BROADCAST_MAX, NAME_MAX},
     params::NetworkParams,
@@ -11,13 +11,23 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Identifies one run of an author's process. Broadcasts within a run are numbered from 0.
+/// Identifies the broadcasts to one name in one run of an author's process, which are numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RunId {
     /// The author.
     pub author: MemberId,
     /// An epoch from this run, higher than the epochs of all earlier runs (R15).
     pub run: u64,
+    /// The [hash](RunId::name_hash) of the name.
+    pub name: [u8; 8],
+}
+
+impl RunId {
+    /// Returns the first 8 bytes of the name's SHA-256 hash, or zeros for the default name.
+    pub fn name_hash(name: &str) -> [u8; 8] {
+        let [a, b, c, d, e, f, g, h, ..] = hash(b"", &[name.as_bytes()]);
+        if name.is_empty() { [0; 8] } else { [a, b, c, d, e, f, g, h] }
+    }
 }
 
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
@@ -83,6 +93,7 @@ impl BroadcastMessage {
         let signature = sign(&out);
         out.extend(signature.0);
         let signed = Signed::from_bytes(&out).expect("buffer includes a signature");
+        let run_id = RunId { name: RunId::name_hash(name), ..run_id };
         Self { run_id, sequence, at, len: bytes.len(), signed }
     }
 
@@ -114,7 +125,7 @@ impl BroadcastMessage {
         self.run_id
     }
 
-    /// Returns the sequence number within the run.
+    /// Returns the sequence number within the run and name.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -144,12 +155,13 @@ impl BroadcastMessage {
 /// Parses the fields. Rejects the sequence number `u64::MAX`, which has no successor.
 fn parse_fields(rest: &[u8]) -> Option<(RunId, u64, Wall, usize)> {
     let mut reader = Reader::new(rest);
-    let run_id = RunId { author: MemberId(reader.array()?), run: reader.u64()? };
+    let (author, run) = (MemberId(reader.array()?), reader.u64()?);
     let sequence = reader.u64().filter(|sequence| *sequence < u64::MAX)?;
     let at = Wall(reader.u64()?);
     let len = u32::from_be_bytes(reader.array()?) as usize;
     reader.take(len)?;
     let name = core::str::from_utf8(reader.rest()).ok()?;
+    let run_id = RunId { author, run, name: RunId::name_hash(name) };
     (len <= BROADCAST_MAX && name.len() <= NAME_MAX).then_some((run_id, sequence, at, len))
 }
 
@@ -172,7 +184,7 @@ mod tests {
     #[test]
     fn broadcast_encoding_is_canonical_and_domain_separated() {
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
-        let run_id = RunId { author: MemberId([1; 32]), run: 9 };
+        let run_id = RunId { author: MemberId([1; 32]), run: 9, name: [0; 8] };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
             let message =
                 BroadcastMessage::new(&network(1), run_id, 3, Wall(5), ("chat", &bytes), |body| {

@@ -551,20 +551,26 @@ impl Client {
     }
 
     /// Broadcasts `body` to all other members and returns its sequence number within the current
-    /// run. Each member receives the broadcast once, in send order; the sender does not receive it.
+    /// run and name. Each member receives the broadcast once, in send order for each name; the sender does not.
     /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
     /// broadcasts, and save how far it has received those of others. **After a crash**, the
-    /// sender's last broadcasts may be lost. A receiver that has crashed, or that has no data
-    /// directory, receives the broadcasts of the last ten minutes again, back to its last clean
-    /// stop; it can recognise them by author, run and sequence number.
+    /// sender's last broadcasts may be lost. A receiver that has crashed receives the broadcasts of the
+    /// last ten minutes again, back to its last clean stop; it can recognise them by author, run, name and
+    /// sequence number.
+    ///
+    /// A member receives nothing from before its first start, unless it asks for
+    /// [history](Builder::broadcast_history). Without a data directory, every start is the first. The
+    /// exceptions are broadcasts that were still in transit, also across a partition, and those that a
+    /// Byzantine neighbour replays; check the timestamp if that matters.
     ///
     /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own
     /// clock, is older than the retention time plus the network's max clock skew.
     ///
     /// Waits if this member would exceed the rate that peers accept
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
+    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)), or outrun its fastest neighbour. A member whose
+    /// links cannot carry that rate gets [`Broadcast::Missed`], and delays nobody.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
@@ -579,8 +585,8 @@ impl Client {
     /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
     ///
     /// The first subscription or handler for a name receives all broadcasts since startup if it is
-    /// created within [`STARTUP_EVENTS_RETENTION`](crate::limits::STARTUP_EVENTS_RETENTION); if
-    /// they did not all fit, its `Lagged` count covers all names. Any other subscription receives
+    /// created within [`STARTUP_EVENTS_RETENTION`](crate::limits::STARTUP_EVENTS_RETENTION).
+    /// Any other subscription receives
     /// only subsequent broadcasts.
     pub fn broadcasts(&self) -> Broadcasts {
         self.default_name().broadcasts()

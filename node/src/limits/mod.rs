@@ -114,16 +114,15 @@ pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of runs tracked per author, in case an author restarts before all members have
 /// caught up.
 pub const BROADCAST_RUNS_MAX: usize = 4;
-/// Maximum number of broadcasts per run that have been requested or are waiting for earlier ones.
-pub const BROADCAST_WINDOW: usize = 32;
-/// Maximum bytes of broadcasts buffered out of order. Beyond this, only the next broadcast of each
-/// run is requested.
+/// Maximum number of names to which a member broadcasts in one run. Every receiver keeps a position
+/// for each.
+pub const BROADCAST_NAMES_MAX: usize = 64;
+/// Bytes of broadcasts after which the response to one request ends: a second at the maximum rate.
+pub(crate) const BROADCAST_PULL_BYTES: usize = BROADCAST_RATE as usize;
+/// Maximum bytes of broadcasts buffered out of order. Beyond this, each run buffers only its
+/// lowest broadcast.
 pub const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of broadcast requests in flight.
-pub const BROADCAST_PULLS_MAX: usize = 512;
-/// Maximum number of broadcast requests per neighbour, in each direction.
-pub const BROADCAST_PULLS_PER_PEER: usize = 64;
-/// Maximum number of broadcast offers tracked per neighbour (one per run). Excess offers are
+/// Maximum number of broadcast offers tracked per neighbour (one per run and name). Excess offers are
 /// dropped and requested again later.
 pub const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as

@@ -59,7 +59,8 @@ pub enum Save {
     /// be saved before any certificate issued by that root.
     Root(Vec<u8>),
     /// The position up to which broadcasts have been delivered, for
-    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved when the node stops.
+    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved at the first start, and when the
+    /// node stops.
     Delivered(Vec<u8>),
 }
 

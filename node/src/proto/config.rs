@@ -35,6 +35,8 @@ pub struct NodeConfig {
     pub stored: PersistedState,
     /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
     pub delivered: Vec<u8>,
+    /// Whether to also receive the retained broadcasts from before the member's first start.
+    pub broadcast_history: bool,
     /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
     /// [`GOSSIP_INTERVAL_MIN`](crate::limits::GOSSIP_INTERVAL_MIN).
     pub gossip_interval: Option<Duration>,
@@ -60,6 +62,7 @@ impl NodeConfig {
             invite: None,
             stored: PersistedState::default(),
             delivered: Vec::new(),
+            broadcast_history: false,
             gossip_interval: None,
             seed: RngSeed(random()),
             limits: Limits::default(),

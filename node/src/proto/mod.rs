@@ -210,7 +210,7 @@ impl Node {
         }
         let mut app =
             App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);
-        app.restore_broadcasts(now.mono, &config.delivered);
+        app.restore_broadcasts(now, &config.delivered, config.broadcast_history);
         let ca = config.ca.filter(|_| !config.identity.root.is_open());
         // A member with a CA must not assume that it is the first until the CA says so.
         let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
@@ -268,6 +268,10 @@ impl Node {
             wills_signed_for: None,
         };
         node.index_member_addrs();
+        if config.delivered.is_empty() {
+            // After a crash, the member must know which broadcasts predate it.
+            node.save_delivered();
+        }
         Ok(node)
     }
 
@@ -472,9 +476,9 @@ impl Node {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
-    /// Broadcasts `body` to all members and returns its sequence number within this run. Each
+    /// Broadcasts `body` to all members and returns its sequence number within this run and name. Each
     /// member receives this member's broadcasts once and in order, provided that a path of correct
-    /// members connects the two. Members that join later or were partitioned receive the broadcasts
+    /// members connects the two. Members that were partitioned or restarted receive the broadcasts
     /// that are still retained. `body` is limited to
     /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for
     /// its own broadcast. Before leaving or stopping, [drain](Node::drain) the node, or its last
@@ -606,10 +610,7 @@ impl Node {
         let now = self.advance(now);
         if !self.stopped {
             self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));
-            let delivered = self.app.delivered_broadcasts();
-            if !delivered.is_empty() {
-                self.pending.push_back(PendingOutput::Persist(None, Save::Delivered(delivered)));
-            }
+            self.save_delivered();
             // Report the outcomes that the core already knows before giving up on the rest.
             self.execute_actions(now);
         }
@@ -620,6 +621,11 @@ impl Node {
         self.stopped = true;
         self.session(now).close();
         self.transport.close_all(now);
+    }
+
+    fn save_delivered(&mut self) {
+        let delivered = Save::Delivered(self.app.delivered_broadcasts());
+        self.pending.push_back(PendingOutput::Persist(None, delivered));
     }
 
     fn to_output(&self, pending: PendingOutput) -> Output<'_> {

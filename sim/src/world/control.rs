@@ -107,6 +107,8 @@ impl World {
             addrs: vec![*addr],
             seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
             stored,
+            // The simulated disk does not record the first start.
+            broadcast_history: true,
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             ..NodeConfig::new(identity.expect("simulated certificates are valid"))
         };

@@ -70,13 +70,13 @@ pub(crate) async fn broadcast_is_delivered_once_in_author_order<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn late_joiner_receives_earlier_broadcasts<D: Driver>() {
+pub(crate) async fn late_joiner_can_ask_for_history<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let author = cluster.members[0].clone();
     for n in 0..10u8 {
         author.broadcast(vec![n]).await.expect("broadcast succeeds");
     }
-    let late = cluster.add::<D>(|builder| builder).await;
+    let late = cluster.add::<D>(|builder| builder.broadcast_history(true)).await;
     // The broadcasts may arrive before the application subscribes.
     cluster.converge::<D>().await;
     let mut listener = late.broadcasts();

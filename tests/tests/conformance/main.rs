@@ -51,7 +51,7 @@ macro_rules! on_both_drivers {
 
 on_both_drivers![
     broadcast::broadcast_is_delivered_once_in_author_order,
-    broadcast::late_joiner_receives_earlier_broadcasts,
+    broadcast::late_joiner_can_ask_for_history,
     broadcast::restarted_author_broadcasts_in_new_run,
     broadcast::broadcast_backpressure_loses_no_messages,
     broadcast::broadcast_handler_runs_sequentially_despite_panics,

@@ -32,6 +32,7 @@ pub struct Builder<R> {
     values: ValueUpdate,
     handlers: Vec<Handlers>,
     gossip_interval: Option<Duration>,
+    broadcast_history: bool,
     record: Option<PathBuf>,
     #[cfg(feature = "fault-injection")]
     minor: Option<u16>,
@@ -56,6 +57,7 @@ impl<R: Runtime> Builder<R> {
             values: ValueUpdate::default(),
             handlers: Vec::new(),
             gossip_interval: None,
+            broadcast_history: false,
             record: None,
             #[cfg(feature = "fault-injection")]
             minor: None,
@@ -275,6 +277,13 @@ impl<R: Runtime> Builder<R> {
     /// two handlers have the same kind and name. To add handlers later, use [`Client::register`].
     pub fn handlers(mut self, handlers: Handlers) -> Self {
         self.handlers.push(handlers);
+        self
+    }
+
+    /// Sets whether the member also receives the broadcasts of up to ten minutes before its first start.
+    /// Disabled by default, because an old command, such as `flush`, would take effect again.
+    pub fn broadcast_history(mut self, enabled: bool) -> Self {
+        self.broadcast_history = enabled;
         self
     }
 

@@ -125,6 +125,7 @@ impl<R: Runtime> Builder<R> {
             seeds: self.seeds,
             seed: fresh_seed(&provider)?,
             gossip_interval: self.gossip_interval,
+            broadcast_history: self.broadcast_history,
             limits,
             recovery: self.recovery,
             ..loaded.into_config(identity)

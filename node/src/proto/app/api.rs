@@ -267,8 +267,14 @@ pub enum BroadcastError {
         /// The size limit in bytes.
         limit: usize,
     },
+    /// This member has broadcast to too many different names since it started.
+    #[error("cannot broadcast to more than {limit} names: put the topic in the body instead")]
+    TooManyNames {
+        /// [`BROADCAST_NAMES_MAX`](crate::limits::BROADCAST_NAMES_MAX).
+        limit: usize,
+    },
     /// The broadcast would exceed the per-author rate limit that other members enforce
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
+    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)), or outrun the fastest neighbour.
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
         /// Time to wait before retrying.

@@ -3,7 +3,7 @@
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
 use crate::types::name::Name;
 use bytes::Bytes;
-use ifrit_core::{MemberId, Notification, SendError};
+use ifrit_core::{MemberId, Notification, SendError, Wall};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,15 +137,17 @@ pub enum StreamEvent {
 #[non_exhaustive]
 pub enum Broadcast {
     /// The next message from an author. Messages are delivered exactly once, and in order within a
-    /// run.
+    /// run and name.
     Message {
         /// The message's author, whose signature has been verified.
         author: MemberId,
         /// The author's run. Later runs have higher numbers.
         run: u64,
-        /// The sequence number within the run, starting at 0.
+        /// The sequence number within the run and name, starting at 0.
         sequence: u64,
-        /// The name to which the message is addressed. All names share one sequence.
+        /// Time at which it was sent, by the author's clock.
+        timestamp: Wall,
+        /// The name to which the message is addressed.
         name: Name,
         /// The message body.
         body: Bytes,
@@ -156,6 +158,8 @@ pub enum Broadcast {
         author: MemberId,
         /// The author's run.
         run: u64,
+        /// The name to which they were addressed.
+        name: Name,
         /// The first missed sequence number.
         from: u64,
         /// The end of the missed range (exclusive).

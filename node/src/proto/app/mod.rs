@@ -199,7 +199,7 @@ impl App {
     pub(crate) fn unfinished(&self, neighbours: usize) -> Unfinished {
         let Parts { incoming, local_requests, messages, relay, .. } = &self.parts;
         Unfinished {
-            broadcasts: relay.unconfirmed(neighbours),
+            broadcasts: relay.broadcasts.unconfirmed(neighbours),
             requests: incoming.unfinished() + local_requests.len(),
             streams: messages.unfinished(),
             ..Unfinished::default()
@@ -207,8 +207,8 @@ impl App {
     }
 
     /// Resumes broadcast delivery from the positions that an earlier run has saved.
-    pub(crate) fn restore_broadcasts(&mut self, now: Mono, saved: &[u8]) {
-        self.parts.relay.broadcasts.restore(now, saved);
+    pub(crate) fn restore_broadcasts(&mut self, now: Now, saved: &[u8], wants_history: bool) {
+        self.parts.relay.broadcasts.restore(now, saved, wants_history);
     }
 
     /// Returns the position up to which each author's broadcasts have been delivered.

@@ -17,7 +17,7 @@ impl Session<'_> {
 
 #[test]
 fn stream_encodings_match_wire_md() {
-    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015 };
+    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, name: [0; 8] };
     let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
     assert_wire_vector("stream request", &tagged(Purpose::Request.stream_type(), b"hello"));
     let name = Name::new("stock").expect("name is valid");
@@ -42,12 +42,14 @@ fn stream_encodings_match_wire_md() {
 
     assert_wire_vector(
         "relay range",
-        &RelayFrame::Range { run_id: of, first: 3, next: 5, tip: [9; 8] }.encode(),
+        &RelayFrame::Range { run_id: of, first: 3, next: 5, tip: [9; 8], is_start: true }.encode(),
     );
-    assert_wire_vector("relay body", &RelayFrame::Body(b"a broadcast".to_vec()).encode());
-    assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, from: 3, count: 2 }.encode());
-    assert_wire_vector("relay confirm", &RelayFrame::Confirm { run: of.run }.encode());
-    assert_wire_vector("relay delivered", &RelayFrame::Delivered { next: 5 }.encode());
+    assert_wire_vector("relay body", &RelayFrame::Body(7, b"a broadcast".to_vec()).encode());
+    assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, first: 3, next: 5 }.encode());
+    assert_wire_vector("relay confirm", &RelayFrame::Confirm { run_id: of }.encode());
+    assert_wire_vector("relay delivered", &RelayFrame::Delivered { run_id: of, next: 5 }.encode());
+    assert_wire_vector("relay ask-age", &RelayFrame::AskAge.encode());
+    assert_wire_vector("relay age", &RelayFrame::Age(7).encode());
     assert_wire_vector("relay again", &RelayFrame::Again.encode());
     assert_wire_vector("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
     assert_wire_vector("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());

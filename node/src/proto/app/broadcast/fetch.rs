@@ -1,119 +1,102 @@
-//! Fetch state of one run: neighbours' offers, outstanding requests, and broadcasts buffered out of
-//! order.
+//! Fetch state of one run: the neighbours' offers, at most one request to each, and the broadcasts
+//! buffered beyond a gap.
 
-use super::peer::PeerState;
+use super::store::Stamp;
+use crate::limits::{BROADCAST_PULL_BYTES, BROADCAST_RATE};
 use ifrit_core::{MemberId, Mono, records::BroadcastMessage};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-/// The range of sequence numbers that a neighbour offers.
-#[derive(Debug)]
-pub(super) struct Offer {
+/// The broadcasts that a request has yet to transfer. Both ends count them in the same way.
+#[derive(Clone, Debug)]
+pub(super) struct Transfer {
     pub(super) range: Range<u64>,
-    /// Arrival order. Earlier offers have lower values and are preferred.
-    pub(super) order: u64,
+    bytes_left: usize,
 }
 
-/// A request to one neighbour for one broadcast. Streams are reliable, so requests are never
-/// retransmitted.
-#[derive(Debug)]
-pub(super) struct BodyRequest {
-    pub(super) peer: MemberId,
-    at: Mono,
-    /// Whether the request has timed out and been counted as a fault against the neighbour.
-    pub(super) is_overdue: bool,
+impl Transfer {
+    pub(super) fn new(range: Range<u64>) -> Self {
+        Self { range, bytes_left: BROADCAST_PULL_BYTES }
+    }
+
+    /// Counts a broadcast. Returns `true` if more follow.
+    pub(super) fn advance(&mut self, sequence: u64, size: usize) -> bool {
+        self.range.start = sequence + 1;
+        self.bytes_left = self.bytes_left.saturating_sub(size);
+        !self.range.is_empty() && self.bytes_left > 0
+    }
+}
+
+/// The range of sequence numbers that a neighbour offers.
+#[derive(Debug, Default)]
+pub(super) struct Offer {
+    pub(super) range: Range<u64>,
+    /// Whether the neighbour claims that the earlier broadcasts predate the local member.
+    pub(super) is_start: bool,
+    /// Arrival order. Earlier offers have lower values and are preferred.
+    pub(super) order: u64,
+    /// Time since which the offer has waited for requests that cover less. It is served next, so that a
+    /// neighbour cannot throttle a run by offering one broadcast at a time.
+    pub(super) passed_over_at: Option<Mono>,
+    /// The outstanding request, and the time until which no other neighbour is asked. Streams are
+    /// reliable, so requests are never retransmitted.
+    pub(super) request: Option<(Transfer, Mono)>,
+    /// Whether the last request was overdue or not answered as offered. The next one then does not
+    /// delay requests to other neighbours.
+    pub(super) has_failed: bool,
+}
+
+impl Offer {
+    pub(super) fn update(&mut self, range: Range<u64>, is_start: bool) {
+        let is_withdrawn = |(transfer, _): &mut (Transfer, Mono)| {
+            transfer.range.end <= range.start || range.end <= transfer.range.start
+        };
+        self.has_failed |= self.request.take_if(is_withdrawn).is_some();
+        (self.range, self.is_start) = (range, is_start);
+    }
+
+    /// Counts a broadcast towards the request. Returns `false` if it was not requested.
+    pub(super) fn on_body(&mut self, sequence: u64, size: usize) -> bool {
+        let request = self.request.as_mut().filter(|(it, _)| it.range.contains(&sequence));
+        let Some((transfer, deadline)) = request else { return false };
+        if sequence > transfer.range.start {
+            (self.range.start, self.has_failed) = (sequence, true);
+        }
+        // A neighbour that keeps up with the fastest author is never overdue.
+        *deadline = *deadline + Duration::from_micros(size as u64 * 1_000_000 / BROADCAST_RATE);
+        if !transfer.advance(sequence, size) {
+            self.request = None;
+        }
+        true
+    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Fetch {
     pub(super) offers: BTreeMap<MemberId, Offer>,
-    pub(super) requests: BTreeMap<u64, Vec<BodyRequest>>,
-    /// Verified broadcasts that arrived out of order.
-    pub(super) buffered: BTreeMap<u64, BroadcastMessage>,
+    /// Verified broadcasts that have not been delivered, with the latest time at which each can have
+    /// been sent.
+    pub(super) buffered: BTreeMap<u64, (Stamp, BroadcastMessage)>,
     /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
-    /// Number of times part of the current gap was skipped because a neighbour offered a later
-    /// part.
-    pub(super) partial_skips: u8,
     /// Time at which to resume if no new input arrives.
     pub(super) timer: Option<Mono>,
 }
 
 impl Fetch {
-    /// Returns the lowest sequence number, at or after `from`, offered by a neighbour that passes
-    /// `filter`.
-    pub(super) fn next_offered(
-        &self,
-        from: u64,
-        filter: impl Fn(&MemberId) -> bool,
-    ) -> Option<u64> {
-        let open =
-            self.offers.iter().filter(|(peer, offer)| offer.range.end > from && filter(peer));
-        open.map(|(_, offer)| offer.range.start.max(from)).min()
+    /// Returns `true` if `sequence` precedes every buffered broadcast. Each run may buffer its lowest
+    /// broadcast even if other runs have filled the buffer.
+    pub(super) fn is_lowest(&self, sequence: u64) -> bool {
+        self.buffered.keys().next().is_none_or(|first| sequence < *first)
     }
 
-    pub(super) fn request(&mut self, now: Mono, sequence: u64, peer: MemberId) {
-        self.requests.entry(sequence).or_default().push(BodyRequest {
-            peer,
-            at: now,
-            is_overdue: false,
-        });
-    }
-
-    pub(super) fn was_requested(&self, sequence: u64, peer: &MemberId) -> bool {
-        self.requests
-            .get(&sequence)
-            .is_some_and(|requests| requests.iter().any(|request| request.peer == *peer))
-    }
-
-    pub(super) fn remove_request(&mut self, sequence: u64, peer: &MemberId) -> Option<BodyRequest> {
-        let requests = self.requests.get_mut(&sequence)?;
-        let at = requests.iter().position(|request| request.peer == *peer)?;
-        let request = requests.swap_remove(at);
-        if requests.is_empty() {
-            self.requests.remove(&sequence);
+    /// Returns the part of an offer to request, given the `next` broadcast to deliver. Gaps within the
+    /// buffer are left until they block delivery.
+    pub(super) fn wanted(&self, offer: &Offer, next: u64) -> Range<u64> {
+        let start = offer.range.start.max(next);
+        match self.buffered.first_key_value().zip(self.buffered.last_key_value()) {
+            Some(((first, _), _)) if start < *first => start..offer.range.end.min(*first),
+            Some((_, (last, _))) => start.max(last + 1)..offer.range.end,
+            None => start..offer.range.end,
         }
-        Some(request)
-    }
-
-    /// Withdraws all requests to a peer except those in `keep`.
-    pub(super) fn remove_requests(
-        &mut self,
-        peer: &MemberId,
-        keep: &Range<u64>,
-    ) -> Vec<BodyRequest> {
-        let sequences: Vec<_> =
-            self.requests.keys().copied().filter(|sequence| !keep.contains(sequence)).collect();
-        sequences.into_iter().filter_map(|sequence| self.remove_request(sequence, peer)).collect()
-    }
-
-    /// Returns the time at which all requests for `sequence` are overdue, or `None` if there are no
-    /// requests.
-    ///
-    /// A request for the next broadcast is overdue after `timeout`. Any other request is overdue
-    /// only once its peer has also been silent for that long.
-    pub(super) fn overdue_at(
-        &self,
-        sequence: u64,
-        is_next: bool,
-        timeout: Duration,
-        peers: &BTreeMap<MemberId, PeerState>,
-    ) -> Option<Mono> {
-        let deadline = |request: &BodyRequest| {
-            let last_response =
-                peers.get(&request.peer).map_or(request.at, |peer| peer.last_response);
-            (if is_next { request.at } else { request.at.max(last_response) }) + timeout
-        };
-        self.requests.get(&sequence)?.iter().map(deadline).max()
-    }
-
-    /// Marks the requests for `sequence` as overdue and returns the peers whose requests were newly
-    /// marked.
-    pub(super) fn mark_overdue(&mut self, sequence: u64) -> Vec<MemberId> {
-        let requests = self.requests.get_mut(&sequence).into_iter().flatten();
-        requests
-            .filter_map(|request| {
-                (!std::mem::replace(&mut request.is_overdue, true)).then_some(request.peer)
-            })
-            .collect()
     }
 }

@@ -8,6 +8,7 @@ use ifrit_core::{
     MemberId,
     records::{BroadcastMessage, RunId},
 };
+use std::mem::take;
 
 const TAG_RANGE: u8 = 1;
 const TAG_BODY: u8 = 2;
@@ -17,19 +18,22 @@ const TAG_TIPS: u8 = 5;
 const TAG_UNKNOWN: u8 = 6;
 const TAG_CONFIRM: u8 = 7;
 const TAG_DELIVERED: u8 = 8;
+const TAG_ASK_AGE: u8 = 9;
+const TAG_AGE: u8 = 10;
 
 const HEADER_LEN: usize = 5;
 
 /// A frame on a relay stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RelayFrame {
-    /// Announces that the sender has delivered broadcasts `first..next` of a run and no longer
-    /// stores any before `first`.
-    Range { run_id: RunId, first: u64, next: u64, tip: Tip },
-    /// A single broadcast, as signed by its author.
-    Body(Vec<u8>),
-    /// Requests `count` broadcasts of a run, starting at `from`.
-    Pull { run_id: RunId, from: u64, count: u32 },
+    /// Offers the broadcasts `first..next` of a run. `is_start` claims that the earlier ones are from
+    /// before the receiver's start, rather than lost.
+    Range { run_id: RunId, first: u64, next: u64, tip: Tip, is_start: bool },
+    /// The age of a broadcast in milliseconds, and the broadcast as signed by its author.
+    Body(u32, Vec<u8>),
+    /// Requests those of the broadcasts `first..next` that the receiver stores, up to
+    /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the run's last request.
+    Pull { run_id: RunId, first: u64, next: u64 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
     /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already
@@ -38,9 +42,13 @@ pub(crate) enum RelayFrame {
     /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
     /// Asks how far the receiver has delivered a run of the sender, which is about to stop.
-    Confirm { run: u64 },
+    Confirm { run_id: RunId },
     /// Responds to [`RelayFrame::Confirm`] with the next sequence number to be delivered.
-    Delivered { next: u64 },
+    Delivered { run_id: RunId, next: u64 },
+    /// Asks for [`RelayFrame::Age`].
+    AskAge,
+    /// The age in milliseconds of the oldest broadcasts that the sender wants.
+    Age(u64),
 }
 
 /// Maximum number of tips per frame, chosen so that the frame fits in the same packet as a ping.
@@ -56,41 +64,89 @@ pub(crate) struct Malformed;
 
 impl RelayFrame {
     /// Encoded size of an announcement.
-    pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 3 * 8 + size_of::<Tip>();
+    pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 4 * 8 + size_of::<Tip>() + 1;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
+        let of = |run_id: &RunId, numbers: &[u64]| {
+            let id = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.name].concat();
+            Vec::from_iter(id.into_iter().chain(numbers.iter().flat_map(|it| it.to_be_bytes())))
+        };
         match self {
-            Self::Range { run_id, first, next, tip } => {
-                let numbers = [run_id.run, *first, *next].map(u64::to_be_bytes).concat();
-                join(TAG_RANGE, &[&run_id.author.0, &numbers, tip])
+            Self::Range { run_id, first, next, tip, is_start } => {
+                join(TAG_RANGE, &[&of(run_id, &[*first, *next]), tip, &[u8::from(*is_start)]])
             }
-            Self::Body(bytes) => join(TAG_BODY, &[bytes]),
-            Self::Pull { run_id, from, count } => {
-                let numbers = [run_id.run, *from].map(u64::to_be_bytes).concat();
-                join(TAG_PULL, &[&run_id.author.0, &numbers, &count.to_be_bytes()])
-            }
-            Self::Confirm { run } => join(TAG_CONFIRM, &[&run.to_be_bytes()]),
-            Self::Delivered { next } => join(TAG_DELIVERED, &[&next.to_be_bytes()]),
+            Self::Body(age, bytes) => join(TAG_BODY, &[&age.to_be_bytes(), bytes]),
+            Self::Pull { run_id, first, next } => join(TAG_PULL, &[&of(run_id, &[*first, *next])]),
+            Self::Confirm { run_id } => join(TAG_CONFIRM, &[&of(run_id, &[])]),
+            Self::Delivered { run_id, next } => join(TAG_DELIVERED, &[&of(run_id, &[*next])]),
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
             Self::Unknown(tips) => join(TAG_UNKNOWN, &[tips.as_flattened()]),
+            Self::AskAge => join(TAG_ASK_AGE, &[]),
+            Self::Age(age) => join(TAG_AGE, &[&age.to_be_bytes()]),
         }
     }
 
     /// Parses a frame's payload. Returns `Ok(None)` if the tag is unknown.
     fn parse(tag: u8, content: &[u8]) -> Result<Option<Self>, Malformed> {
-        let parsed = match tag {
-            TAG_RANGE => parse_range(content),
-            TAG_BODY => Some(Self::Body(content.to_vec())),
-            TAG_PULL => parse_pull(content),
-            TAG_AGAIN => content.is_empty().then_some(Self::Again),
-            TAG_TIPS => parse_tips(content).map(Self::Tips),
-            TAG_UNKNOWN => parse_tips(content).map(Self::Unknown),
-            TAG_CONFIRM => parse_number(content).map(|run| Self::Confirm { run }),
-            TAG_DELIVERED => parse_number(content).map(|next| Self::Delivered { next }),
+        let mut fields = Fields(content);
+        let frame = match tag {
+            TAG_RANGE => {
+                let (run_id, (first, next)) = (fields.run_id()?, fields.range()?);
+                Self::Range {
+                    run_id,
+                    first,
+                    next,
+                    tip: fields.array()?,
+                    is_start: fields.array()? != [0],
+                }
+            }
+            TAG_BODY => {
+                Self::Body(u32::from_be_bytes(fields.array()?), take(&mut fields.0).to_vec())
+            }
+            TAG_PULL => {
+                let (run_id, (first, next)) = (fields.run_id()?, fields.range()?);
+                Self::Pull { run_id, first, next }
+            }
+            TAG_AGAIN => Self::Again,
+            TAG_TIPS => Self::Tips(fields.tips()),
+            TAG_UNKNOWN => Self::Unknown(fields.tips()),
+            TAG_CONFIRM => Self::Confirm { run_id: fields.run_id()? },
+            TAG_DELIVERED => Self::Delivered { run_id: fields.run_id()?, next: fields.number()? },
+            TAG_ASK_AGE => Self::AskAge,
+            TAG_AGE => Self::Age(fields.number()?),
             _ => return Ok(None),
         };
-        parsed.map(Some).ok_or(Malformed)
+        if fields.0.is_empty() { Ok(Some(frame)) } else { Err(Malformed) }
+    }
+}
+
+/// The unread part of a frame's payload.
+struct Fields<'a>(&'a [u8]);
+
+impl Fields<'_> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+        let (array, rest) = self.0.split_first_chunk().ok_or(Malformed)?;
+        self.0 = rest;
+        Ok(*array)
+    }
+
+    fn number(&mut self) -> Result<u64, Malformed> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    fn range(&mut self) -> Result<(u64, u64), Malformed> {
+        Some((self.number()?, self.number()?))
+            .filter(|(first, next)| first <= next)
+            .ok_or(Malformed)
+    }
+
+    fn run_id(&mut self) -> Result<RunId, Malformed> {
+        Ok(RunId { author: MemberId(self.array()?), run: self.number()?, name: self.array()? })
+    }
+
+    fn tips(&mut self) -> Vec<Tip> {
+        std::iter::from_fn(|| self.array().ok()).take(TIPS_MAX).collect()
     }
 }
 
@@ -119,7 +175,7 @@ impl FrameReader {
             };
             let [tag, len @ ..] = *head;
             let len = u32::from_be_bytes(len) as usize;
-            if len > BroadcastMessage::MAX {
+            if len > size_of::<u32>() + BroadcastMessage::MAX {
                 return Err(Malformed);
             }
             let Some(content) = rest.get(..len) else { return Ok(None) };
@@ -143,47 +199,21 @@ fn join(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-fn parse_range(content: &[u8]) -> Option<RelayFrame> {
-    let (run_id, rest) = parse_run(content)?;
-    let (first, rest) = rest.split_first_chunk()?;
-    let (next, rest) = rest.split_first_chunk()?;
-    let (first, next) = (u64::from_be_bytes(*first), u64::from_be_bytes(*next));
-    (first <= next).then_some(RelayFrame::Range { run_id, first, next, tip: rest.try_into().ok()? })
-}
-
-fn parse_pull(content: &[u8]) -> Option<RelayFrame> {
-    let (run_id, rest) = parse_run(content)?;
-    let (from, rest) = rest.split_first_chunk()?;
-    let count = u32::from_be_bytes(rest.try_into().ok()?);
-    Some(RelayFrame::Pull { run_id, from: u64::from_be_bytes(*from), count })
-}
-
-fn parse_number(content: &[u8]) -> Option<u64> {
-    content.try_into().ok().map(u64::from_be_bytes)
-}
-
-fn parse_tips(content: &[u8]) -> Option<Vec<Tip>> {
-    let (tips, rest) = content.as_chunks();
-    (rest.is_empty() && tips.len() <= TIPS_MAX).then(|| tips.to_vec())
-}
-
-fn parse_run(content: &[u8]) -> Option<(RunId, &[u8])> {
-    let (author, rest) = content.split_first_chunk()?;
-    let (run, rest) = rest.split_first_chunk()?;
-    Some((RunId { author: MemberId(*author), run: u64::from_be_bytes(*run) }, rest))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
     fn frames() -> Vec<RelayFrame> {
-        let run_id = RunId { author: MemberId([7; 32]), run: 9 };
+        let run_id = RunId { author: MemberId([7; 32]), run: 9, name: [3; 8] };
         vec![
-            RelayFrame::Range { run_id, first: 3, next: 5, tip: [1; 8] },
-            RelayFrame::Body(vec![1, 2, 3]),
-            RelayFrame::Pull { run_id, from: 4, count: 32 },
+            RelayFrame::Range { run_id, first: 3, next: 5, tip: [1; 8], is_start: true },
+            RelayFrame::Body(9, vec![1, 2, 3]),
+            RelayFrame::Confirm { run_id },
+            RelayFrame::Delivered { run_id, next: 5 },
+            RelayFrame::AskAge,
+            RelayFrame::Age(7),
+            RelayFrame::Pull { run_id, first: 4, next: 32 },
             RelayFrame::Again,
             RelayFrame::Tips(vec![[1; 8], [2; 8]]),
             RelayFrame::Unknown(vec![[3; 8]]),
@@ -211,10 +241,11 @@ mod tests {
     #[test]
     fn malformed_frames_are_rejected_early() {
         let too_long =
-            [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 1).to_be_bytes()].concat();
-        let run_id = RunId { author: MemberId([7; 32]), run: 9 };
-        let backwards = RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8] }.encode();
-        let mut short = RelayFrame::Pull { run_id, from: 4, count: 32 }.encode();
+            [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 5).to_be_bytes()].concat();
+        let run_id = RunId { author: MemberId([7; 32]), run: 9, name: [3; 8] };
+        let backwards =
+            RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8], is_start: false }.encode();
+        let mut short = RelayFrame::Pull { run_id, first: 4, next: 32 }.encode();
         short[4] -= 1;
         let too_many = RelayFrame::Tips(vec![[0; 8]; TIPS_MAX + 1]).encode();
         for bytes in [too_long, backwards, short, too_many] {

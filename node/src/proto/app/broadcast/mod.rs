@@ -1,11 +1,11 @@
-//! Reliable broadcast: every correct member delivers each author's broadcasts exactly once and in
-//! order.
+//! Reliable broadcast: every correct member delivers an author's broadcasts to each name exactly once
+//! and in order. Names are independent, so a *run* here is one name in one run of an author.
 //!
 //! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
 //! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
 //! some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing.
-//! Each member therefore receives each body about once. Catching up after a partition, restart or
-//! late join uses the same mechanism: all runs are announced to a new neighbour. Delivery requires
+//! Each member therefore receives each body about once. Catching up after a partition or
+//! restart uses the same mechanism: all runs are announced to a new neighbour. Delivery requires
 //! one path of correct members from author to receiver, which the rings provide.
 //!
 //! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A
@@ -15,7 +15,8 @@
 //! piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that
 //! already has the broadcast does not respond.
 //!
-//! If a relay does not respond within Δ/8, the request is sent to another relay. A relay that sends
+//! A request covers a range, so throughput does not depend on the round-trip time. If a relay falls
+//! Δ/8 behind the author's rate limit, the request is sent to another relay. A relay that sends
 //! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
 //! broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed.
 //! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
@@ -24,6 +25,13 @@
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
 //! limit are fetched later and do not delay other authors.
+//!
+//! **History.** A member tells each neighbour its age ([`RelayFrame::Age`]), and is offered only the
+//! broadcasts that the neighbour has stored for less time. This compares no clocks, and errs towards
+//! delivery, so one correct neighbour suffices for everything since the start. A Byzantine or
+//! partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of a run
+//! as history if no neighbour stores it any more, or, through a relay that has just started, if it was
+//! sent within the clock skew of the member's start.
 //!
 //! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence
 //! number, members may disagree on which one they deliver. Each member delivers only one, and
@@ -45,14 +53,16 @@ mod store;
 mod tests;
 
 use self::{
-    fetch::{BodyRequest, Fetch, Offer},
-    peer::{PeerState, Upload},
-    store::MessageStore,
+    drain::Published,
+    fetch::{Fetch, Offer},
+    peer::PeerState,
+    store::{MessageStore, Stamp, size},
 };
 pub(super) use self::{
     frame::{FrameReader, RelayFrame},
     relay::Relay,
 };
+use super::api::BroadcastError;
 use crate::limits::*;
 use ifrit_core::{
     MemberId, Mono, Now, Wall,
@@ -75,6 +85,10 @@ const UPLOAD_LIMIT: RateLimit =
 
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time after a start, in multiples of Δ, during which a member believes the ages that relays claim.
+/// Its backlog would otherwise look new to other newcomers. Later, a false age would only spread.
+const CATCH_UP_DELTAS: u32 = 16;
 
 /// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
 /// would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth
@@ -110,11 +124,18 @@ pub(crate) enum BroadcastEvent {
     /// The next broadcast of a run.
     Delivered(BroadcastMessage),
     /// Broadcasts of a run that are no longer available from any member.
-    Missed { run_id: RunId, numbers: Range<u64> },
+    Missed { run_id: RunId, name: String, numbers: Range<u64> },
     /// The author signed two bodies with the same sequence number. Reported once per run.
     Equivocation { run_id: RunId, ours: Signed, theirs: Signed },
     /// A relay sent a malformed broadcast or one with an invalid signature.
     InvalidData { relay: MemberId },
+}
+
+impl BroadcastEvent {
+    /// Reports a gap in the run of `message`.
+    fn missed(message: &BroadcastMessage, numbers: Range<u64>) -> Self {
+        Self::Missed { run_id: message.run_id(), name: message.name().into(), numbers }
+    }
 }
 
 /// Identifies the run or peer that a timer belongs to.
@@ -130,13 +151,13 @@ pub(crate) struct BroadcastState {
     network: NetworkParams,
     me: MemberId,
     delta: Duration,
-    /// The local member's current run.
-    local_run: Option<RunId>,
-    /// The position in the local run that each neighbour has confirmed, among those that were
-    /// asked.
-    confirmed: BTreeMap<MemberId, u64>,
-    /// The end of the range of local broadcasts sent to any neighbour, and when it was sent.
-    uploaded: (u64, Mono),
+    published: BTreeMap<RunId, Published>,
+    /// Time at which the member first started with its current directory.
+    first_start: Wall,
+    /// Time at which this process started.
+    restored_at: Now,
+    /// Time before which the member wants no broadcasts.
+    since: Stamp,
     store: MessageStore,
     fetches: BTreeMap<RunId, Fetch>,
     peers: BTreeMap<MemberId, PeerState>,
@@ -146,8 +167,6 @@ pub(crate) struct BroadcastState {
     events: VecDeque<BroadcastEvent>,
     /// Counter used to order offers by arrival.
     offer_counter: u64,
-    /// Number of outstanding requests that are not overdue.
-    in_flight: usize,
     /// Total size of the broadcasts buffered out of order.
     buffered_bytes: usize,
     /// Upload quotas of disconnected neighbours, retained so that reconnecting does not refill a
@@ -162,9 +181,10 @@ impl BroadcastState {
             network,
             me,
             delta: network.delta(),
-            local_run: None,
-            confirmed: BTreeMap::new(),
-            uploaded: (0, Mono::default()),
+            published: BTreeMap::new(),
+            first_start: Wall(0),
+            restored_at: Now { mono: Mono(0), wall: Wall(0) },
+            since: Stamp::MIN,
             store: MessageStore::new(capacity),
             fetches: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -172,7 +192,6 @@ impl BroadcastState {
             active: BTreeSet::new(),
             events: VecDeque::new(),
             offer_counter: 0,
-            in_flight: 0,
             buffered_bytes: 0,
             saved_quotas: BTreeMap::new(),
             prune_at: Mono::default(),
@@ -189,8 +208,8 @@ impl BroadcastState {
         self.store.bytes()
     }
 
-    /// Broadcasts `bytes` and returns its sequence number or, if rate-limited, the time at which to
-    /// retry. `run` is an epoch from the current run; it is ignored after the first call.
+    /// Broadcasts `bytes` and returns its sequence number.
+    /// `run` is an epoch from the current run; it is ignored after the first call.
     pub(crate) fn publish(
         &mut self,
         Now { mono: now, wall }: Now,
@@ -198,20 +217,29 @@ impl BroadcastState {
         (name, bytes): (&str, &[u8]),
         sign: impl FnOnce(&[u8]) -> Signature,
         validator: &impl Validator,
-    ) -> Result<u64, Mono> {
-        let run_id = *self.local_run.get_or_insert(RunId { author: self.me, run });
+    ) -> Result<u64, BroadcastError> {
+        let run = self.published.keys().next().map_or(run, |run_id| run_id.run);
+        let run_id = RunId { author: self.me, run, name: RunId::name_hash(name) };
+        let too_many = BroadcastError::TooManyNames { limit: BROADCAST_NAMES_MAX };
+        let sequence = self.store.next(run_id).ok_or(too_many)?;
         let quota = self.store.quota(now, self.me);
         if !quota.has(1, AUTHOR_LIMIT, now) {
-            return Err(quota.ready_at(1, AUTHOR_LIMIT));
+            return Err(BroadcastError::Busy { wait: quota.ready_at(1, AUTHOR_LIMIT).since(now) });
+        }
+        // Keep pace with the fastest neighbour while it makes progress.
+        let published = self.published.entry(run_id).or_default();
+        if published.unsent_bytes as u64 > BROADCAST_BURST
+            && now.since(published.uploaded.1) < self.delta
+        {
+            return Err(BroadcastError::Busy { wait: self.delta / 64 });
         }
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
+        let message =
+            BroadcastMessage::new(&self.network, run_id, sequence, wall, (name, bytes), sign);
+        published.unsent_bytes += size(&message);
         // Opening the run may end an earlier local run, but no broadcasts are lost.
         self.open(now, run_id);
-        let sequence = self.store.range(run_id).0.end;
-        self.store.append(
-            now,
-            BroadcastMessage::new(&self.network, run_id, sequence, wall, (name, bytes), sign),
-        );
+        self.store.append(now, Stamp::at(now), message);
         self.announce(run_id, &Fetch::default(), validator);
         Ok(sequence)
     }
@@ -239,7 +267,7 @@ impl BroadcastState {
         if self.peers.contains_key(&id) {
             return;
         }
-        let mut peer = PeerState::new();
+        let mut peer = PeerState::default();
         if let Some(uploaded) = self.saved_quotas.remove(&id) {
             peer.uploaded = uploaded;
         }
@@ -273,9 +301,22 @@ impl BroadcastState {
     ) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         match frame {
-            RelayFrame::Pull { run_id, from: first, count } => {
-                self.on_pull(from, run_id, first, count)
+            RelayFrame::Pull { run_id, first, next } => {
+                peer.queue_upload(run_id, first..next);
+                self.active.insert(from);
             }
+            RelayFrame::AskAge => {
+                peer.needs_age = true;
+                self.active.insert(from);
+            }
+            RelayFrame::Age(age) if peer.started_at.is_none() => {
+                // The peer measured its age after it was asked, so it did not start before this time.
+                peer.started_at = peer.asked_at.map(|at| at.earlier_by(age));
+                if peer.started_at.is_some() {
+                    self.on_neighbour_returned(&from);
+                }
+            }
+            RelayFrame::Age(_) => {}
             RelayFrame::Again => {
                 peer.is_resend_pending = true;
                 let at = peer.resend_at.max(now);
@@ -287,12 +328,14 @@ impl BroadcastState {
                 }
                 self.active.insert(from);
             }
-            RelayFrame::Confirm { run } => {
-                peer.run_to_confirm = Some(run);
+            RelayFrame::Confirm { run_id } => {
+                if peer.to_report.len() < BROADCAST_NAMES_MAX {
+                    peer.to_report.insert(run_id);
+                }
                 self.active.insert(from);
             }
             _ if peer.ignored_until.is_some() => {}
-            RelayFrame::Delivered { next } => self.on_confirmation(from, next),
+            RelayFrame::Delivered { run_id, next } => self.on_confirmation(from, run_id, next),
             RelayFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.run_of(tip).is_none());
                 // On overflow, fall back to requesting all announcements.
@@ -303,10 +346,11 @@ impl BroadcastState {
                 }
                 self.active.insert(from);
             }
-            RelayFrame::Range { run_id, first, next, tip } => {
-                self.on_range(now, from, run_id, first..next, tip, validator)
+            RelayFrame::Range { run_id, first, next, tip, is_start } => {
+                self.on_range(from, run_id, (first..next, is_start), tip);
+                self.plan(now, run_id, validator);
             }
-            RelayFrame::Body(bytes) => self.on_body(now, from, &bytes, validator),
+            RelayFrame::Body(age, bytes) => self.on_body(now, from, age, &bytes, validator),
         }
     }
 
@@ -350,6 +394,10 @@ impl BroadcastState {
                 self.timers.insert((peer.uploaded.ready_at(1, UPLOAD_LIMIT), Timer::Peer(*to)));
                 return None;
             }
+            if peer.has_content() && peer.asked_at.is_none() {
+                peer.asked_at = Some(Stamp::at(now));
+                return Some(RelayFrame::AskAge);
+            }
             let runs = peer.take_pending_tips();
             let stored = runs
                 .into_iter()
@@ -360,132 +408,131 @@ impl BroadcastState {
                 peer.uploaded.take(tips.as_flattened().len() as u64, UPLOAD_LIMIT, now);
                 return Some(RelayFrame::Tips(tips));
             }
+            // Until the peer has responded, it is only known to have been running when it was asked.
+            let (is_age_known, since) =
+                (peer.started_at.is_some(), peer.started_at.or(peer.asked_at)?);
+            let offer = |run_id| {
+                let ((stored, tip), (first, is_start)) =
+                    (self.store.range(run_id), self.store.first_since(run_id, since));
+                let first = if is_age_known || first == stored.start { first } else { stored.end };
+                let frame = RelayFrame::Range {
+                    run_id,
+                    first,
+                    next: stored.end,
+                    tip,
+                    is_start: is_start && is_age_known,
+                };
+                (first..stored.end, frame)
+            };
             if let Some(run_id) = peer.next_pending_range() {
-                let (range, tip) = self.store.range(run_id);
-                let offer = self.fetches.get(&run_id).and_then(|fetch| fetch.offers.get(to));
-                if range.is_empty() || offer.is_some_and(|offer| offer.range.end >= range.end) {
+                let (range, frame) = offer(run_id);
+                let theirs = self.fetches.get(&run_id).and_then(|fetch| fetch.offers.get(to));
+                if range.is_empty() || theirs.is_some_and(|theirs| theirs.range.end >= range.end) {
                     continue;
                 }
                 peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
-                return Some(RelayFrame::Range {
-                    run_id,
-                    first: range.start,
-                    next: range.end,
-                    tip,
-                });
+                return Some(frame);
             }
-            if peer.uploads.is_empty() && std::mem::take(&mut peer.needs_confirmation) {
-                return self.local_run.map(|RunId { run, .. }| RelayFrame::Confirm { run });
-            }
-            let (run_id, sequence) = match peer.uploads.pop_front()? {
-                Upload::Body(run_id, sequence) => (run_id, sequence),
-                Upload::Range(run_id) => {
-                    let (range, tip) = self.store.range(run_id);
-                    peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
-                    return Some(RelayFrame::Range {
-                        run_id,
-                        first: range.start,
-                        next: range.end,
-                        tip,
-                    });
-                }
+            let Some((run_id, mut transfer)) = peer.uploads.pop_front() else {
+                return peer.to_confirm.pop_first().map(|run_id| RelayFrame::Confirm { run_id });
             };
-            match self.store.get(run_id, sequence) {
-                Some(message) => {
-                    if self.local_run == Some(run_id) && sequence >= self.uploaded.0 {
-                        self.uploaded = (sequence + 1, now);
-                    }
-                    peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
-                    return Some(RelayFrame::Body(message.signed().bytes().to_vec()));
-                }
-                None => {
-                    // Answer all requests for unavailable broadcasts of this run with a single
-                    // announcement of the available range.
-                    let store = &self.store;
-                    let is_unavailable = |upload: &Upload| matches!(upload, Upload::Body(run, number) if *run == run_id && store.get(run_id, *number).is_none());
-                    peer.uploads.retain(|upload| !is_unavailable(upload));
-                    peer.uploads.push_front(Upload::Range(run_id));
-                }
+            let sequence = transfer.range.start.max(self.store.range(run_id).0.start);
+            let entry =
+                self.store.entry(run_id, sequence).filter(|_| sequence < transfer.range.end);
+            let Some((sent, message)) = entry else {
+                // Nothing of the request is stored, so tell the peer what is.
+                peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
+                return Some(offer(run_id).1);
+            };
+            if transfer.advance(sequence, size(message)) {
+                peer.uploads.push_back((run_id, transfer));
             }
+            if let Some(published) =
+                self.published.get_mut(&run_id).filter(|it| sequence >= it.uploaded.0)
+            {
+                let is_last = self.store.next(run_id) == Some(sequence + 1);
+                published.unsent_bytes =
+                    if is_last { 0 } else { published.unsent_bytes - size(message) };
+                published.uploaded = (sequence + 1, now);
+            }
+            peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
+            let age = sent.age(now).try_into().unwrap_or(u32::MAX);
+            return Some(RelayFrame::Body(age, message.signed().bytes().to_vec()));
         }
     }
 
-    /// Returns the next request to send to a neighbour.
-    pub(crate) fn next_pull(&mut self, to: &MemberId) -> Option<RelayFrame> {
+    /// Returns the next request or response to send on the stream that a neighbour has opened.
+    pub(crate) fn next_pull(&mut self, now: Mono, to: &MemberId) -> Option<RelayFrame> {
         let peer = self.peers.get_mut(to)?;
+        if std::mem::take(&mut peer.needs_age) {
+            // Round up, because both ends truncate their clocks.
+            return Some(RelayFrame::Age(self.since.age(now).saturating_add(1)));
+        }
         if std::mem::take(&mut peer.needs_resync) {
             return Some(RelayFrame::Again);
         }
-        if let Some(run) = peer.run_to_confirm.take() {
-            let next = self.store.next(RunId { author: *to, run }).unwrap_or(0);
-            return Some(RelayFrame::Delivered { next });
+        if let Some(run_id) = peer.to_report.pop_first() {
+            return Some(RelayFrame::Delivered {
+                run_id,
+                next: self.store.next(run_id).unwrap_or(0),
+            });
         }
         if !peer.unknown.is_empty() {
             return Some(RelayFrame::Unknown(std::mem::take(&mut peer.unknown)));
         }
-        let (run_id, from) = peer.pulls.pop_front()?;
-        let mut count = 1;
-        while peer.pulls.front() == Some(&(run_id, from + u64::from(count))) {
-            peer.pulls.pop_front();
-            count += 1;
-        }
-        Some(RelayFrame::Pull { run_id, from, count })
-    }
-
-    fn on_pull(&mut self, from: MemberId, run_id: RunId, first: u64, count: u32) {
-        let Some(peer) = self.peers.get_mut(&from) else { return };
-        let capacity = BROADCAST_PULLS_PER_PEER.saturating_sub(peer.uploads.len());
-        // Drop requests over the limit; the neighbour will request those broadcasts again.
-        let count = u64::from(count).min(capacity as u64);
-        peer.uploads.extend(
-            (first..first.saturating_add(count)).map(|sequence| Upload::Body(run_id, sequence)),
-        );
-        self.active.insert(from);
+        let (run_id, range) = peer.pulls.pop_first()?;
+        Some(RelayFrame::Pull { run_id, first: range.start, next: range.end })
     }
 
     fn on_range(
         &mut self,
-        now: Mono,
         from: MemberId,
         run_id: RunId,
-        range: Range<u64>,
+        (range, is_start): (Range<u64>, bool),
         tip: frame::Tip,
-        validator: &impl Validator,
     ) {
-        let Some(next) = self.store.next(run_id) else { return };
-        if self.local_run == Some(run_id) {
-            return;
-        }
-        if range.end >= next
-            && let Some(peer) = self.peers.get_mut(&from)
-        {
+        let next = self.store.next(run_id).filter(|_| !self.published.contains_key(&run_id));
+        let (Some(next), Some(peer)) = (next, self.peers.get_mut(&from)) else { return };
+        // If the tips differ, the peer must see the local one too, or it would miss the equivocation.
+        if range.end > next || range.end == next && tip == self.store.range(run_id).1 {
             peer.cancel_announcements(run_id);
         }
         // An empty range offers nothing, regardless of where it starts.
         if range.end <= next || range.is_empty() {
-            self.check_tip(from, run_id, range.clone().next_back(), tip);
-            if self.withdraw(&from, run_id, &range) {
-                self.plan(now, run_id, validator);
-            }
-            return;
+            self.withdraw(&from, run_id);
+            return self.check_tip(from, run_id, range.clone().next_back(), tip);
         }
-        let lost = self.fetches.entry(run_id).or_default().remove_requests(&from, &range);
-        self.release(lost);
-        let Some(peer) = self.peers.get_mut(&from) else { return };
-        let fetch = self.fetches.entry(run_id).or_default();
-        if let Some(offer) = fetch.offers.get_mut(&from) {
-            offer.range = range;
-        } else if peer.offers < BROADCAST_OFFERS_PER_PEER {
+        // Half of the capacity is reserved for authors with few offers.
+        let first = RunId { run: 0, name: [0; 8], ..run_id };
+        let of_author =
+            self.fetches.range(first..).take_while(|(other, _)| other.author == run_id.author);
+        let mut of_author = of_author.filter(|(_, fetch)| fetch.offers.contains_key(&from));
+        let has_capacity = peer.offers < BROADCAST_OFFERS_PER_PEER / 2
+            || peer.offers < BROADCAST_OFFERS_PER_PEER
+                && of_author.nth(BROADCAST_RUNS_MAX - 1).is_none();
+        let offers = &mut self.fetches.entry(run_id).or_default().offers;
+        if let Some(offer) = offers.get_mut(&from) {
+            offer.update(range, is_start);
+        } else if has_capacity {
             peer.offers += 1;
             self.offer_counter += 1;
-            fetch.offers.insert(from, Offer { range, order: self.offer_counter });
+            offers.insert(
+                from,
+                Offer { range, is_start, order: self.offer_counter, ..Offer::default() },
+            );
         } else {
             peer.overflowed = true;
         }
-        self.plan(now, run_id, validator);
     }
 
-    fn on_body(&mut self, now: Mono, from: MemberId, bytes: &[u8], validator: &impl Validator) {
+    fn on_body(
+        &mut self,
+        now: Mono,
+        from: MemberId,
+        age: u32,
+        bytes: &[u8],
+        validator: &impl Validator,
+    ) {
         let message = match BroadcastMessage::parse(bytes, &self.network) {
             Ok(message) => message,
             Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherNetwork) => {
@@ -495,43 +542,72 @@ impl BroadcastState {
                 return self.on_invalid_data(now, from, validator);
             }
         };
+        let run_id = message.run_id();
+        let uptime = now.since(self.restored_at.mono);
+        // A false age would hide the broadcast from other members, so its timestamp caps a relay's claim.
+        let limit = match from == run_id.author {
+            _ if uptime >= self.delta * CATCH_UP_DELTAS => Duration::ZERO,
+            true => Duration::MAX,
+            false => (self.restored_at.wall + uptime).since(message.at()),
+        };
+        let age = limit.min(Duration::from_millis(age.into())).as_millis() as u64;
+        self.buffer(
+            now,
+            from,
+            (Stamp::at(now).earlier_by(age).max(self.since), message),
+            validator,
+        );
+        self.plan(now, run_id, validator);
+    }
+
+    /// Verifies and buffers a broadcast, if it was requested and is new.
+    fn buffer(
+        &mut self,
+        now: Mono,
+        from: MemberId,
+        (sent, message): (Stamp, BroadcastMessage),
+        validator: &impl Validator,
+    ) {
         let (run_id, sequence) = (message.run_id(), message.sequence());
-        let request =
-            self.fetches.get_mut(&run_id).and_then(|fetch| fetch.remove_request(sequence, &from));
-        let Some(request) = request else {
+        let (Some(next), Some(fetch)) = (self.store.next(run_id), self.fetches.get_mut(&run_id))
+        else {
             return self.check_equivocation(now, from, &message, validator);
         };
-        self.release([request]);
-        if !validator.knows(&run_id.author) || self.store.next(run_id).is_none() {
-            // The author left the view or the run ended after the request was sent, which is not
-            // the relay's fault (R10).
-            return self.plan(now, run_id, validator);
+        let is_new = sequence >= next && !fetch.buffered.contains_key(&sequence);
+        let is_full = self.buffered_bytes >= BROADCAST_WAITING_BYTES && sequence != next;
+        let has_capacity = !is_full || fetch.is_lowest(sequence);
+        let offer = fetch.offers.get_mut(&from);
+        let offer =
+            offer.and_then(|offer| offer.on_body(sequence, size(&message)).then_some(offer));
+        let Some(offer) = offer.filter(|_| is_new) else {
+            return self.check_equivocation(now, from, &message, validator);
+        };
+        // The author may have left the view since the request, which is not the relay's fault (R10).
+        if !validator.knows(&run_id.author) || !has_capacity {
+            return;
         }
         if validator.is_untimely(&message) {
             // Treat the broadcast as missing: correct neighbours will have dropped it as well.
-            self.trim_offer(&from, run_id, sequence);
-            return self.plan(now, run_id, validator);
+            (offer.range.start, offer.has_failed) = (sequence + 1, true);
+            return;
         }
         if !validator.verifies(&message) {
-            self.on_invalid_data(now, from, validator);
-            return self.plan(now, run_id, validator);
+            return self.on_invalid_data(now, from, validator);
+        }
+        if sequence == next && offer.request.as_ref().is_none_or(|(_, deadline)| *deadline > now) {
+            offer.has_failed = false;
         }
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.on_response(now);
+            peer.on_response();
         }
-        self.store.quota(now, run_id.author).take(
-            (message.bytes().len() + BROADCAST_OVERHEAD) as u64,
-            AUTHOR_LIMIT,
-            now,
-        );
-        if let Some(fetch) = self.fetches.get_mut(&run_id) {
-            self.buffered_bytes += message.signed().bytes().len();
-            fetch.buffered.insert(sequence, message);
-            let duplicates = fetch.requests.remove(&sequence).unwrap_or_default();
-            self.release(duplicates);
+        let cost = message.bytes().len() + BROADCAST_OVERHEAD;
+        self.store.quota(now, run_id.author).take(cost as u64, AUTHOR_LIMIT, now);
+        self.buffered_bytes += size(&message);
+        if is_full && let Some((_, (_, highest))) = fetch.buffered.pop_last() {
+            self.buffered_bytes -= size(&highest);
         }
+        fetch.buffered.insert(sequence, (sent, message));
         self.open(now, run_id);
-        self.plan(now, run_id, validator);
     }
 
     /// Checks a broadcast that has no outstanding request. It is either a late duplicate or may
@@ -545,7 +621,7 @@ impl BroadcastState {
     ) {
         let (run_id, sequence) = (message.run_id(), message.sequence());
         let fetch = self.fetches.get(&run_id);
-        let buffered = fetch.and_then(|fetch| fetch.buffered.get(&sequence));
+        let buffered = fetch.and_then(|fetch| Some(&fetch.buffered.get(&sequence)?.1));
         let Some(ours) =
             self.store.get(run_id, sequence).or(buffered).map(BroadcastMessage::signed)
         else {
@@ -579,7 +655,7 @@ impl BroadcastState {
             && peer.equivocation_checks < BROADCAST_EQUIVOCATION_CHECKS_MAX
         {
             peer.equivocation_checks += 1;
-            peer.pulls.push_back((run_id, last));
+            peer.queue_pull(run_id, last..last + 1);
             self.active.insert(from);
         }
     }
@@ -641,11 +717,10 @@ impl BroadcastState {
     /// Starts tracking a run. If this evicts an older run, reports that run's undelivered
     /// broadcasts as missed.
     fn open(&mut self, now: Mono, run_id: RunId) {
-        let Some((ended, next)) = self.store.open(now, run_id) else { return };
-        let Some(fetch) = self.fetches.get(&ended) else { return };
-        if let Some((last, _)) = fetch.buffered.last_key_value() {
+        for (ended, next) in self.store.open(now, run_id) {
+            let last = self.fetches.get(&ended).and_then(|fetch| fetch.buffered.last_key_value());
             self.events
-                .push_back(BroadcastEvent::Missed { run_id: ended, numbers: next..last + 1 });
+                .extend(last.map(|(last, (_, it))| BroadcastEvent::missed(it, next..last + 1)));
         }
     }
 
@@ -659,40 +734,18 @@ impl BroadcastState {
             .filter(|(_, fetch)| has_offer(fetch))
             .map(|(run_id, _)| *run_id)
             .collect();
-        runs.into_iter().filter(|run_id| self.withdraw(id, *run_id, &(0..0))).collect()
+        runs.into_iter().filter(|run_id| self.withdraw(id, *run_id)).collect()
     }
 
-    /// Removes the given requests from the in-flight counts.
-    fn release(&mut self, requests: impl IntoIterator<Item = BodyRequest>) {
-        for request in requests {
-            self.in_flight -= usize::from(!request.is_overdue);
-            if let Some(peer) = self.peers.get_mut(&request.peer) {
-                peer.in_flight -= 1;
-            }
+    /// Withdraws a neighbour's offer for a run, along with the request. Returns `true` if there was one.
+    fn withdraw(&mut self, id: &MemberId, run_id: RunId) -> bool {
+        let offer = self.fetches.get_mut(&run_id).and_then(|fetch| fetch.offers.remove(id));
+        if offer.is_some()
+            && self.peers.get_mut(id).is_some_and(|peer| peer.on_offer_removed(run_id))
+        {
+            self.active.insert(*id);
         }
-    }
-
-    /// Trims a neighbour's offer so that it starts after `sequence`.
-    fn trim_offer(&mut self, id: &MemberId, run_id: RunId, sequence: u64) {
-        let offer = self.fetches.get_mut(&run_id).and_then(|fetch| fetch.offers.get_mut(id));
-        let Some(offer) = offer.filter(|offer| offer.range.contains(&sequence)) else { return };
-        offer.range.start = sequence + 1;
-        if offer.range.is_empty() {
-            self.withdraw(id, run_id, &(0..0));
-        }
-    }
-
-    /// Withdraws a neighbour's offer for a run, along with any requests to that neighbour outside
-    /// `range`, which must contain no new broadcasts. Returns `true` if there was an offer.
-    fn withdraw(&mut self, id: &MemberId, run_id: RunId, range: &Range<u64>) -> bool {
-        let Some(fetch) = self.fetches.get_mut(&run_id) else { return false };
-        let lost = fetch.remove_requests(id, range);
-        let offered = fetch.offers.remove(id).is_some();
-        self.release(lost);
-        if let Some(peer) = self.peers.get_mut(id) {
-            peer.offers -= usize::from(offered);
-        }
-        offered
+        offer.is_some()
     }
 
     /// Returns the total number of entries in all collections and the number of bytes stored or

@@ -1,20 +1,17 @@
 //! Per-neighbour state: queued output and outstanding requests.
 
-use super::frame::{TIPS_MAX, Tip};
+use super::{
+    fetch::Transfer,
+    frame::{TIPS_MAX, Tip},
+    store::Stamp,
+};
 use crate::limits::*;
 use ifrit_core::{Mono, internals::TokenBucket, records::RunId};
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
     time::Duration,
 };
-
-/// A queued response to a neighbour's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Upload {
-    Body(RunId, u64),
-    /// An announcement of the available range, sent when the requested broadcasts are unavailable.
-    Range(RunId),
-}
 
 /// A FIFO queue of runs without duplicates.
 #[derive(Debug, Default)]
@@ -47,7 +44,7 @@ impl RunQueue {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct PeerState {
     /// Runs whose sequence ranges have yet to be announced to this peer.
     pending_ranges: RunQueue,
@@ -57,23 +54,25 @@ pub(super) struct PeerState {
     should_send_tips: bool,
     /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
-    /// Responses queued for the peer, in request order.
-    pub(super) uploads: VecDeque<Upload>,
+    /// The peer's requests, which are served round-robin.
+    pub(super) uploads: VecDeque<(RunId, Transfer)>,
     pub(super) uploaded: TokenBucket,
-    /// Requests queued for the peer.
-    pub(super) pulls: VecDeque<(RunId, u64)>,
+    /// Requests that have yet to be sent to the peer.
+    pub(super) pulls: BTreeMap<RunId, Range<u64>>,
+    /// Time at which the peer was asked for its age.
+    pub(super) asked_at: Option<Stamp>,
+    /// Time before which broadcasts are history to the peer, once it has responded.
+    pub(super) started_at: Option<Stamp>,
+    /// Whether the peer has asked for the local member's age.
+    pub(super) needs_age: bool,
     /// Whether to request that the peer resend all announcements.
     pub(super) needs_resync: bool,
     /// Whether any of the peer's announcements were dropped for lack of capacity.
     pub(super) overflowed: bool,
     /// Number of runs in which the peer is ahead of the local member.
     pub(super) offers: usize,
-    /// Number of outstanding requests to the peer.
-    pub(super) in_flight: usize,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
-    /// Time of the peer's last response.
-    pub(super) last_response: Mono,
     /// Number of requests sent solely to check for equivocation.
     pub(super) equivocation_checks: u32,
     /// Time until which the peer is ignored.
@@ -82,36 +81,35 @@ pub(super) struct PeerState {
     /// Earliest time at which all announcements may be resent to the peer.
     pub(super) resend_at: Mono,
     pub(super) is_resend_pending: bool,
-    /// Whether to ask the peer how far it has delivered the local member's run.
-    pub(super) needs_confirmation: bool,
-    /// The peer's run whose delivery position it has asked for.
-    pub(super) run_to_confirm: Option<u64>,
+    /// The local runs whose delivery position the peer has yet to be asked for.
+    pub(super) to_confirm: BTreeSet<RunId>,
+    /// The peer's runs whose delivery position it has asked for.
+    pub(super) to_report: BTreeSet<RunId>,
 }
 
 impl PeerState {
-    pub(super) fn new() -> Self {
-        Self {
-            pending_ranges: RunQueue::default(),
-            pending_tips: RunQueue::default(),
-            should_send_tips: false,
-            unknown: Vec::new(),
-            uploads: VecDeque::new(),
-            uploaded: TokenBucket::default(),
-            pulls: VecDeque::new(),
-            needs_resync: false,
-            overflowed: false,
-            offers: 0,
-            in_flight: 0,
-            faults: 0,
-            last_response: Mono::default(),
-            equivocation_checks: 0,
-            ignored_until: None,
-            ignore_backoff: BROADCAST_PENALTY,
-            resend_at: Mono::default(),
-            is_resend_pending: false,
-            needs_confirmation: false,
-            run_to_confirm: None,
+    pub(super) fn queue_pull(&mut self, run_id: RunId, range: Range<u64>) {
+        self.pulls.insert(run_id, range);
+    }
+
+    /// Queues a response. A correct peer has at most one request per offer, so the oldest one beyond
+    /// twice that number is obsolete.
+    pub(super) fn queue_upload(&mut self, run_id: RunId, range: Range<u64>) {
+        self.uploads.retain(|(queued, _)| *queued != run_id);
+        if self.uploads.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
+            self.uploads.pop_front();
         }
+        self.uploads.push_back((run_id, Transfer::new(range)));
+    }
+
+    /// Returns `true` if there is now capacity for the offers that were dropped.
+    pub(super) fn on_offer_removed(&mut self, run_id: RunId) -> bool {
+        self.offers -= 1;
+        self.pulls.remove(&run_id);
+        let has_capacity = self.overflowed && self.offers <= BROADCAST_OFFERS_PER_PEER / 4;
+        self.overflowed &= !has_capacity;
+        self.needs_resync |= has_capacity;
+        has_capacity
     }
 
     pub(super) fn queue_range(&mut self, run_id: RunId) {
@@ -151,12 +149,6 @@ impl PeerState {
         self.should_send_tips || !self.pending_ranges.is_empty() || !self.uploads.is_empty()
     }
 
-    /// Returns `true` if another request can be sent without exceeding `limit`. Requests still
-    /// queued because the peer is not reading also count towards the limit.
-    pub(super) fn can_accept_request(&self, limit: usize) -> bool {
-        self.ignored_until.is_none() && self.in_flight.max(self.pulls.len()) < limit
-    }
-
     /// Returns `true` if the peer is not being ignored and has had no timeouts since its last
     /// response.
     pub(super) fn is_trusted(&self) -> bool {
@@ -164,18 +156,18 @@ impl PeerState {
     }
 
     /// Records a valid broadcast from the peer, resetting its fault count and backoff.
-    pub(super) fn on_response(&mut self, now: Mono) {
-        self.last_response = now;
+    pub(super) fn on_response(&mut self) {
         self.faults = 0;
-        self.ignore_backoff = BROADCAST_PENALTY;
+        self.ignore_backoff = Duration::ZERO;
     }
 
     /// Starts ignoring the peer after it sent invalid data. Returns the time at which the penalty
     /// expires.
     pub(super) fn ignore(&mut self, now: Mono) -> Mono {
+        self.ignore_backoff =
+            (self.ignore_backoff * 2).clamp(BROADCAST_PENALTY, BROADCAST_PENALTY_MAX);
         let until = now + self.ignore_backoff;
         self.ignored_until = Some(until);
-        self.ignore_backoff = (self.ignore_backoff * 2).min(BROADCAST_PENALTY_MAX);
         self.pulls.clear();
         until
     }
@@ -183,10 +175,6 @@ impl PeerState {
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
         let runs = self.pending_ranges.order.len() + self.pending_tips.order.len();
-        runs + self.unknown.len()
-            + self.uploads.len()
-            + self.pulls.len()
-            + self.offers
-            + self.in_flight
+        runs + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers
     }
 }

@@ -1,33 +1,18 @@
 //! Advances a run: delivers broadcasts in order, skips unavailable ones and requests the rest.
 
 use super::{
-    AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator, fetch::Fetch, peer::PeerState,
+    AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator,
+    fetch::{Fetch, Offer, Transfer},
+    peer::PeerState,
+    store::{Stamp, size},
 };
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::RunId};
-use std::time::Duration;
 
 /// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
 
-/// Maximum number of partial skips within one gap. A correct neighbour offers a single contiguous
-/// range, whereas an attacker could stall a run by offering one sequence number at a time.
-const PARTIAL_SKIPS_MAX: u8 = 4;
-
-/// The action to take on a gap in a run.
-enum Gap {
-    /// Wait until this time, which is [`Mono::NEVER`] if no broadcasts are blocked.
-    WaitUntil(Mono),
-    /// Skip to this sequence number, because the broadcasts before it are unavailable.
-    SkipTo(u64),
-}
-
 impl BroadcastState {
-    /// Returns the timeout after which a request is retried with another neighbour.
-    fn request_timeout(&self) -> Duration {
-        self.delta / 8
-    }
-
     /// Advances a possibly incomplete run and reschedules its timer.
     pub(super) fn plan(&mut self, now: Mono, run_id: RunId, validator: &impl Validator) {
         let Some(mut fetch) = self.fetches.remove(&run_id) else { return };
@@ -40,7 +25,11 @@ impl BroadcastState {
                 self.timers.insert((at, Timer::Run(run_id)));
                 self.fetches.insert(run_id, fetch);
             }
-            None => self.discard_below(&mut fetch, u64::MAX),
+            None => {
+                self.buffered_bytes -=
+                    fetch.buffered.values().map(|(_, it)| size(it)).sum::<usize>();
+                self.discard_offers(run_id, &mut fetch, u64::MAX);
+            }
         }
     }
 
@@ -54,198 +43,133 @@ impl BroadcastState {
         validator: &impl Validator,
     ) -> Option<Mono> {
         loop {
-            let next = self.store.next(run_id)?;
-            self.discard_below(fetch, next);
-            if self.deliver(now, run_id, fetch, next, validator) {
-                continue;
-            }
+            let next = self.deliver(now, run_id, fetch, validator)?;
+            self.discard_offers(run_id, fetch, next);
             if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
             // An unknown author may become known later. Poll infrequently, since anyone can
             // fabricate author ids.
-            let known = validator.knows(&run_id.author);
-            let at = if known {
-                self.request_missing(now, run_id, fetch, next)
-            } else {
-                now + self.delta
+            let is_known = validator.knows(&run_id.author);
+            let resume_at = if is_known { self.request(now, run_id, fetch, next) } else { None };
+            let resume_at = resume_at.unwrap_or(now + self.delta);
+            let deadline = self.gap_deadline(now, run_id, fetch, next);
+            let Some((&first, (_, message))) =
+                fetch.buffered.first_key_value().filter(|_| deadline <= now)
+            else {
+                return Some(resume_at.min(deadline));
             };
-            match self.check_gap(now, run_id, fetch, next) {
-                Gap::WaitUntil(deadline) => return Some(at.min(deadline)),
-                Gap::SkipTo(to) => {
-                    fetch.blocked_since = None;
-                    self.events.push_back(BroadcastEvent::Missed { run_id, numbers: next..to });
-                    self.store.skip(now, run_id, to);
-                }
+            let starts = || fetch.offers.values().map(|offer| (offer.range.start, offer.is_start));
+            let is_history = next == 0
+                && starts().all(|(start, _)| start >= first)
+                && starts().any(|start| start == (first, true));
+            if !is_history {
+                self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
+            let sent = if is_history { self.since } else { Stamp::at(now) };
+            self.store.skip(now, run_id, first, sent);
         }
     }
 
-    /// Delivers consecutive buffered broadcasts starting at `next`. Returns `true` if any were
-    /// delivered.
+    /// Delivers the buffered broadcasts that are next in order. Returns the sequence number after
+    /// them, or `None` if the run has ended.
     fn deliver(
         &mut self,
         now: Mono,
         run_id: RunId,
         fetch: &mut Fetch,
-        next: u64,
         validator: &impl Validator,
-    ) -> bool {
-        let mut at = next;
-        while let Some(message) = fetch.buffered.remove(&at) {
-            self.buffered_bytes -= message.signed().bytes().len();
+    ) -> Option<u64> {
+        let first = self.store.next(run_id)?;
+        let mut next = first;
+        while let Some((sent, message)) = fetch.buffered.remove(&next) {
+            self.buffered_bytes -= size(&message);
             self.events.push_back(BroadcastEvent::Delivered(message.clone()));
-            self.store.append(now, message);
-            at += 1;
+            self.store.append(now, sent, message);
+            next += 1;
         }
-        if at > next {
+        if next > first {
             fetch.blocked_since = None;
-            fetch.partial_skips = 0;
             self.announce(run_id, fetch, validator);
         }
-        at > next
+        Some(next)
     }
 
-    /// Discards offers, requests and buffered broadcasts below `next`.
-    fn discard_below(&mut self, fetch: &mut Fetch, next: u64) {
-        let old = fetch.offers.iter().filter(|(_, offer)| offer.range.end <= next);
-        for id in old.map(|(id, _)| *id).collect::<Vec<_>>() {
-            fetch.offers.remove(&id);
-            let Some(peer) = self.peers.get_mut(&id) else { continue };
-            peer.offers -= 1;
-            if peer.overflowed && peer.offers <= BROADCAST_OFFERS_PER_PEER / 2 {
-                peer.overflowed = false;
-                peer.needs_resync = true;
-                self.active.insert(id);
+    /// Discards the offers and requests that end at or before `next`.
+    fn discard_offers(&mut self, run_id: RunId, fetch: &mut Fetch, next: u64) {
+        fetch.offers.retain(|id, offer| {
+            offer.request.take_if(|(transfer, _)| transfer.range.end <= next);
+            let is_useful = offer.range.end > next;
+            if !is_useful
+                && self.peers.get_mut(id).is_some_and(|peer| peer.on_offer_removed(run_id))
+            {
+                self.active.insert(*id);
             }
-        }
-        let requests = fetch.requests.split_off(&next);
-        self.release(std::mem::replace(&mut fetch.requests, requests).into_values().flatten());
-        let buffered = fetch.buffered.split_off(&next);
-        for message in std::mem::replace(&mut fetch.buffered, buffered).into_values() {
-            self.buffered_bytes -= message.signed().bytes().len();
-        }
+            is_useful
+        });
     }
 
-    /// Decides whether to keep waiting for `next` when later broadcasts are already buffered.
-    fn check_gap(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Gap {
-        let Some(first) = fetch.buffered.keys().next().copied() else {
+    /// Returns the time at which to give up on `next`, because later broadcasts are buffered.
+    fn gap_deadline(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
+        let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
+        // Only the author's word settles where a newcomer starts. A relay's may be withholding.
+        let own = fetch.offers.get(&run_id.author);
+        if next == 0 && own.is_some_and(|offer| offer.is_start && offer.range.start == *first) {
+            return now;
+        }
+        let is_trusted = |id: &MemberId| self.peers.get(id).is_some_and(PeerState::is_trusted);
+        let mut offers =
+            fetch.offers.iter().filter(|(id, it)| it.range.start < *first && is_trusted(id));
+        let deltas = if offers.clone().next().is_some() { OFFERED_GAP_TIMEOUT } else { 1 };
+        // The timeout does not run while the author's quota prevents a request.
+        let has_quota = self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
+        if !has_quota && offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
-            return Gap::WaitUntil(Mono::NEVER);
-        };
-        let since = *fetch.blocked_since.get_or_insert(now);
-        // The gap timeout does not run while local limits prevent sending requests.
-        let can_request = self.in_flight < BROADCAST_PULLS_MAX
-            && self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
-        let trusted = |peer: &MemberId| self.peers.get(peer).is_some_and(PeerState::is_trusted);
-        let offers = |peer: &MemberId| fetch.offers[peer].range.contains(&next) && trusted(peer);
-        if !can_request
-            && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_requested(next, peer))
-        {
-            fetch.blocked_since = None;
-            return Gap::WaitUntil(now + self.request_timeout());
         }
-        let deltas = if fetch.offers.keys().any(offers) { OFFERED_GAP_TIMEOUT } else { 1 };
-        let until = since + self.delta * deltas;
-        if now < until {
-            return Gap::WaitUntil(until);
-        }
-        // Disregard later offers from neighbours that failed to deliver `next`.
-        let is_eligible = |peer: &MemberId| trusted(peer) && !fetch.was_requested(next, peer);
-        let offered = if fetch.partial_skips < PARTIAL_SKIPS_MAX {
-            fetch.next_offered(next + 1, is_eligible)
-        } else {
-            None
-        };
-        fetch.partial_skips += u8::from(offered.is_some());
-        Gap::SkipTo(offered.unwrap_or(first).min(first))
+        *fetch.blocked_since.get_or_insert(now) + self.delta * deltas
     }
 
-    /// Requests offered broadcasts in ascending order. Returns the time at which to resume.
-    fn request_missing(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
-        let mut resume_at = now + self.delta;
-        let (mut from, mut is_next) = (next, true);
-        for _ in 0..BROADCAST_WINDOW {
-            // No author ever reaches `u64::MAX`, but an attacker can offer it.
-            let offered =
-                fetch.next_offered(from, |_| true).filter(|sequence| *sequence < u64::MAX);
-            let Some(sequence) = offered else { break };
-            from = sequence + 1;
-            if fetch.buffered.contains_key(&sequence) {
-                continue;
+    /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet. Prefers
+    /// an offer that was passed over, then the neighbour with the fewest faults, and then the oldest
+    /// offer. Returns the time at which to try again.
+    fn request(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Option<Mono> {
+        for (id, offer) in &mut fetch.offers {
+            let is_overdue = offer.request.as_ref().is_some_and(|(_, deadline)| *deadline <= now);
+            if is_overdue && !std::mem::replace(&mut offer.has_failed, true) {
+                self.peers.get_mut(id)?.faults += 1;
             }
-            let first = std::mem::take(&mut is_next);
-            let overdue_at = fetch.overdue_at(sequence, first, self.request_timeout(), &self.peers);
-            if let Some(at) = overdue_at.filter(|at| *at > now) {
-                resume_at = resume_at.min(at);
-                continue;
+        }
+        let has_capacity = self.buffered_bytes < BROADCAST_WAITING_BYTES;
+        loop {
+            let pending = fetch.offers.values().filter(|offer| !offer.has_failed);
+            let pending = pending.filter_map(|offer| offer.request.as_ref());
+            let pending =
+                pending.map(|(transfer, deadline)| (transfer.range.start, *deadline)).min();
+            let candidate = |(id, offer): (&MemberId, &Offer)| {
+                let (wanted, peer) = (fetch.wanted(offer, next), self.peers.get(id)?);
+                let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
+                let rank = (offer.passed_over_at.unwrap_or(Mono::NEVER), wanted.start, peer.faults);
+                (!wanted.is_empty() && is_lower && (has_capacity || fetch.is_lowest(wanted.start)))
+                    .then_some((rank, offer.order, wanted.end, *id))
+            };
+            let idle = fetch.offers.iter().filter(|(_, offer)| offer.request.is_none());
+            let Some(((_, start, _), _, end, id)) = idle.filter_map(candidate).min() else {
+                return pending.map(|(_, deadline)| deadline);
+            };
+            let quota = self.store.quota(now, run_id.author);
+            if !quota.has(1, AUTHOR_LIMIT, now) {
+                return Some(quota.ready_at(1, AUTHOR_LIMIT));
             }
-            for id in fetch.mark_overdue(sequence) {
-                self.in_flight -= 1;
-                if let Some(peer) = self.peers.get_mut(&id) {
-                    peer.faults += 1;
+            for (other, offer) in &mut fetch.offers {
+                if *other == id {
+                    offer.request = Some((Transfer::new(start..end), now + self.delta / 8));
+                    offer.passed_over_at = None;
+                } else if offer.range.end > end && offer.request.is_none() {
+                    offer.passed_over_at.get_or_insert(now);
                 }
             }
-            if !self.has_capacity(fetch, first || overdue_at.is_some()) {
-                break;
-            }
-            let quota = self.store.quota(now, run_id.author);
-            if overdue_at.is_none() && !quota.has(1, AUTHOR_LIMIT, now) {
-                resume_at = resume_at.min(quota.ready_at(1, AUTHOR_LIMIT));
-                break;
-            }
-            let Some(id) = self.select_peer(fetch, sequence, first) else { continue };
-            self.send_request(now, run_id, fetch, sequence, id);
-            resume_at = resume_at.min(now + self.request_timeout());
+            self.peers.get_mut(&id)?.queue_pull(run_id, start..end);
+            self.active.insert(id);
         }
-        resume_at
-    }
-
-    /// Returns `true` if another request may be sent. Retries and requests for the next broadcast
-    /// are exempt from the per-run limit.
-    fn has_capacity(&self, fetch: &Fetch, is_next: bool) -> bool {
-        let is_full = fetch.buffered.len() + fetch.requests.len() >= BROADCAST_WINDOW
-            || self.buffered_bytes >= BROADCAST_WAITING_BYTES;
-        self.in_flight < BROADCAST_PULLS_MAX && (is_next || !is_full)
-    }
-
-    /// Selects a neighbour that offers `sequence` and has not been asked for it, preferring the
-    /// fewest faults, then the fewest outstanding requests, then the oldest offer.
-    ///
-    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not
-    /// queue behind long runs. Part of the global quota always remains free, no matter how many
-    /// requests attackers leave unanswered.
-    fn select_peer(&self, fetch: &Fetch, sequence: u64, is_next: bool) -> Option<MemberId> {
-        let (per_peer, parts) = if is_next {
-            (BROADCAST_PULLS_PER_PEER, 4)
-        } else {
-            (BROADCAST_PULLS_PER_PEER * 3 / 4, 8)
-        };
-        let limit = fair_share(per_peer, BROADCAST_PULLS_MAX.saturating_sub(self.in_flight), parts);
-
-        let offers = fetch.offers.iter().filter(|(id, offer)| {
-            offer.range.contains(&sequence) && !fetch.was_requested(sequence, id)
-        });
-        let free = offers.filter_map(|(id, offer)| {
-            let peer = self.peers.get(id).filter(|peer| peer.can_accept_request(limit))?;
-            Some(((peer.faults, peer.in_flight, offer.order), *id))
-        });
-        free.min().map(|(_, id)| id)
-    }
-
-    fn send_request(
-        &mut self,
-        now: Mono,
-        run_id: RunId,
-        fetch: &mut Fetch,
-        sequence: u64,
-        id: MemberId,
-    ) {
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.in_flight += 1;
-        peer.pulls.push_back((run_id, sequence));
-        self.in_flight += 1;
-        fetch.request(now, sequence, id);
-        self.active.insert(id);
     }
 }

@@ -37,8 +37,6 @@ struct Draining {
     /// Delivery positions when draining began. Later broadcasts are relayed but not delivered, so
     /// that the next run delivers them instead.
     delivered: Vec<u8>,
-    /// Number of local broadcasts that need no confirmation.
-    settled: u64,
     confirm_at: Mono,
 }
 
@@ -139,11 +137,8 @@ impl Relay {
 
     /// Stops delivering broadcasts, and starts asking neighbours to confirm the local ones.
     pub(crate) fn drain(&mut self, io: &mut Io<'_>) {
-        self.draining = Some(Draining {
-            delivered: self.delivered(),
-            settled: self.broadcasts.settled(io.now.mono),
-            confirm_at: io.now.mono,
-        });
+        self.broadcasts.settle(io.now.mono);
+        self.draining = Some(Draining { delivered: self.delivered(), confirm_at: io.now.mono });
         self.wake(io);
     }
 
@@ -152,11 +147,6 @@ impl Relay {
         self.draining
             .as_ref()
             .map_or_else(|| self.broadcasts.positions(), |draining| draining.delivered.clone())
-    }
-
-    pub(crate) fn unconfirmed(&self, neighbours: usize) -> usize {
-        let settled = self.draining.as_ref().map_or(0, |draining| draining.settled);
-        self.broadcasts.unconfirmed(settled, neighbours)
     }
 
     /// Broadcasts `bytes` to all members.
@@ -180,7 +170,7 @@ impl Relay {
             &validator,
         );
         self.flush(io);
-        published.map_err(|until| BroadcastError::Busy { wait: until.since(io.now.mono) })
+        published
     }
 
     pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
@@ -291,7 +281,7 @@ impl Relay {
         while let Some(stream) = self.stream(&from, key) {
             match stream.reader.next() {
                 Ok(Some(frame)) => {
-                    checks += usize::from(matches!(frame, RelayFrame::Body(_)));
+                    checks += usize::from(matches!(frame, RelayFrame::Body(..)));
                     self.broadcasts.receive(io.now.mono, from, frame, &self.validator(io));
                 }
                 Ok(None) => break,
@@ -322,7 +312,7 @@ impl Relay {
         });
         // Requests refer to announcements on the neighbour's stream, so there are none until that
         // stream exists.
-        let request_result = write(theirs, io, || broadcasts.next_pull(&to), |_| None);
+        let request_result = write(theirs, io, || broadcasts.next_pull(now, &to), |_| None);
         if content_result.and(request_result).is_err() {
             self.disconnect(to, io);
         }
@@ -389,15 +379,17 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
                 author: run_id.author,
                 run: run_id.run,
                 sequence,
+                timestamp: message.at(),
                 name: Name::new(message.name()).unwrap_or_default(),
                 body,
             })
         }
-        BroadcastEvent::Missed { run_id, numbers } => {
+        BroadcastEvent::Missed { run_id, name, numbers } => {
             let (from, to) = (numbers.start, numbers.end);
             NodeEvent::Broadcast(Broadcast::Missed {
                 author: run_id.author,
                 run: run_id.run,
+                name: Name::new(&name).unwrap_or_default(),
                 from,
                 to,
             })

@@ -9,18 +9,42 @@ use ifrit_core::{
     records::{BroadcastMessage, RunId},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     ops::Range,
     time::Duration,
 };
+
+/// A time on the monotonic clock, in milliseconds. It may precede the clock's origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Stamp(i64);
+
+impl Stamp {
+    pub(super) const MIN: Self = Self(i64::MIN);
+
+    pub(super) fn at(now: Mono) -> Self {
+        Self(now.since(Mono(0)).as_millis() as i64)
+    }
+
+    pub(super) fn earlier_by(self, millis: u64) -> Self {
+        Self(self.0.saturating_sub_unsigned(millis))
+    }
+
+    /// Returns the milliseconds from this time until `now`.
+    pub(super) fn age(self, now: Mono) -> u64 {
+        Self::at(now).0.abs_diff(self.0)
+    }
+}
 
 /// Delivery state of one run.
 #[derive(Debug, Default)]
 struct Run {
     /// Next sequence number. All lower ones have been delivered or reported as missed.
     next: u64,
-    /// The most recent contiguous broadcasts, with their arrival times.
-    stored: VecDeque<(Mono, BroadcastMessage)>,
+    /// The most recent contiguous broadcasts, each with the latest time at which it can have been sent.
+    stored: VecDeque<(Stamp, BroadcastMessage)>,
+    bytes: usize,
+    /// The same time for the last broadcast that is no longer stored, if known.
+    dropped: Option<Stamp>,
     /// Whether an equivocation has been reported for this run.
     equivocated: bool,
 }
@@ -35,7 +59,7 @@ impl Run {
 struct Author {
     /// Lowest run number that has not ended.
     floor: u64,
-    runs: BTreeMap<u64, Run>,
+    runs: BTreeMap<RunId, Run>,
     /// Number of bytes stored, including overhead.
     bytes: usize,
     quota: TokenBucket,
@@ -57,7 +81,7 @@ pub(super) struct MessageStore {
 }
 
 /// Returns the storage cost of a message, in bytes.
-fn size(message: &BroadcastMessage) -> usize {
+pub(super) fn size(message: &BroadcastMessage) -> usize {
     message.signed().bytes().len() + BROADCAST_OVERHEAD
 }
 
@@ -81,7 +105,7 @@ impl MessageStore {
     }
 
     fn run(&self, run_id: RunId) -> Option<&Run> {
-        self.authors.get(&run_id.author)?.runs.get(&run_id.run)
+        self.authors.get(&run_id.author)?.runs.get(&run_id)
     }
 
     fn author(&mut self, now: Mono, id: MemberId) -> &mut Author {
@@ -94,13 +118,13 @@ impl MessageStore {
         })
     }
 
-    /// Returns the next expected sequence number, or `None` if the run has ended.
+    /// Returns the next expected sequence number, or `None` if the run has ended or has too many names.
     pub(super) fn next(&self, run_id: RunId) -> Option<u64> {
         let Some(author) = self.authors.get(&run_id.author) else { return Some(0) };
-        match author.runs.get(&run_id.run) {
+        let names = || author.runs.keys().filter(|known| known.run == run_id.run).count();
+        match author.runs.get(&run_id) {
             Some(run) => Some(run.next),
-            None if run_id.run < author.floor => None,
-            None => Some(0),
+            None => (run_id.run >= author.floor && names() < BROADCAST_NAMES_MAX).then_some(0),
         }
     }
 
@@ -111,10 +135,22 @@ impl MessageStore {
         (run.first()..run.next, tip)
     }
 
+    /// Returns the first stored broadcast that may have been sent at or after `since`, and whether all
+    /// earlier ones are older.
+    pub(super) fn first_since(&self, run_id: RunId, since: Stamp) -> (u64, bool) {
+        let Some(run) = self.run(run_id) else { return (0, false) };
+        let older = run.stored.partition_point(|(sent, _)| *sent < since);
+        (run.first() + older as u64, older > 0 || run.dropped.is_some_and(|sent| sent < since))
+    }
+
     pub(super) fn get(&self, run_id: RunId, sequence: u64) -> Option<&BroadcastMessage> {
+        self.entry(run_id, sequence).map(|(_, message)| message)
+    }
+
+    pub(super) fn entry(&self, run_id: RunId, sequence: u64) -> Option<&(Stamp, BroadcastMessage)> {
         let run = self.run(run_id)?;
         let at = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
-        run.stored.get(at).map(|(_, message)| message)
+        run.stored.get(at)
     }
 
     /// Returns the run of the stored message with the given tip.
@@ -126,7 +162,7 @@ impl MessageStore {
     pub(super) fn runs(&self) -> impl Iterator<Item = RunId> + '_ {
         self.sizes.iter().flat_map(|(_, author)| {
             let runs = self.authors[author].runs.iter().filter(|(_, run)| !run.stored.is_empty());
-            runs.map(|(run, _)| RunId { author: *author, run: *run })
+            runs.map(|(run_id, _)| *run_id)
         })
     }
 
@@ -135,69 +171,61 @@ impl MessageStore {
         &mut self.author(now, author).quota
     }
 
-    /// Starts tracking a run whose first message has been verified. If the author then has too many
-    /// runs, ends the oldest and returns it with its next sequence number.
-    pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Option<(RunId, u64)> {
+    /// Starts tracking a run whose first message has been verified. If the author has then restarted too
+    /// often, ends its oldest run, and returns the next sequence number of each of its names.
+    pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Vec<(RunId, u64)> {
         let author = self.author(now, run_id.author);
-        author.runs.entry(run_id.run).or_default();
-        if author.runs.len() <= BROADCAST_RUNS_MAX {
-            return None;
-        }
-        let (&oldest, run) = author.runs.first_key_value()?;
-        let next = run.next;
-        let ended = RunId { author: run_id.author, run: oldest };
+        let Entry::Vacant(entry) = author.runs.entry(run_id) else { return Vec::new() };
+        entry.insert(Run::default());
+        let numbers = BTreeSet::from_iter(author.runs.keys().map(|known| known.run));
+        let Some(oldest) = numbers.into_iter().nth_back(BROADCAST_RUNS_MAX) else {
+            return Vec::new();
+        };
         author.floor = oldest + 1;
-        while self.drop_first(ended) {}
-        self.authors.get_mut(&run_id.author)?.runs.remove(&oldest);
-        Some((ended, next))
+        let ended = author.runs.iter().take_while(|(known, _)| known.run <= oldest);
+        let ended: Vec<_> = ended.map(|(known, run)| (*known, run.next)).collect();
+        for (known, _) in &ended {
+            while self.drop_first(*known) {}
+            self.author(now, run_id.author).runs.remove(known);
+        }
+        ended
     }
 
-    /// Appends the next message of a run.
-    pub(super) fn append(&mut self, now: Mono, message: BroadcastMessage) {
-        let run_id = message.run_id();
-        let size = size(&message);
+    /// Appends the next message of a run, which was sent by `sent`.
+    pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
+        let (run_id, size, tip) = (message.run_id(), size(&message), tip(&message));
         let author = self.author(now, run_id.author);
         author.last_seen = now;
-        let run = author.runs.entry(run_id.run).or_default();
+        let run = author.runs.entry(run_id).or_default();
         debug_assert_eq!(run.next, message.sequence(), "messages must be appended in order");
+        let previous = run.stored.back().map_or(Stamp::MIN, |(sent, _)| *sent);
+        run.stored.push_back((sent.max(previous), message));
         run.next += 1;
-        let tip = tip(&message);
-        run.stored.push_back((now, message));
+        run.bytes += size;
         self.tips.insert(tip, run_id);
         self.resize(run_id.author, size as isize);
         self.evict(run_id);
     }
 
-    /// Skips ahead to `next`, giving up on earlier sequence numbers. Drops the run's stored
-    /// messages, because the stored range must be contiguous.
-    pub(super) fn skip(&mut self, now: Mono, run_id: RunId, next: u64) {
+    /// Skips ahead to `next`, giving up on earlier sequence numbers, which were sent by `sent`. Drops the
+    /// run's stored messages, because the stored range must be contiguous.
+    pub(super) fn skip(&mut self, now: Mono, run_id: RunId, next: u64, sent: Stamp) {
         while self.drop_first(run_id) {}
-        self.author(now, run_id.author).runs.entry(run_id.run).or_default().next = next;
+        let run = self.author(now, run_id.author).runs.entry(run_id).or_default();
+        (run.next, run.dropped) = (next, Some(sent));
     }
 
-    /// Encodes each run as its author, then the author's floor, the run number and the next
-    /// sequence number (u64, big-endian).
-    pub(super) fn positions(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        for (id, author) in &self.authors {
-            for (number, run) in &author.runs {
-                out.extend(id.0);
-                out.extend([author.floor, *number, run.next].map(u64::to_be_bytes).as_flattened());
-            }
-        }
-        out
+    /// Returns each run with its author's floor and its next sequence number.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (RunId, u64, u64)> {
+        let authors = self.authors.values();
+        authors.flat_map(|author| {
+            author.runs.iter().map(|(run_id, run)| (*run_id, author.floor, run.next))
+        })
     }
 
-    pub(super) fn restore(&mut self, now: Mono, mut positions: &[u8]) {
-        while let Some((id, rest)) = positions.split_first_chunk()
-            && let ([floor, run, next, ..], _) = rest.as_chunks()
-        {
-            let [floor, run, next] = [*floor, *run, *next].map(u64::from_be_bytes);
-            let author = MemberId(*id);
-            self.skip(now, RunId { author, run }, next);
-            self.author(now, author).floor = floor;
-            positions = &rest[3 * size_of::<u64>()..];
-        }
+    pub(super) fn restore(&mut self, now: Mono, (run_id, floor, next): (RunId, u64, u64)) {
+        self.skip(now, run_id, next, Stamp::at(now));
+        self.author(now, run_id.author).floor = floor;
     }
 
     pub(super) fn is_equivocated(&self, run_id: RunId) -> bool {
@@ -206,21 +234,20 @@ impl MessageStore {
 
     /// Records an equivocation in the run. Returns `true` if it is the first.
     pub(super) fn mark_equivocated(&mut self, run_id: RunId) -> bool {
-        let run = self
-            .authors
-            .get_mut(&run_id.author)
-            .and_then(|author| author.runs.get_mut(&run_id.run));
+        let run =
+            self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id));
         run.is_some_and(|run| !std::mem::replace(&mut run.equivocated, true))
     }
 
     /// Drops expired messages, and unknown authors that have been silent for `author_ttl`. If such
     /// an author returns, its earlier messages are too old to be redelivered.
     pub(super) fn prune(&mut self, now: Mono, author_ttl: Duration, validator: &impl Validator) {
-        let is_old = |since: Mono, message: &BroadcastMessage| {
-            now.since(since) >= BROADCAST_RETENTION || validator.is_untimely(message)
+        let is_old = |sent: Stamp, message: &BroadcastMessage| {
+            Duration::from_millis(sent.age(now)) >= BROADCAST_RETENTION
+                || validator.is_untimely(message)
         };
         let old = |run: &Run| {
-            run.stored.iter().take_while(|(since, message)| is_old(*since, message)).count()
+            run.stored.iter().take_while(|(sent, message)| is_old(*sent, message)).count()
         };
         let runs: Vec<_> = self.runs().collect();
         for run_id in runs {
@@ -246,21 +273,21 @@ impl MessageStore {
         }
     }
 
+    /// Drops the oldest message of the author's largest run, so that one name cannot displace another.
     fn drop_oldest_of(&mut self, author: MemberId) {
-        let first_arrival = |run: &Run| run.stored.front().map(|(since, _)| *since);
-        let runs = self.authors[&author].runs.iter();
-        let oldest = runs.filter_map(|(number, run)| Some((first_arrival(run)?, *number))).min();
-        if let Some((_, run)) = oldest {
-            self.drop_first(RunId { author, run });
+        let largest = self.authors[&author].runs.iter().max_by_key(|(_, run)| run.bytes);
+        if let Some((run_id, _)) = largest {
+            self.drop_first(*run_id);
         }
     }
 
     fn drop_first(&mut self, run_id: RunId) -> bool {
-        let run = self
-            .authors
-            .get_mut(&run_id.author)
-            .and_then(|author| author.runs.get_mut(&run_id.run));
-        let Some((_, message)) = run.and_then(|run| run.stored.pop_front()) else { return false };
+        let run =
+            self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id));
+        let Some(run) = run else { return false };
+        let Some((sent, message)) = run.stored.pop_front() else { return false };
+        run.dropped = Some(sent);
+        run.bytes -= size(&message);
         self.tips.remove(&tip(&message));
         self.resize(run_id.author, -(size(&message) as isize));
         true

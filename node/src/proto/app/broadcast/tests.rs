@@ -178,6 +178,9 @@ fn flooding_author_is_throttled_without_delaying_others() {
         for _ in 0..20 {
             let end = net.ends.get_mut(&0).expect("member should exist");
             *end.state.store.quota(net.now, id(0)) = TokenBucket::default();
+            for run in end.state.published.values_mut() {
+                (run.uploaded.0, run.unsent_bytes) = (u64::MAX, 0);
+            }
             net.publish(0, &large);
             published += 1;
         }
@@ -192,9 +195,7 @@ fn flooding_author_is_throttled_without_delaying_others() {
         "received {got} bytes in 2 s, with {published} messages published"
     );
     let (_, bytes) = net.ends[&1].state.load();
-    assert!(
-        bytes <= BROADCAST_STORED_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000
-    );
+    assert!(bytes <= BROADCAST_STORED_PER_AUTHOR + 32 * BroadcastMessage::MAX + 100_000);
     net.run(LONG * 2);
     assert_eq!(net.bodies(2, 1).len(), 40);
     net.check();
@@ -217,7 +218,7 @@ fn broadcasts_are_fetched_once_author_becomes_known() {
 #[test]
 fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
-    let run_id = RunId { author: id(7), run: 1 };
+    let run_id = RunId { author: id(7), run: 1, name: [0; 8] };
     let signed_message = |text: &[u8]| {
         BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", text), |body| sign(id(7), body))
     };
@@ -225,7 +226,7 @@ fn equivocation_is_reported_once() {
     for (n, text) in [(0, b"one"), (2, b"two")] {
         let end = net.ends.get_mut(&n).expect("member should exist");
         end.state.open(net.now, run_id);
-        end.state.store.append(net.now, signed_message(text));
+        end.state.store.append(net.now, Stamp::at(net.now), signed_message(text));
     }
     for n in [0, 2] {
         net.link(n, 1);
@@ -251,12 +252,13 @@ fn store_respects_configured_capacity() {
     for capacity in [20_000, 100_000] {
         let mut state = BroadcastState::new(network(), id(0), capacity);
         for author in 10..60u8 {
-            let run_id = RunId { author: id(author), run: 1 };
+            let run_id = RunId { author: id(author), run: 1, name: [0; 8] };
             state.open(Mono(0), run_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
                 state.store.append(
                     Mono(0),
+                    Stamp::at(Mono(0)),
                     BroadcastMessage::new(&network(), run_id, n, Wall(0), ("", &[7; 1000]), body),
                 );
             }
@@ -273,13 +275,13 @@ fn offer_overflow_triggers_resync() {
     // Exceed the per-neighbour offer limit: 150 authors with 4 runs each.
     for author in 10..160u8 {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
-            let run_id = RunId { author: id(author), run };
+            let run_id = RunId { author: id(author), run, name: [0; 8] };
             state.open(net.now, run_id);
             let message =
                 BroadcastMessage::new(&network(), run_id, 0, Wall(0), ("", b"x"), |body| {
                     sign(id(author), body)
                 });
-            state.store.append(net.now, message);
+            state.store.append(net.now, Stamp::at(net.now), message);
         }
     }
     net.ends.get_mut(&0).expect("member should exist").state = state;
@@ -295,23 +297,126 @@ fn offer_overflow_triggers_resync() {
     net.check();
 }
 
+/// Starts a member that wants no history, and links it to `neighbours`.
+fn add_newcomer(net: &mut Net, n: u8, neighbours: &[u8]) {
+    net.start(n);
+    let now = clocks(net.now);
+    net.end(n).state.restore(now, &[], false);
+    net.run(Duration::from_millis(10));
+    neighbours.iter().for_each(|other| net.link(n, *other));
+}
+
+#[test]
+fn newcomer_gets_everything_since_its_start_and_nothing_else() {
+    // Member 2 has just restarted and fetches the history too. Member 3 lies about what is old.
+    for neighbours in [&[0][..], &[1], &[2], &[3, 1]] {
+        let mut net = Net::full(4);
+        net.publish(0, b"old");
+        net.run(Duration::from_secs(2));
+        net.set_behaviour(3, Behaviour::Backdating);
+        add_newcomer(&mut net, 9, &[]);
+        net.restart(2);
+        let now = clocks(net.now);
+        net.end(2).state.restore(now, &[], true);
+        for n in 0..2u64 {
+            net.publish(0, n.to_string().as_bytes());
+        }
+        net.run(Duration::from_secs(1));
+        neighbours.iter().for_each(|other| net.link(9, *other));
+        net.run(LONG);
+        assert_eq!(
+            net.received(9, 0),
+            Vec::from_iter(texts(0..2).into_iter().map(Ok)),
+            "{neighbours:?}"
+        );
+    }
+}
+
+#[test]
+fn newcomer_is_told_of_lost_broadcasts_but_not_of_expired_history() {
+    for is_history in [true, false] {
+        let mut net = Net::line(2);
+        if !is_history {
+            add_newcomer(&mut net, 9, &[]);
+        }
+        net.publish(0, b"old");
+        net.run(BROADCAST_RETENTION + LONG);
+        if is_history {
+            add_newcomer(&mut net, 9, &[]);
+        }
+        net.link(9, 1);
+        net.publish(0, b"new");
+        net.run(LONG);
+        let expected = [Err(0..1), Ok(b"new".to_vec())];
+        assert_eq!(net.received(9, 0), expected[usize::from(is_history)..]);
+    }
+}
+
+#[test]
+fn positions_survive_a_restart_also_from_version_0_1_0() {
+    let run_id = RunId { author: id(7), run: 3, name: [0; 8] };
+    let old = [&run_id.author.0[..], [1, 3, 5].map(u64::to_be_bytes).as_flattened()].concat();
+    let mut saved = old;
+    for _ in 0..2 {
+        let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+        state.restore(clocks(Mono(MS)), &saved, false);
+        assert_eq!(
+            (state.store.next(run_id), state.store.next(RunId { run: 0, ..run_id })),
+            (Some(5), None)
+        );
+        saved = state.positions();
+    }
+}
+
+#[test]
+fn names_are_numbered_separately_and_limited() {
+    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    let mut publish = |name: usize| {
+        state.publish(
+            clocks(Mono(MS)),
+            1,
+            (&name.to_string(), b""),
+            |body| sign(id(0), body),
+            &Known(1),
+        )
+    };
+    assert!((0..BROADCAST_NAMES_MAX).all(|name| publish(name) == Ok(0)));
+    let too_many = BroadcastError::TooManyNames { limit: BROADCAST_NAMES_MAX };
+    assert_eq!((publish(BROADCAST_NAMES_MAX), publish(0)), (Err(too_many), Ok(1)));
+}
+
 /// Generates frames from a hostile neighbour.
 fn hostile() -> impl Strategy<Value = RelayFrame> {
-    let run_id = (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run });
+    let run_id =
+        (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run, name: [0; 8] });
     let number = prop_oneof![0..100u64, Just(u64::MAX), Just(u64::MAX - 1), any::<u64>()];
     let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>()).prop_map(
-        |(run_id, a, b, tip)| RelayFrame::Range { run_id, first: a.min(b), next: a.max(b), tip },
+        |(run_id, a, b, tip)| RelayFrame::Range {
+            run_id,
+            first: a.min(b),
+            next: a.max(b),
+            tip,
+            is_start: a < b,
+        },
     );
-    let pull = (run_id.clone(), number.clone(), any::<u32>())
-        .prop_map(|(run_id, from, count)| RelayFrame::Pull { run_id, from, count });
+    let pull = (run_id.clone(), number.clone(), any::<u32>()).prop_map(|(run_id, first, count)| {
+        RelayFrame::Pull { run_id, first, next: first.saturating_add(count.into()) }
+    });
     let body = (run_id, 0..100u64, any::<bool>()).prop_map(|(run_id, sequence, is_valid)| {
         let message =
             BroadcastMessage::new(&network(), run_id, sequence, Wall(0), ("", b"text"), |body| {
                 if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
             });
-        RelayFrame::Body(message.signed().bytes().to_vec())
+        RelayFrame::Body(0, message.signed().bytes().to_vec())
     });
-    prop_oneof![range, pull, body, Just(RelayFrame::Again), Just(RelayFrame::Body(vec![1, 2, 3]))]
+    prop_oneof![
+        range,
+        pull,
+        body,
+        Just(RelayFrame::Again),
+        Just(RelayFrame::Body(0, vec![1, 2, 3])),
+        any::<u64>().prop_map(RelayFrame::Age)
+    ]
 }
 
 proptest! {
@@ -336,7 +441,7 @@ proptest! {
         net.check();
         assert_eq!(net.bodies(1, 2).last(), Some(&b"0".to_vec()));
         let (entries, bytes) = net.ends[&1].state.load();
-        let per_peer = 3 * BROADCAST_OFFERS_PER_PEER + 3 * BROADCAST_PULLS_PER_PEER;
+        let per_peer = 3 * BROADCAST_OFFERS_PER_PEER + 192;
         prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_RUNS_MAX * 100 * 1000, "{entries} {bytes}");
     }
 
@@ -393,7 +498,7 @@ proptest! {
             let run = net.ends[&author].run;
             for (n, end) in net.ends.iter().filter(|(n, _)| **n != author && **n < 100) {
                 let got = end.events.iter().filter(|event| {
-                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run })
+                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run, name: [0; 8] })
                 });
                 prop_assert_eq!(got.count() as u64, count, "author {}, member {}", author, n);
             }

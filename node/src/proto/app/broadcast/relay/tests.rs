@@ -213,8 +213,8 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     let broadcasts = &mut end.app.parts.relay.broadcasts;
     let mut responses = Vec::new();
     for author in [1, 9] {
-        let run_id = RunId { author: id(author), run: 8 };
-        broadcasts.receive(now, id(2), RelayFrame::Pull { run_id, from: 5, count: 60 }, &validator);
+        let run_id = RunId { author: id(author), run: 8, name: [0; 8] };
+        broadcasts.receive(now, id(2), RelayFrame::Pull { run_id, first: 5, next: 65 }, &validator);
         responses.extend(std::iter::from_fn(|| broadcasts.next_content(now, &id(2))));
     }
     let is_range = |frame: &RelayFrame| matches!(frame, RelayFrame::Range { .. });
@@ -230,7 +230,6 @@ fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
     run_until_delivered(&mut world, 1, 1);
     let (delta, before) = (world.end(1).app.parts.relay.delta, world.now);
     let (mut opened, mut open) = (0, Vec::new());
-    world.end(2).app.parts.relay.delta = Duration::ZERO;
     while world.now.since(before) < delta {
         let links = &mut world.end(2).transport;
         if let Some(key) = links.open_raw(id(1)) {

@@ -5,11 +5,17 @@ use super::{net::*, *};
 use std::cell::Cell;
 
 fn run_of(author: u8, run: u64) -> RunId {
-    RunId { author: id(author), run }
+    RunId { author: id(author), run, name: [0; 8] }
 }
 
 fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
-    RelayFrame::Range { run_id, first: numbers.start, next: numbers.end, tip: Default::default() }
+    RelayFrame::Range {
+        run_id,
+        first: numbers.start,
+        next: numbers.end,
+        tip: Default::default(),
+        is_start: false,
+    }
 }
 
 fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
@@ -19,7 +25,7 @@ fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage
 }
 
 fn body(message: &BroadcastMessage) -> RelayFrame {
-    RelayFrame::Body(message.signed().bytes().to_vec())
+    RelayFrame::Body(0, message.signed().bytes().to_vec())
 }
 
 /// Creates a member with the given neighbours, which send nothing unless the test injects it.
@@ -41,7 +47,7 @@ fn state_is_bounded_when_peer_never_reads_requests() {
         }
     }
     let (entries, _) = state.load();
-    assert!(entries <= 4 * BROADCAST_PULLS_PER_PEER, "{entries} entries");
+    assert!(entries <= 256, "{entries} entries");
 }
 
 #[test]
@@ -50,7 +56,7 @@ fn unfulfilled_offers_do_not_consume_author_quota() {
     for n in 0..10_000u64 {
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
             state.receive(Mono(MS), id(1), range(run_of(10, 1), numbers), &Known(u8::MAX));
-            while state.next_pull(&id(1)).is_some() {}
+            while state.next_pull(Mono(MS), &id(1)).is_some() {}
         }
     }
     assert!(
@@ -76,7 +82,7 @@ fn attackers_cannot_exhaust_request_capacity() {
         let run_id = run_of(40 + correct, 1);
         state.receive(Mono(MS), id(correct), range(run_id, 0..3), &Known(u8::MAX));
         assert!(
-            state.next_pull(&id(correct)).is_some(),
+            state.next_pull(Mono(MS), &id(correct)).is_some(),
             "member {correct} should be sent a request immediately"
         );
     }
@@ -92,9 +98,13 @@ fn gap_is_skipped_despite_false_offers() {
         let mut net = Net::new(3);
         let correct = &mut net.ends.get_mut(&0).expect("member should exist").state;
         correct.open(Mono(MS), run_id);
-        correct.store.skip(Mono(MS), run_id, 500);
+        correct.store.skip(Mono(MS), run_id, 500, Stamp::at(Mono(MS)));
         for n in 500..510 {
-            correct.store.append(Mono(MS), signed_message(run_id, n, &n.to_string().into_bytes()));
+            correct.store.append(
+                Mono(MS),
+                Stamp::at(Mono(MS)),
+                signed_message(run_id, n, &n.to_string().into_bytes()),
+            );
         }
         net.link(0, 1);
         net.link(1, 2);
@@ -135,16 +145,16 @@ fn reconnecting_does_not_reset_upload_quota() {
     let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
     state.open(Mono(MS), run_id);
     for n in 0..60 {
-        state.store.append(Mono(MS), signed_message(run_id, n, &[7; 60_000]));
+        state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(run_id, n, &[7; 60_000]));
     }
     let mut uploaded = 0;
-    for _ in 0..100 {
+    for _ in 0..300 {
         state.remove_peer(Mono(MS), &id(1), &Known(u8::MAX));
         state.add_peer(id(1));
         state.receive(
             Mono(MS),
             id(1),
-            RelayFrame::Pull { run_id, from: 0, count: 60 },
+            RelayFrame::Pull { run_id, first: 0, next: 60 },
             &Known(u8::MAX),
         );
         let content = std::iter::from_fn(|| state.next_content(Mono(MS), &id(1)));
@@ -308,17 +318,18 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
 fn unknown_tip_is_answered_with_announcement() {
     let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
     state.open(Mono(MS), run_id);
-    state.store.append(Mono(MS), signed_message(run_id, 0, b"0"));
+    state.store.append(Mono(MS), Stamp::at(Mono(MS)), signed_message(run_id, 0, b"0"));
     let tip = store::tip(state.store.get(run_id, 0).expect("message should be stored"));
     while state.next_content(Mono(MS), &id(1)).is_some() {}
     state.receive(Mono(MS), id(1), RelayFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
-    let announcement = RelayFrame::Range { run_id, first: 0, next: 1, tip };
+    let announcement = RelayFrame::Range { run_id, first: 0, next: 1, tip, is_start: false };
+    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(RelayFrame::AskAge));
     assert_eq!(state.next_content(Mono(MS), &id(1)), Some(announcement));
     assert_eq!(state.next_content(Mono(MS), &id(1)), None);
     // On receiving tips, the member queries only those it does not recognise.
     state.receive(Mono(MS), id(1), RelayFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
-    assert_eq!(state.next_pull(&id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
-    assert_eq!(state.next_pull(&id(1)), None);
+    assert_eq!(state.next_pull(Mono(MS), &id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
+    assert_eq!(state.next_pull(Mono(MS), &id(1)), None);
 }
 
 #[test]
@@ -334,4 +345,102 @@ fn late_body_does_not_reopen_evicted_run() {
     let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
     assert_eq!(events.len(), BROADCAST_RUNS_MAX + 1, "{:?}", events.last());
     assert!(events.iter().all(|event| matches!(event, BroadcastEvent::Delivered(_))));
+}
+
+fn start(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
+    let (first, next) = (numbers.start, numbers.end);
+    RelayFrame::Range { run_id, first, next, tip: Default::default(), is_start: true }
+}
+
+/// Feeds frames to a member, each from the neighbour with the given number.
+fn feed(state: &mut BroadcastState, now: Mono, frames: impl IntoIterator<Item = (u8, RelayFrame)>) {
+    for (from, frame) in frames {
+        state.receive(now, id(from), frame, &ClockedValidator { known: Known(u8::MAX), now });
+    }
+}
+
+#[test]
+fn short_offers_do_not_throttle_a_longer_one() {
+    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    feed(&mut state, now, [(1, range(run_id, 0..1)), (2, range(run_id, 0..1000))]);
+    for n in 0..2 {
+        let next = body(&signed_message(run_id, n, b"drip"));
+        feed(&mut state, now, [(1, range(run_id, 0..n + 2)), (1, next)]);
+    }
+    let pull = RelayFrame::Pull { run_id, first: 2, next: 1000 };
+    assert_eq!(state.next_pull(now, &id(2)), Some(pull));
+}
+
+#[test]
+fn expired_bodies_do_not_delay_another_offer() {
+    let (mut state, run_id) = (with_neighbours(1..3), run_of(9, 1));
+    let now = Mono(MS) + 10 * BROADCAST_RETENTION;
+    let expired = body(&signed_message(run_id, 0, b"expired"));
+    let offers = [(1, start(run_id, 0..1)), (2, start(run_id, 50..60)), (1, start(run_id, 0..60))];
+    feed(&mut state, now, offers.into_iter().chain([(1, expired)]));
+    let pull = RelayFrame::Pull { run_id, first: 50, next: 60 };
+    assert_eq!(state.next_pull(now, &id(2)), Some(pull));
+}
+
+#[test]
+fn late_offer_is_not_skipped_as_history() {
+    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    let last = body(&signed_message(run_id, 99, b"last"));
+    feed(&mut state, now, [(1, start(run_id, 99..100)), (1, last)]);
+    let now = now + network().delta();
+    feed(&mut state, now, [(2, start(run_id, 5..100))]);
+    assert_eq!(state.next_event(), None);
+    state.wake(now + LONG, &Known(u8::MAX));
+    let event = state.next_event();
+    assert!(matches!(event, Some(BroadcastEvent::Missed { .. })), "{event:?}");
+}
+
+#[test]
+fn full_buffer_does_not_block_another_author() {
+    let (mut state, run_id, now) = (with_neighbours(1..3), run_of(9, 1), Mono(MS));
+    state.buffered_bytes = BROADCAST_WAITING_BYTES;
+    for (from, n) in [(1, 7), (2, 5)] {
+        let message = body(&signed_message(run_id, n, b"body"));
+        feed(&mut state, now, [(from, start(run_id, n..n + 1)), (from, message)]);
+    }
+    assert_eq!(Vec::from_iter(state.fetches[&run_id].buffered.keys()), [&5]);
+}
+
+#[test]
+fn false_age_does_not_make_a_correct_relay_withhold() {
+    let mut net = Net::line(3);
+    net.set_behaviour(1, Behaviour::Backdating);
+    net.run(Duration::from_secs(1));
+    add_newcomer(&mut net, 9, &[2]);
+    net.publish(0, b"new");
+    net.run(LONG);
+    assert_eq!(net.received(9, 0), [Ok(b"new".to_vec())]);
+}
+
+#[test]
+fn restarted_relay_does_not_pass_off_a_loss_as_history() {
+    let mut net = Net::line(2);
+    add_newcomer(&mut net, 9, &[]);
+    net.publish(0, b"lost");
+    net.run(BROADCAST_RETENTION + LONG);
+    let (now, saved) = (clocks(net.now), net.end(1).state.positions());
+    net.restart(1);
+    net.end(1).state.restore(now, &saved, false);
+    net.link(9, 1);
+    net.publish(0, b"new");
+    net.run(LONG);
+    assert_eq!(net.received(9, 0), [Err(0..1), Ok(b"new".to_vec())]);
+}
+
+#[test]
+fn waiting_in_the_buffer_does_not_make_a_broadcast_younger() {
+    let mut net = Net::line(2);
+    net.publish(0, b"old");
+    net.run(LONG);
+    add_newcomer(&mut net, 8, &[1]);
+    net.publish(0, b"flush");
+    net.run(network().delta() / 2);
+    add_newcomer(&mut net, 9, &[8]);
+    net.run(LONG);
+    assert_eq!((net.bodies(8, 0).len(), net.received(9, 0)), (1, Vec::new()));
 }

@@ -85,6 +85,8 @@ pub(super) enum Behaviour {
     Corrupting,
     /// Delays its frames by this many milliseconds.
     Slow(u64),
+    /// Claims that every broadcast but the last predates the receiver, and is an hour old.
+    Backdating,
     /// Sends nothing.
     Mute,
 }
@@ -180,13 +182,13 @@ impl Host for End {
         while let Some(to) = self.state.next_active() {
             let mut frames: Vec<_> =
                 std::iter::from_fn(|| self.state.next_content(now.mono, &to)).collect();
-            frames.extend(std::iter::from_fn(|| self.state.next_pull(&to)));
+            frames.extend(std::iter::from_fn(|| self.state.next_pull(now.mono, &to)));
             let to = to.0[0];
             if !topology.links.contains(&(self.n.min(to), self.n.max(to))) {
                 continue;
             }
             for frame in frames.into_iter().filter_map(|frame| self.behaviour.apply(frame)) {
-                topology.bodies += u64::from(matches!(frame, RelayFrame::Body(_)));
+                topology.bodies += u64::from(matches!(frame, RelayFrame::Body(..)));
                 sent.push((addr(to), frame.encode()));
             }
         }
@@ -204,12 +206,24 @@ impl Behaviour {
     fn apply(self, frame: RelayFrame) -> Option<RelayFrame> {
         match (self, frame) {
             (Self::Silent | Self::Corrupting, RelayFrame::Range { run_id, tip, .. }) => {
-                Some(RelayFrame::Range { run_id, first: 0, next: 1 << 40, tip })
+                Some(RelayFrame::Range { run_id, first: 0, next: 1 << 40, tip, is_start: false })
             }
-            (Self::Silent, RelayFrame::Body(_)) | (Self::Mute, _) => None,
-            (Self::Corrupting, RelayFrame::Body(mut bytes)) => {
+            (Self::Silent, RelayFrame::Body(..)) | (Self::Mute, _) => None,
+            (Self::Corrupting, RelayFrame::Body(age, mut bytes)) => {
                 *bytes.last_mut()? ^= 1;
-                Some(RelayFrame::Body(bytes))
+                Some(RelayFrame::Body(age, bytes))
+            }
+            (Self::Backdating, RelayFrame::Range { run_id, next, tip, .. }) => {
+                Some(RelayFrame::Range {
+                    run_id,
+                    first: next.saturating_sub(1),
+                    next,
+                    tip,
+                    is_start: true,
+                })
+            }
+            (Self::Backdating, RelayFrame::Body(_, bytes)) => {
+                Some(RelayFrame::Body(3_600_000, bytes))
             }
             (_, frame) => Some(frame),
         }
@@ -346,7 +360,7 @@ impl Net {
             BroadcastEvent::Delivered(message) if message.run_id().author == id(author) => {
                 Some(Ok(message.bytes().to_vec()))
             }
-            BroadcastEvent::Missed { run_id, numbers } if run_id.author == id(author) => {
+            BroadcastEvent::Missed { run_id, numbers, .. } if run_id.author == id(author) => {
                 Some(Err(numbers.clone()))
             }
             _ => None,
@@ -375,7 +389,7 @@ impl Net {
                         );
                         *expected += 1;
                     }
-                    BroadcastEvent::Missed { run_id, numbers } => {
+                    BroadcastEvent::Missed { run_id, numbers, .. } => {
                         let expected = next.entry(*run_id).or_default();
                         assert_eq!(numbers.start, *expected, "member {n}: {run_id:?}");
                         assert!(numbers.end > numbers.start);
