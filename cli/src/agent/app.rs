@@ -66,8 +66,16 @@ impl App {
     /// Delivers a broadcast at most once. While the application is not listening, broadcasts queue
     /// up to the agent's limit, and it is then told how many it has missed.
     async fn broadcast(self: Arc<Self>, client: WeakClient, broadcast: Broadcast) {
-        let missed =
-            |count: u64| vec![("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
+        let missed = |count: u64, author: Option<MemberId>| {
+            let headers = [("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
+            (
+                headers
+                    .into_iter()
+                    .chain(author.map(|id| ("ifrit-from", id.to_string())))
+                    .collect(),
+                Bytes::new(),
+            )
+        };
         let (headers, body) = match broadcast {
             Broadcast::Message { author, run, sequence, timestamp, body, .. } => {
                 let Ok(client) = client.upgrade() else { return };
@@ -81,12 +89,10 @@ impl App {
                 ];
                 ([&sender("broadcast", author, &grant)[..], &position].concat(), body)
             }
-            Broadcast::Missed { author, from, to, .. } => (
-                [missed(to.saturating_sub(from)), vec![("ifrit-from", author.to_string())]]
-                    .concat(),
-                Bytes::new(),
-            ),
-            Broadcast::Lagged { missed: count } => (missed(count), Bytes::new()),
+            Broadcast::Missed { author, from, to, .. } => {
+                missed(to.saturating_sub(from), Some(author))
+            }
+            Broadcast::Lagged { author, missed: count } => missed(count, author),
             // The signed messages are large and chosen by the peer, so they stay out of the log.
             Broadcast::Equivocation { author, .. } => {
                 let error =

@@ -20,7 +20,8 @@ pub struct Events(pub(super) Subscription<Event>);
 ///
 /// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) broadcasts and
 /// [`EVENT_BYTES_MAX`](crate::limits::EVENT_BYTES_MAX) bytes, unless configured otherwise in
-/// [`Limits`](crate::limits::Limits). The subscription implements
+/// [`Limits`](crate::limits::Limits). Authors take turns, and the one with the most buffered loses its
+/// oldest. The subscription implements
 /// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Broadcasts(pub(super) Subscription<Broadcast>);

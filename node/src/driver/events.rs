@@ -1,14 +1,16 @@
 //! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
-//! notified of how many events it missed.
+//! notified of how many events it missed. The sources of the items share that queue fairly.
 
 use crate::{
-    limits::Limits,
+    limits::{EVENTS_MAX, Limits},
     proto::Broadcast,
     types::{event::Event, name::Name},
 };
+use ifrit_core::MemberId;
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
+    ops::Bound,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll, Waker},
 };
@@ -18,13 +20,19 @@ pub(crate) trait Publish: Clone {
     /// Returns the number of bytes that count towards [`Limits::event_bytes`].
     fn bytes(&self) -> usize;
 
-    /// Returns `true` if the subscribers to `name` receive this item.
-    fn is_for(&self, _name: &Name) -> bool {
-        true
+    fn source(&self) -> Source {
+        None
     }
 
-    /// Creates the item that reports `missed` dropped items.
-    fn lagged(missed: u64) -> Self;
+    /// Creates the item that reports `missed` dropped items of a source.
+    fn lagged(missed: u64, source: &Source) -> Self;
+}
+
+/// The author and name of a broadcast. Items without a source concern every name.
+type Source = Option<(MemberId, Name)>;
+
+fn is_for(source: &Source, wanted: &Name) -> bool {
+    source.as_ref().is_none_or(|(_, name)| name == wanted)
 }
 
 impl Publish for Event {
@@ -34,15 +42,17 @@ impl Publish for Event {
         0
     }
 
-    fn lagged(missed: u64) -> Self {
+    fn lagged(missed: u64, _: &Source) -> Self {
         Self::Lagged { missed }
     }
 }
 
 impl Publish for Broadcast {
-    /// Gaps and equivocations may concern any name.
-    fn is_for(&self, wanted: &Name) -> bool {
-        !matches!(self, Self::Message { name, .. } if name != wanted)
+    fn source(&self) -> Source {
+        let (Self::Message { author, name, .. } | Self::Missed { author, name, .. }) = self else {
+            return None;
+        };
+        Some((*author, name.clone()))
     }
 
     fn bytes(&self) -> usize {
@@ -53,46 +63,97 @@ impl Publish for Broadcast {
         }
     }
 
-    fn lagged(missed: u64) -> Self {
-        Self::Lagged { missed }
+    fn lagged(missed: u64, source: &Source) -> Self {
+        Self::Lagged { author: source.as_ref().map(|(author, _)| *author), missed }
     }
 }
 
+/// Serves its sources round-robin, and drops the oldest item of the largest source when it is full.
 #[derive(Debug)]
 struct EventQueue<T> {
     name: Name,
-    items: VecDeque<T>,
+    sources: BTreeMap<Source, SourceQueue<T>>,
+    /// The source that was served last.
+    served: Source,
+    len: usize,
     bytes: usize,
-    missed: u64,
     ended: bool,
     reader: Option<Waker>,
     limits: Limits,
 }
 
+#[derive(Clone, Debug)]
+struct SourceQueue<T> {
+    missed: u64,
+    items: VecDeque<T>,
+    bytes: usize,
+}
+
 impl<T: Publish> EventQueue<T> {
     fn new(name: Name, ended: bool, limits: Limits) -> Self {
-        Self { name, items: VecDeque::new(), bytes: 0, missed: 0, ended, reader: None, limits }
-    }
-
-    fn next(&mut self) -> Option<T> {
-        match std::mem::take(&mut self.missed) {
-            0 => self.pop(),
-            missed => Some(T::lagged(missed)),
+        Self {
+            name,
+            sources: BTreeMap::new(),
+            served: None,
+            len: 0,
+            bytes: 0,
+            ended,
+            reader: None,
+            limits,
         }
     }
 
-    fn pop(&mut self) -> Option<T> {
-        let item = self.items.pop_front()?;
+    fn source(&mut self, source: Source) -> &mut SourceQueue<T> {
+        self.sources.entry(source).or_insert(SourceQueue {
+            missed: 0,
+            items: VecDeque::new(),
+            bytes: 0,
+        })
+    }
+
+    fn next(&mut self) -> Option<T> {
+        let later = self.sources.range((Bound::Excluded(&self.served), Bound::Unbounded));
+        self.served = later.chain(&self.sources).next()?.0.clone();
+        let source = self.served.clone();
+        let item = match std::mem::take(&mut self.sources.get_mut(&source)?.missed) {
+            0 => self.pop(&source),
+            missed => Some(T::lagged(missed, &source)),
+        };
+        if self.sources[&source].items.is_empty() {
+            self.sources.remove(&source);
+        }
+        item
+    }
+
+    fn pop(&mut self, source: &Source) -> Option<T> {
+        let queue = self.sources.get_mut(source)?;
+        let item = queue.items.pop_front()?;
+        queue.bytes -= item.bytes();
         self.bytes -= item.bytes();
+        self.len -= 1;
         Some(item)
     }
 
     fn push(&mut self, event: T) {
+        self.len += 1;
         self.bytes += event.bytes();
-        self.items.push_back(event);
-        while self.items.len() > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
-            self.pop();
-            self.missed += 1;
+        let queue = self.source(event.source());
+        queue.bytes += event.bytes();
+        queue.items.push_back(event);
+        while self.len > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
+            let by_bytes = self.bytes > self.limits.event_bytes;
+            let largest = self
+                .sources
+                .iter()
+                .max_by_key(|(_, it)| if by_bytes { it.bytes } else { it.items.len() });
+            let Some(mut source) = largest.map(|(source, _)| source.clone()) else { return };
+            self.pop(&source);
+            let mut missed = 1;
+            // Counts take memory too, so beyond a limit they lose their source.
+            if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
+                missed += self.sources.remove(&source.take()).map_or(0, |queue| queue.missed);
+            }
+            self.source(source).missed += missed;
         }
     }
 }
@@ -113,7 +174,7 @@ impl<T: Publish> Subscription<T> {
 
     pub(super) fn len(&self) -> usize {
         let queue = lock(&self.0);
-        queue.items.len() + usize::from(queue.missed > 0)
+        queue.len.max(queue.sources.len())
     }
 
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Option<T>> {
@@ -182,9 +243,12 @@ impl<T: Publish> Publisher<T> {
             && claimed.insert(name.clone())
         {
             let mut queue = lock(&subscription.0);
-            queue.missed = backlog.missed;
-            for item in backlog.items.iter().filter(|item| item.is_for(&name)) {
-                queue.push(item.clone());
+            for (source, stored) in
+                backlog.sources.iter().filter(|(source, _)| is_for(source, &name))
+            {
+                queue.len += stored.items.len();
+                queue.bytes += stored.bytes;
+                queue.sources.insert(source.clone(), stored.clone());
             }
         }
         subscription
@@ -195,8 +259,9 @@ impl<T: Publish> Publisher<T> {
         if let Some(backlog) = &mut subscribers.backlog {
             backlog.queue.push(event.clone());
         }
+        let source = event.source();
         subscribers.for_each_queue(|queue| {
-            if event.is_for(&queue.name) {
+            if is_for(&source, &queue.name) {
                 queue.push(event.clone());
             }
         });
@@ -244,7 +309,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use futures_util::FutureExt;
-    use ifrit_core::MemberId;
+    use ifrit_core::Wall;
 
     const NOTICE: Event = Event::SeedsUnreachable;
 
@@ -256,7 +321,7 @@ mod tests {
             for _ in 0..limit.events + 3 {
                 publisher.publish(&NOTICE);
             }
-            assert_eq!(lock(&events.0).items.len(), limit.events);
+            assert_eq!(lock(&events.0).len, limit.events);
             assert_eq!(events.try_next(), Some(Event::Lagged { missed: 3 }));
             for _ in 0..limit.events {
                 assert_eq!(events.try_next(), Some(NOTICE));
@@ -278,11 +343,15 @@ mod tests {
                 author,
                 run: 1,
                 sequence,
+                timestamp: Wall(0),
                 name: Name::default(),
                 body: body.clone(),
             });
         }
-        assert_eq!(broadcasts.try_next(), Some(Broadcast::Lagged { missed: 3 }));
+        assert_eq!(
+            broadcasts.try_next(),
+            Some(Broadcast::Lagged { author: Some(author), missed: 3 })
+        );
         for expected in 3..capacity + 3 {
             let Some(Broadcast::Message { sequence, .. }) = broadcasts.try_next() else {
                 panic!("expected a queued message")
@@ -290,6 +359,30 @@ mod tests {
             assert_eq!(sequence, expected);
         }
         assert_eq!(broadcasts.try_next(), None);
+    }
+
+    #[test]
+    fn flood_displaces_and_delays_no_other_author_or_name() {
+        let message = |author, name, len| Broadcast::Message {
+            author: MemberId([author; 32]),
+            run: 1,
+            sequence: 0,
+            timestamp: Wall(0),
+            name: Name::new(name).expect("name is valid"),
+            body: vec![0; len].into(),
+        };
+        for (flooder, name, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
+            let publisher = Publisher::new(Limits::default());
+            publisher.start_backlog();
+            publisher.publish(&message(2, "", 1));
+            let flood = message(flooder, name, len);
+            (0..2 * EVENTS_MAX).for_each(|_| publisher.publish(&flood));
+            let broadcasts = publisher.subscribe_with_backlog(Name::default());
+            let first: Vec<_> = std::iter::from_fn(|| broadcasts.try_next()).take(2).collect();
+            assert_eq!(first.last(), Some(&message(2, "", 1)));
+            let is_gap = |it: &Broadcast| matches!(it, Broadcast::Lagged { author, .. } if *author == Some(MemberId([1; 32])));
+            assert_eq!(first.iter().any(is_gap), flooder == 1);
+        }
     }
 
     #[test]
