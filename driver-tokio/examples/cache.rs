@@ -83,6 +83,7 @@ async fn main() -> Result<(), Error> {
     let (mut watch, mut lines) = (me.watch().await?, BufReader::new(stdin()).lines());
     loop {
         tokio::select! {
+            biased; // a random order would make simulated runs irreproducible
             live = watch.next() => {
                 live.ok_or("the member has stopped")?;
                 shard.rebalance(&me).await?;

@@ -52,6 +52,7 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
             busy.insert(worker, (job, task));
         }
         tokio::select! {
+            biased; // a random order would make simulated runs irreproducible
             live = watch.next() => for change in live.ok_or("the member has stopped")?.changes {
                 match change {
                     Change::Added(member) if member.tag("role") == Some("worker") => _ = free.insert(member.id),

@@ -72,6 +72,7 @@ async fn main() -> Result<(), Error> {
     let mut lines = BufReader::new(stdin()).lines();
     loop {
         tokio::select! {
+            biased; // a random order would make simulated runs irreproducible
             write = writes.next() => match write.ok_or("the member has stopped")? {
                 // The signature authenticates the author, who must match the author named in the
                 // line.

@@ -3,11 +3,12 @@
 
 use ifrit_node::{
     client::{
-        Broadcast, Broadcasts, Builder, Bytes, Client, Event, ShutdownError, StartError, State,
+        Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Health, ServiceDefinition,
+        ShutdownError, StartError, State,
     },
     driver::Runtime,
 };
-use ifrit_sim::app::Network;
+use ifrit_sim::app::{Network, Virtual};
 use std::{
     sync::{
         Arc,
@@ -245,6 +246,8 @@ fn bodies(broadcasts: &mut Broadcasts) -> Vec<Bytes> {
 #[test]
 fn newcomers_get_no_broadcast_from_before_their_start() {
     let (mut net, members) = joined(1, 3);
+    net.skew(3, 240_000);
+    net.skew(4, -240_000);
     net.run(members[0].broadcast("flush")).expect("member is running");
     net.run_for(Duration::from_millis(100));
     let newcomers = net.start(3, echo);
@@ -252,6 +255,13 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
     net.run_for(Duration::from_secs(5));
     for newcomer in newcomers {
         assert_eq!(bodies(&mut newcomer.broadcasts()), ["news"]);
+    }
+    // A crash repeats what the member has missed or not saved, and a clean stop nothing.
+    for expected in [&["news"][..], &[]] {
+        let restarted = net.restart(5);
+        net.run_for(Duration::from_secs(5));
+        assert_eq!(bodies(&mut restarted.broadcasts()), expected);
+        net.run(restarted.stop()).expect("nothing is unfinished");
     }
 }
 
@@ -283,4 +293,39 @@ fn distant_receiver_keeps_up_with_the_fastest_sender() {
         net.run_for(SETTLE_TIME);
         assert_eq!(received + bodies(&mut broadcasts).len(), 1_500);
     }
+}
+
+/// Counts its starts in a file, and offers the service `db`.
+async fn database(builder: Builder<Virtual>) -> Result<(Client, usize), StartError> {
+    let file = builder.runtime().dir().join("starts");
+    let starts = std::fs::read(&file).unwrap_or_default().len() + 1;
+    std::fs::write(file, vec![0; starts]).expect("directory is writable");
+    let me = echo(builder).await?;
+    let service = ServiceDefinition::new("db", 5432);
+    me.services().register(&service, Health::Passing).await.expect("role permits it");
+    Ok((me, starts))
+}
+
+#[test]
+fn roles_services_upgrades_and_revocation_can_be_tested() {
+    let run = || {
+        let mut net = Network::new(3);
+        let reader = net.start(1, echo).remove(0);
+        let grant = Grant::default().with_role("db");
+        let (server, starts) = net.start_with(1, &grant, database).remove(0);
+        let offered = |net: &mut Network| {
+            net.run_for(Duration::from_secs(5));
+            let owner = net.run(reader.with_role("db").owner("key")).expect("member is running");
+            let instances = net.run(reader.services().lookup("db")).expect("view is complete");
+            (owner.is_some_and(|owner| owner.id == server.id()), instances.len())
+        };
+        assert_eq!((starts, offered(&mut net)), (1, (true, 1)));
+        net.restart_with(1, |builder| async { echo(builder).await.map(|me| (me, ())) });
+        assert_eq!(offered(&mut net), (true, 0));
+        assert_eq!((net.restart_with(1, database).1, offered(&mut net)), (2, (true, 1)));
+        net.revoke(1);
+        assert_eq!(offered(&mut net), (false, 0));
+        net.digest()
+    };
+    assert_eq!(run(), run());
 }

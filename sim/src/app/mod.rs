@@ -36,7 +36,8 @@
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
 //! The following work unchanged:
-//! - the entire [`Client`] and [`Builder`] API;
+//! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal. [`Network::start_with`]
+//!   grants names and roles, and each member has a [directory](Virtual::dir) that survives restarts;
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
@@ -76,12 +77,13 @@ use crate::{
         quic::tls::TlsRng,
     },
 };
-use ifrit_core::{crypto::P256Signer, limits::SEEDS_MAX, params::NetworkSpec};
+use ifrit_core::{certificate::Grant, crypto::P256Signer, limits::SEEDS_MAX, params::NetworkSpec};
 use ifrit_node::{
     client::{Builder, Client},
     pki::Identity,
 };
 use std::{
+    any::Any,
     fmt,
     future::Future,
     net::SocketAddr,
@@ -106,8 +108,29 @@ const TICK: Duration = Duration::from_millis(1);
 /// Expected cluster size from which the CA derives the network parameters.
 const EXPECTED_MEMBERS: u32 = 16;
 
-type Started = Pin<Box<dyn Future<Output = Result<Client, String>> + Send>>;
+type Started = Pin<Box<dyn Future<Output = Result<(Client, Box<dyn Any + Send>), String>> + Send>>;
 type Program = Rc<dyn Fn(Builder<Virtual>) -> Started>;
+
+/// Erases the types of a program.
+fn erase<F, Fut, T, E>(program: F) -> Program
+where
+    F: Fn(Builder<Virtual>) -> Fut + 'static,
+    Fut: Future<Output = Result<(Client, T), E>> + Send + 'static,
+    T: Send + 'static,
+    E: fmt::Debug,
+{
+    Rc::new(move |builder| {
+        let starting = program(builder);
+        Box::pin(async move {
+            let (client, state) = starting.await.map_err(|error| format!("{error:?}"))?;
+            Ok((client, Box::new(state) as Box<dyn Any + Send>))
+        })
+    })
+}
+
+fn downcast<T: 'static>((client, state): (Client, Box<dyn Any + Send>)) -> (Client, T) {
+    (client, *state.downcast().expect("the program returns this type"))
+}
 
 /// A simulated network of members that run your service. See the [module documentation](self).
 ///
@@ -123,11 +146,15 @@ pub struct Network {
     /// Runtime for the test's own futures.
     test: TokioRuntime,
     allows_panics: bool,
+    revoked: Vec<usize>,
+    /// Contains the members' directories, so it is dropped after them.
+    dir: tempfile::TempDir,
 }
 
 /// A simulated machine that hosts one member.
 struct Machine {
     program: Program,
+    grant: Grant,
     /// `None` while the member is crashed.
     runtime: Option<TokioRuntime>,
     client: Option<Client>,
@@ -142,6 +169,9 @@ struct Machine {
 
 impl Network {
     /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
+    ///
+    /// # Panics
+    /// Panics if no temporary directory can be created.
     #[expect(
         clippy::disallowed_methods,
         reason = "this is the only way to create a std Instant, and only differences are used"
@@ -158,11 +188,13 @@ impl Network {
             members: Vec::new(),
             test: paused_runtime(),
             allows_panics: false,
+            revoked: Vec::new(),
+            dir: tempfile::tempdir().expect("failed to create a temporary directory"),
         }
     }
 
     /// Starts `count` members that run `program`, and returns their clients once all have started.
-    /// `program` receives a builder with the identity, address and seeds already set, completes the
+    /// `program` receives a builder with the identity, directory, address and seeds already set, completes the
     /// configuration, and starts the member. It may also spawn tasks that use the client.
     ///
     /// # Panics
@@ -174,10 +206,31 @@ impl Network {
         Fut: Future<Output = Result<Client, E>> + Send + 'static,
         E: fmt::Debug,
     {
-        let program: Program = Rc::new(move |builder| {
+        let started = self.start_with(count, &Grant::default(), move |builder| {
             let starting = program(builder);
-            Box::pin(async move { starting.await.map_err(|error| format!("{error:?}")) })
+            async move { starting.await.map(|client| (client, ())) }
         });
+        started.into_iter().map(|(client, ())| client).collect()
+    }
+
+    /// Like [`Network::start`], but the CA attests the name and roles in `grant`, and `program` also
+    /// returns a value of your choice, such as the state of your service.
+    ///
+    /// # Panics
+    /// Also panics if `grant` is invalid.
+    pub fn start_with<F, Fut, T, E>(
+        &mut self,
+        count: usize,
+        grant: &Grant,
+        program: F,
+    ) -> Vec<(Client, T)>
+    where
+        F: Fn(Builder<Virtual>) -> Fut + 'static,
+        Fut: Future<Output = Result<(Client, T), E>> + Send + 'static,
+        T: Send + 'static,
+        E: fmt::Debug,
+    {
+        let program = erase(program);
         let first = self.members.len();
         assert!(
             first + count <= MEMBERS_MAX,
@@ -186,6 +239,7 @@ impl Network {
         for member in first..first + count {
             self.members.push(Machine {
                 program: program.clone(),
+                grant: grant.clone(),
                 runtime: None,
                 client: None,
                 tls_rng: TlsRng::new([0; 32]),
@@ -195,17 +249,56 @@ impl Network {
                 paused_until: Duration::ZERO,
             });
         }
-        self.boot(first..first + count)
+        self.boot(first..first + count).into_iter().map(downcast).collect()
     }
 
-    /// Restarts a member with the same identity and program, whether or not it has
+    /// Restarts a member with the same identity, directory and program, whether or not it has
     /// [crashed](Self::crash). Its existing clients remain stopped.
     ///
     /// # Panics
     /// Panics under the same conditions as [`Network::start`].
     pub fn restart(&mut self, member: usize) -> Client {
         self.crash(member);
-        self.boot(member..member + 1).remove(0)
+        self.boot(member..member + 1).remove(0).0
+    }
+
+    /// Like [`Network::restart`], but replaces the member's program, as an upgrade would.
+    ///
+    /// # Panics
+    /// Panics under the same conditions as [`Network::start`].
+    pub fn restart_with<F, Fut, T, E>(&mut self, member: usize, program: F) -> (Client, T)
+    where
+        F: Fn(Builder<Virtual>) -> Fut + 'static,
+        Fut: Future<Output = Result<(Client, T), E>> + Send + 'static,
+        T: Send + 'static,
+        E: fmt::Debug,
+    {
+        self.crash(member);
+        self.members[member].program = erase(program);
+        downcast(self.boot(member..member + 1).remove(0))
+    }
+
+    /// Revokes a member's certificate. The first other member that is running gets the CA's list, and
+    /// passes it on.
+    ///
+    /// # Panics
+    /// Panics if no other member accepts the list.
+    pub fn revoke(&mut self, member: usize) {
+        self.revoked.push(member);
+        let ids: Vec<_> = self.revoked.iter().map(|member| self.pki.enrol(*member).id).collect();
+        let list = self.pki.revoke(ids.len() as u64, &ids);
+        let others =
+            self.members.iter().enumerate().filter(|(other, _)| !self.revoked.contains(other));
+        let clients: Vec<_> = others.filter_map(|(_, machine)| machine.client.clone()).collect();
+        let accepts =
+            |client: &Client| self.run(client.set_revocations(list.signed().bytes())).is_ok();
+        assert!(clients.iter().any(accepts), "no other member is running");
+    }
+
+    /// Sets a member's wall clock ahead by `millis`, or behind if that is negative. The member need not
+    /// have started yet.
+    pub fn skew(&mut self, member: usize, millis: i64) {
+        lock(&self.wire).skew_ms.insert(member, millis);
     }
 
     /// Crashes a member as if its process had been killed: its tasks and socket are dropped without
@@ -338,7 +431,7 @@ impl Network {
     }
 
     /// Starts `members` and waits until all of them are running.
-    fn boot(&mut self, members: std::ops::Range<usize>) -> Vec<Client> {
+    fn boot(&mut self, members: std::ops::Range<usize>) -> Vec<(Client, Box<dyn Any + Send>)> {
         let mut starting = Vec::new();
         for member in members.clone() {
             let builder = self.builder(member);
@@ -360,7 +453,7 @@ impl Network {
             }
             clients
         });
-        for (member, client) in members.zip(&clients) {
+        for (member, (client, _)) in members.zip(&clients) {
             self.members[member].addr = client.local_addr();
             self.members[member].client = Some(client.clone());
         }
@@ -368,7 +461,8 @@ impl Network {
     }
 
     fn runtime(&self, member: usize) -> Virtual {
-        Virtual { member, origin: self.origin, wire: self.wire.clone() }
+        let dir = self.dir.path().join(member.to_string()).into();
+        Virtual { member, dir, origin: self.origin, wire: self.wire.clone() }
     }
 
     /// Returns the builder for a member's next start.
@@ -377,8 +471,15 @@ impl Network {
         let credentials = self.pki.enrol(member);
         let signer =
             P256Signer::from_scalar(&credentials.scalar).expect("scalar is a valid private key");
-        let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
+        let certificate = self.pki.enrol_with(member, &self.members[member].grant);
+        let identity = Identity::new(
+            self.pki.root().der(),
+            &certificate.expect("grant must be valid"),
+            signer,
+        );
         let runtime = self.runtime(member);
+        std::fs::create_dir_all(runtime.dir()).expect("failed to create the member's directory");
+        let data_dir = runtime.dir().join("ifrit");
         let machine = &mut self.members[member];
         machine.starts += 1;
         machine.tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, member, machine.starts));
@@ -392,6 +493,7 @@ impl Network {
             (0..known).filter(|other| *other != member).map(|other| self.members[other].addr);
         let builder = Builder::new(runtime)
             .identity(identity.expect("CA-issued certificates are valid"))
+            .data_dir(data_dir)
             .bind(addr);
         others.take(SEEDS_MAX).fold(builder, |builder, addr| builder.seed_addr(addr))
     }

@@ -9,6 +9,7 @@ use std::{
     io,
     net::SocketAddr,
     panic::{AssertUnwindSafe, catch_unwind},
+    path::Path,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard},
     task::Poll,
@@ -23,9 +24,23 @@ const YIELD_PPM: u32 = 250_000;
 #[derive(Clone, Debug)]
 pub struct Virtual {
     pub(super) member: usize,
+    pub(super) dir: Arc<Path>,
     /// Instant that corresponds to virtual time zero.
     pub(super) origin: Instant,
     pub(super) wire: Arc<Mutex<Wire>>,
+}
+
+impl Virtual {
+    /// Returns the member's number. Get the runtime from [`Builder::runtime`](ifrit_node::client::Builder::runtime).
+    pub fn member(&self) -> usize {
+        self.member
+    }
+
+    /// Returns a temporary directory for the member's files. It survives crashes, which lose no writes.
+    /// The data directory is its subdirectory `ifrit`.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
 }
 
 pub(super) fn lock(wire: &Mutex<Wire>) -> MutexGuard<'_, Wire> {
@@ -45,7 +60,11 @@ impl Runtime for Virtual {
     }
 
     fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(WALL_START.0) + lock(&self.wire).now
+        let wire = lock(&self.wire);
+        let start = WALL_START
+            .0
+            .saturating_add_signed(wire.skew_ms.get(&self.member).copied().unwrap_or(0));
+        SystemTime::UNIX_EPOCH + Duration::from_millis(start) + wire.now
     }
 
     fn suspended(&self) -> Duration {

@@ -23,6 +23,8 @@ pub(super) struct Wire {
     pub(super) conditions: Conditions,
     /// Virtual time elapsed since the network was created.
     pub(super) now: Duration,
+    /// Offsets of the members' wall clocks.
+    pub(super) skew_ms: BTreeMap<usize, i64>,
     /// RNG that determines the task scheduling order.
     pub(super) order: Rng,
     inboxes: BTreeMap<SocketAddr, Inbox>,
@@ -75,6 +77,7 @@ impl Wire {
             conditions: Conditions::new(rng, MEMBERS_MAX, latency, 0),
             now: Duration::ZERO,
             order: Rng(rng.bits(Decision::Choice, 0, 0, 0)),
+            skew_ms: BTreeMap::new(),
             inboxes: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             sent: BTreeMap::new(),

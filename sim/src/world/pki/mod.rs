@@ -7,7 +7,7 @@ pub use ideal::{Ideal, IdealSigner};
 use crate::rng::{CounterRng, Decision};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
-    certificate::Root,
+    certificate::{Grant, GrantError, Root},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer, Verifier},
     params::{NetworkParams, NetworkSpec},
     records::{self, Accusation, Note, RevocationEntry, Revocations},
@@ -106,6 +106,13 @@ impl Pki {
         let Some(enrolled) = &self.enrolled else { return self.issue_first(index) };
         let mut enrolled = enrolled.lock().expect("mutex is not poisoned");
         enrolled.entry(index).or_insert_with(|| self.issue_first(index)).clone()
+    }
+
+    /// Returns a certificate for the member with the given index that attests `grant`.
+    pub(crate) fn enrol_with(&self, index: usize, grant: &Grant) -> Result<Vec<u8>, GrantError> {
+        let Credentials { id, scalar, .. } = self.enrol(index);
+        let validity = (Wall(WALL_START.0 - 3600 * 1000), WALL_START + VALIDITY);
+        self.authority.issue_with(&self.key(&scalar), id, validity, index as u64 + 2, grant)
     }
 
     fn issue_first(&self, index: usize) -> Credentials {
