@@ -119,8 +119,10 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let id = Identity::load(&dir).expect("identity was just saved").id();
     let (client, seed): (Client, SocketAddr) =
         (cluster.members[0].clone(), cluster.members[0].local_addr());
-    let mut epoch = 0;
+    // The last run outlives the members, which would otherwise wait for it to acknowledge a response.
+    let (mut epoch, mut running) = (0, None);
     for run in ["the first run", "after a kill"] {
+        drop(running.take());
         let program = Program::start(
             "embed",
             &[dir.to_str().expect("valid UTF-8"), "127.0.0.1:0", &seed.to_string()],
@@ -134,6 +136,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
         assert_responds::<D>(&client, id).await;
         program.wait_for_line("reply: a member on a driver");
         epoch = client.member(id).await.expect("member is running").expect("member is known").epoch;
+        running = Some(program);
     }
     cluster.stop::<D>().await;
 }
