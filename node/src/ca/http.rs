@@ -5,55 +5,8 @@ use super::{
     BODY_MAX,
     service::{Response, Service},
 };
-use std::{
-    io::{self, Read, Write},
-    net::TcpStream,
-    sync::Arc,
-    time::{Duration, Instant},
-};
-
-/// Maximum size of a request head. Members send about 150 bytes, and browsers also stay below this
-/// limit.
-const HEAD_MAX: usize = 16 * 1024;
-/// Byte sequence that terminates a request head.
-const HEAD_END: &[u8] = b"\r\n\r\n";
-/// Maximum number of headers. Browsers send about 20.
-const HEADERS_MAX: usize = 64;
-
-/// A TCP stream with an overall deadline, which a slow peer cannot extend.
-pub(super) struct TimedStream {
-    stream: Arc<TcpStream>,
-    deadline: Instant,
-}
-
-impl TimedStream {
-    pub(super) fn new(stream: Arc<TcpStream>, timeout: Duration) -> Self {
-        Self { stream, deadline: Instant::now() + timeout }
-    }
-
-    fn remaining(&self) -> io::Result<Duration> {
-        let remaining = self.deadline.saturating_duration_since(Instant::now());
-        if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
-    }
-}
-
-impl Read for TimedStream {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(self.remaining()?))?;
-        (&*self.stream).read(bytes)
-    }
-}
-
-impl Write for TimedStream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.set_write_timeout(Some(self.remaining()?))?;
-        (&*self.stream).write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        (&*self.stream).flush()
-    }
-}
+use crate::enrol::http::{HEADERS_MAX, content_length, read_body, read_head};
+use std::io::{self, Read, Write};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {
@@ -62,45 +15,15 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
-/// Reads a request, or returns an error response if it is malformed or too large. Input is scanned
-/// only once, because a peer may send it one byte at a time.
+/// Reads a request, or returns an error response if it is malformed or too large.
 pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
-    let mut bytes = Vec::new();
-    let end = loop {
-        let searched = bytes.len().saturating_sub(HEAD_END.len() - 1);
-        receive(stream, &mut bytes)?;
-        if !bytes[0].is_ascii_alphabetic() {
-            // Not the start of an HTTP method. Fail early, because the head terminator may never
-            // arrive.
-            return Ok(Err(malformed()));
+    let Some((head, rest)) = read_head(stream)? else { return Ok(Err(malformed())) };
+    Ok(match parse(&head) {
+        Ok((method, path, len)) => {
+            Ok(Request { method, path, body: read_body(stream, rest, len)? })
         }
-        if let Some(at) = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END)
-        {
-            break searched + at + HEAD_END.len();
-        }
-        if bytes.len() > HEAD_MAX {
-            return Ok(Err(malformed()));
-        }
-    };
-    let (method, path, len) = match parse(&bytes[..end]) {
-        Ok(head) => head,
-        Err(response) => return Ok(Err(response)),
-    };
-    while bytes.len() < end + len {
-        receive(stream, &mut bytes)?;
-    }
-    Ok(Ok(Request { method, path, body: bytes[end..end + len].to_vec() }))
-}
-
-fn receive(stream: &mut impl Read, bytes: &mut Vec<u8>) -> io::Result<()> {
-    let mut chunk = [0; 4096];
-    match stream.read(&mut chunk)? {
-        0 => Err(io::ErrorKind::UnexpectedEof.into()),
-        len => {
-            bytes.extend_from_slice(&chunk[..len]);
-            Ok(())
-        }
-    }
+        Err(response) => Err(response),
+    })
 }
 
 /// Parses a request head and returns the method, path and body length.
@@ -110,11 +33,7 @@ fn parse(head: &[u8]) -> Result<(String, String, usize), Response> {
     if !request.parse(head).is_ok_and(|status| status.is_complete()) {
         return Err(malformed());
     }
-    let len =
-        request.headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"));
-    let len =
-        len.map(|header| std::str::from_utf8(header.value).ok()?.trim().parse::<usize>().ok());
-    let len = len.unwrap_or(Some(0)).ok_or_else(malformed)?;
+    let len = content_length(request.headers).ok_or_else(malformed)?;
     if len > BODY_MAX {
         return Err(Service::too_large());
     }

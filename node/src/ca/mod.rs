@@ -12,7 +12,6 @@ mod database;
 mod ephemeral;
 mod error;
 mod heard;
-#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
 mod http;
 mod invites;
 mod issue;

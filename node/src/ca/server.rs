@@ -3,15 +3,9 @@
 //! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
-use super::{
-    Ca, DATABASE_FILE,
-    error::CaError,
-    http::{self, TimedStream},
-    service::Service,
-    tls::server_config,
-};
+use super::{Ca, DATABASE_FILE, error::CaError, http, service::Service, tls::server_config};
 use crate::{
-    enrol::CHECK_IN_PATH,
+    enrol::{CHECK_IN_PATH, http::TimedStream},
     limits::{
         CONTACTS_MAX,
         connections::{ConnectionLimiter, ConnectionPermit},

@@ -1,7 +1,11 @@
 //! Sends a single request over TLS 1.3 to a CA that is pinned by its root's fingerprint, directly
 //! or through an HTTP proxy.
 
-use super::{error::EnrolError, proxy};
+use super::{
+    error::EnrolError,
+    http::{HEADERS_MAX, TimedStream, content_length, read_body, read_head},
+    proxy::{self, Proxy},
+};
 use crate::{
     limits::{CA_REQUEST_TIMEOUT, LINEAGE_MAX},
     pki::{RingVerifier, authority::SERVICE_NAME},
@@ -18,28 +22,18 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
-    fmt,
     io::{self, Read, Write},
+    net::{TcpStream, ToSocketAddrs},
     sync::Arc,
-    time::Duration,
-};
-use ureq::{
-    Agent,
-    unversioned::{
-        resolver::DefaultResolver,
-        transport::{
-            Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers,
-            NextTimeout, TcpConnector, Transport, TransportAdapter,
-        },
-    },
+    time::{Duration, Instant},
 };
 
-/// Timeout for connecting, including the proxy and the TLS handshake.
+/// Timeout for connecting, which the addresses of a host share.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response body. Each of its four revocation lists takes up to 60 kB in base64,
 /// and everything else up to 90 kB.
-const RESPONSE_MAX: u64 = 512 * 1024;
+const RESPONSE_MAX: usize = 512 * 1024;
 
 /// Sends a `POST` request, and returns the status and body of the response.
 pub(super) fn post(
@@ -50,92 +44,62 @@ pub(super) fn post(
     now: Wall,
 ) -> Result<(u16, Vec<u8>), EnrolError> {
     let proxy = proxy::from_env(ca)?;
-    let via = proxy.as_ref().map(|proxy| format!("{}:{}", proxy.host(), proxy.port()));
-    let config = Agent::config_builder()
-        .proxy(proxy)
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_global(Some(CA_REQUEST_TIMEOUT))
-        .build();
-    let tls = PinnedTls { fingerprint: *fingerprint, now };
-    let connector =
-        ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
-    let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-    let request = agent.post(format!("https://{ca}{path}")).content_type("application/json");
-    let response = request.send(body).and_then(|mut response| {
-        let body = response.body_mut().with_config().limit(RESPONSE_MAX).read_to_vec()?;
-        Ok((response.status().as_u16(), body))
-    });
-    response.map_err(|error| classify_error(ca, via, error))
+    let exchange = || {
+        let socket = connect(ca, proxy.as_ref())?;
+        let mut stream =
+            StreamOwned::new(client(fingerprint, now).map_err(io::Error::other)?, socket);
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: {ca}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), body].concat())?;
+        stream.flush()?;
+        read_response(&mut stream, true)
+    };
+    exchange().map_err(|error| classify_error(ca, proxy.map(|proxy| proxy.addr), error))
 }
 
-/// Wraps a connection in TLS. The client's own TLS support cannot pin a root by its fingerprint.
-#[derive(Debug)]
-struct PinnedTls {
-    fingerprint: Hash,
-    now: Wall,
-}
-
-impl<In: Transport> Connector<In> for PinnedTls {
-    type Out = Either<In, TlsTransport>;
-
-    fn connect(
-        &self,
-        details: &ConnectionDetails<'_>,
-        chained: Option<In>,
-    ) -> Result<Option<Self::Out>, ureq::Error> {
-        let transport = chained.ok_or(ureq::Error::ConnectionFailed)?;
-        if !details.needs_tls() {
-            return Ok(Some(Either::A(transport))); // the connection to the proxy
+/// Opens a connection to `ca`, or a tunnel through `proxy`.
+#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
+fn connect(ca: &str, proxy: Option<&Proxy>) -> io::Result<TimedStream> {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "invalid address");
+    if !ca.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(invalid());
+    }
+    let began = Instant::now();
+    let addrs = Vec::from_iter(proxy.map_or(ca, |proxy| &proxy.addr).to_socket_addrs()?);
+    let mut socket = Err(invalid());
+    for addr in &addrs {
+        socket = socket
+            .or_else(|_| TcpStream::connect_timeout(addr, CONNECT_TIMEOUT / addrs.len() as u32));
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    let mut stream =
+        TimedStream::new(socket.into(), CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
+    if let Some(Proxy { headers, .. }) = proxy {
+        stream.write_all(
+            format!("CONNECT {ca} HTTP/1.1\r\nHost: {ca}\r\n{headers}\r\n").as_bytes(),
+        )?;
+        let (status, _) = read_response(&mut stream, false)?;
+        if status / 100 != 2 {
+            return Err(io::Error::other(format!("the proxy responded with status {status}")));
         }
-        let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
-        socket.set_timeout(details.timeout);
-        let mut tls = client(&self.fingerprint, self.now).map_err(io::Error::other)?;
-        tls.complete_io(&mut socket)?;
-        let config = details.config;
-        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Some(Either::B(TlsTransport { stream: StreamOwned::new(tls, socket), buffers })))
     }
+    Ok(stream)
 }
 
-struct TlsTransport {
-    stream: StreamOwned<ClientConnection, TransportAdapter>,
-    buffers: LazyBuffers,
-}
-
-impl fmt::Debug for TlsTransport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsTransport").finish_non_exhaustive()
-    }
-}
-
-impl Transport for TlsTransport {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, len: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        self.stream.write_all(&self.buffers.output()[..len])?;
-        Ok(self.stream.flush()?)
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        let len = self.stream.read(self.buffers.input_append_buf())?;
-        self.buffers.input_appended(len);
-        Ok(len > 0)
-    }
-
-    /// A connection is never reused.
-    fn is_open(&mut self) -> bool {
-        false
-    }
-
-    fn is_tls(&self) -> bool {
-        true
-    }
+/// Reads the status of a response, and its body if it `has_body`.
+fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<(u16, Vec<u8>)> {
+    let malformed =
+        || io::Error::new(io::ErrorKind::InvalidData, "invalid or oversized HTTP response");
+    let (head, rest) = read_head(stream)?.ok_or_else(malformed)?;
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut response = httparse::Response::new(&mut headers);
+    let status = response.parse(&head).ok().and(response.code).ok_or_else(malformed)?;
+    let len = if has_body { content_length(response.headers) } else { Some(0) };
+    let len = len.filter(|len| *len <= RESPONSE_MAX).ok_or_else(malformed)?;
+    Ok((status, read_body(stream, rest, len)?))
 }
 
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
@@ -222,15 +186,17 @@ fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root
 }
 
 /// Converts an HTTP, socket or TLS error into an [`EnrolError`].
-fn classify_error(ca: &str, proxy: Option<String>, error: ureq::Error) -> EnrolError {
+fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolError {
     use CertificateError::{
         Expired, ExpiredContext, NotValidYet, NotValidYetContext, UnknownIssuer,
     };
     let ca = ca.to_owned();
-    if let ureq::Error::Protocol(_) | ureq::Error::BodyExceedsLimit(_) = error {
-        return EnrolError::Malformed { ca, what: error.to_string() };
-    }
-    let error = error.into_io();
+    // A socket reports its timeout as `WouldBlock`.
+    let error = if error.kind() == io::ErrorKind::WouldBlock {
+        io::ErrorKind::TimedOut.into()
+    } else {
+        error
+    };
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => EnrolError::WrongFingerprint { ca },
         Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
@@ -241,6 +207,7 @@ fn classify_error(ca: &str, proxy: Option<String>, error: ureq::Error) -> EnrolE
                 .into(),
         ),
         Some(error) => EnrolError::Malformed { ca, what: error.to_string() },
+        None if error.kind() == io::ErrorKind::InvalidData => EnrolError::Malformed { ca, what: error.to_string() },
         None => {
             let via = proxy.map(|proxy| format!(" through the proxy {proxy} (see HTTPS_PROXY and NO_PROXY)"));
             EnrolError::Unreachable { ca: ca + &via.unwrap_or_default(), source: error }

@@ -8,6 +8,8 @@
 //! particular not the invite's secret, is sent until this check has passed.
 
 mod error;
+#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
+pub(crate) mod http;
 mod https;
 mod open;
 pub(crate) mod protocol;
