@@ -31,7 +31,8 @@
 //! | `testing` (features `ca` and `client`) | an in-process network for application tests | as `driver` |
 //!
 //! The feature `metrics` adds Prometheus metrics. The feature `fault-injection` adds hooks that
-//! violate the protocol, for tests and demonstrations.
+//! violate the protocol, for tests and demonstrations. `rustls-ring` (the default) or `rustls-aws-lc-rs`
+//! selects the provider of rustls: choose the one that the application uses.
 //!
 //! # Delivery guarantees
 //!

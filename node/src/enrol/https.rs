@@ -103,7 +103,7 @@ fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<(u16, Vec
 }
 
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::pki::suites::default_provider());
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
     let verifier =
         Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });

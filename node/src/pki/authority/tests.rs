@@ -162,7 +162,7 @@ proptest::proptest! {
 }
 
 fn provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    crate::pki::suites::default_provider()
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! lets a member that was offline and knows only the old root learn the new root from any such
 //! peer, without contacting the CA.
 
-use crate::pki::verifier::RingVerifier;
+use crate::pki::{suites, verifier::RingVerifier};
 use ifrit_core::{
     MemberId, Wall,
     certificate::{Certificate, CertificateError as ProfileError, Root},
@@ -18,7 +18,7 @@ use rustls::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{CryptoProvider, ring as suites, verify_tls12_signature, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     server::{
         NoServerSessionStorage,
         danger::{ClientCertVerified, ClientCertVerifier},

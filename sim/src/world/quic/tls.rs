@@ -1,6 +1,6 @@
 //! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and P-256 key exchange.
 //!
-//! Everything else comes from ring, as in production. Never use this on a real network: anyone who
+//! Everything else comes from the provider of rustls, as in production. Never use this on a real network: anyone who
 //! knows the seed can decrypt all traffic.
 
 use crate::rng::mix;
@@ -10,11 +10,15 @@ use p256::{
     elliptic_curve::{point::AffineCoordinates, sec1::ToSec1Point},
     pkcs8::DecodePrivateKey,
 };
+#[cfg(all(feature = "rustls-aws-lc-rs", not(feature = "rustls-ring")))]
+use rustls::crypto::aws_lc_rs as suites;
+#[cfg(feature = "rustls-ring")]
+use rustls::crypto::ring as suites;
 use rustls::{
     Error, NamedGroup, PeerMisbehaved, SignatureAlgorithm, SignatureScheme,
     crypto::{
         ActiveKeyExchange, CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom,
-        SharedSecret, SupportedKxGroup, ring as suites,
+        SharedSecret, SupportedKxGroup,
     },
     sign::{Signer, SigningKey},
 };
