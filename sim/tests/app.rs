@@ -329,3 +329,13 @@ fn roles_services_upgrades_and_revocation_can_be_tested() {
     };
     assert_eq!(run(), run());
 }
+
+#[test]
+fn leave_before_joining_delivers_the_last_value() {
+    let (mut net, members) = joined(1, 3);
+    let brief = net.start(1, echo).remove(0);
+    net.run(brief.values().set("result", "42")).expect("value is small");
+    assert_eq!(net.run(brief.leave()), Ok(()));
+    let values = net.run(members[1].values().of(brief.id())).expect("member is running");
+    assert_eq!(values["result"], "42");
+}

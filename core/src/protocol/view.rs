@@ -289,7 +289,8 @@ impl View<'_> {
     /// or fewer than `neighbours` have [confirmed](crate::Command::ConfirmValues) it. After 4Δ, one suffices.
     pub fn has_unconfirmed_values(&self, neighbours: usize) -> bool {
         let since = self.0.now.mono - self.0.membership.delta() * 4;
-        self.joined() && self.0.values.is_unconfirmed(neighbours, since)
+        (self.joined() || self.0.values.has_local())
+            && self.0.values.is_unconfirmed(neighbours, since)
     }
 
     /// Returns the sequence number of a member's latest value set, or 0 if there is none. It

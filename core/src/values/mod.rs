@@ -246,6 +246,10 @@ impl Values {
         }
     }
 
+    pub(crate) fn has_local(&self) -> bool {
+        self.local.iter().next().is_some()
+    }
+
     /// Returns `true` if a local change is unsigned, or has been confirmed by fewer than `neighbours`. One
     /// suffices if it was signed before `since`, because it has then had time to spread.
     pub(crate) fn is_unconfirmed(&self, neighbours: usize, since: Mono) -> bool {
