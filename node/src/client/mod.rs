@@ -555,15 +555,17 @@ impl Client {
     /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
-    /// broadcasts, and save how far it has received those of others. **After a crash**, the
+    /// broadcasts, and save how far it has received those of others. Broadcasts are stored in memory only, so
+    /// one is lost if all members that have it stop before the others fetch it. **After a crash**, the
     /// sender's last broadcasts may be lost. A receiver that has crashed receives the broadcasts of the
-    /// last ten minutes again, back to its last clean stop; it can recognise them by author, run, name and
+    /// last ten minutes again, back to its last clean stop and including its own; it can recognise them by author, run, name and
     /// sequence number.
     ///
     /// A member receives nothing from before its first start, unless it asks for
     /// [history](Builder::broadcast_history). Without a data directory, every start is the first. The
-    /// exceptions are broadcasts that were still in transit, also across a partition, and those that a
-    /// Byzantine neighbour replays; check the timestamp if that matters.
+    /// exceptions are broadcasts that were still in transit, also across a partition, those that a
+    /// Byzantine neighbour replays, and, when a neighbour restarts, those that are younger than the clock
+    /// skew. Check the timestamp if that matters.
     ///
     /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own
     /// clock, is older than the retention time plus the network's max clock skew.

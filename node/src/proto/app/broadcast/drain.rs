@@ -12,6 +12,8 @@ pub(super) struct Published {
     pub(super) uploaded: (u64, Mono),
     /// Size of the broadcasts beyond that range.
     pub(super) unsent_bytes: usize,
+    /// The highest position that any neighbour has confirmed.
+    relayed: u64,
     /// Number of broadcasts that need no confirmation.
     settled: u64,
     /// The position that each neighbour has confirmed, among those that were asked.
@@ -26,13 +28,13 @@ const OLD_POSITION_LEN: usize = 56;
 const MAGIC: [u8; 8] = *b"position";
 
 impl BroadcastState {
-    /// Exempts the broadcasts that were relayed long ago from confirmation. Otherwise the last members
+    /// Exempts the broadcasts that a neighbour took over long ago from confirmation. Otherwise the last members
     /// of a cluster to stop would wait in vain.
     pub(crate) fn settle(&mut self, now: Mono) {
         for published in
             self.published.values_mut().filter(|it| now.since(it.uploaded.1) >= self.delta)
         {
-            published.settled = published.uploaded.0;
+            published.settled = published.relayed;
         }
     }
 
@@ -60,10 +62,10 @@ impl BroadcastState {
     }
 
     pub(super) fn on_confirmation(&mut self, from: MemberId, run_id: RunId, next: u64) {
-        let published = self.published.get_mut(&run_id);
-        if let Some(confirmed) = published.and_then(|it| it.confirmed.get_mut(&from)) {
-            *confirmed = next.min(self.store.range(run_id).0.end);
-        }
+        let Some(published) = self.published.get_mut(&run_id) else { return };
+        let next = next.min(self.store.range(run_id).0.end);
+        published.relayed = published.relayed.max(next);
+        published.confirmed.entry(from).and_modify(|confirmed| *confirmed = next);
     }
 
     /// Returns the number of local broadcasts that are not settled, and that fewer than `neighbours`
@@ -100,6 +102,12 @@ impl BroadcastState {
         {
             Some((time, rest)) => (Wall(u64::from_be_bytes(*time)), rest, POSITION_LEN),
             None => (if saved.is_empty() { now.wall } else { Wall(0) }, saved, OLD_POSITION_LEN),
+        };
+        // If the clock has been set back, the member's age is only known to within the clock skew.
+        let first_start = if first_start > now.wall {
+            Wall(now.wall.0.saturating_sub(self.network.max_clock_skew().as_millis() as u64))
+        } else {
+            first_start
         };
         (self.first_start, self.restored_at) = (first_start, now);
         if !wants_history {

@@ -83,6 +83,11 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
+    /// Returns `true` if `author` itself says that everything before `first` is history.
+    pub(super) fn is_start_by(&self, author: &MemberId, first: u64) -> bool {
+        self.offers.get(author).is_some_and(|offer| offer.is_start && offer.range.start == first)
+    }
+
     /// Returns `true` if `sequence` precedes every buffered broadcast. Each run may buffer its lowest
     /// broadcast even if other runs have filled the buffer.
     pub(super) fn is_lowest(&self, sequence: u64) -> bool {

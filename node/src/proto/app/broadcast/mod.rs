@@ -30,8 +30,11 @@
 //! broadcasts that the neighbour has stored for less time. This compares no clocks, and errs towards
 //! delivery, so one correct neighbour suffices for everything since the start. A Byzantine or
 //! partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of a run
-//! as history if no neighbour stores it any more, or, through a relay that has just started, if it was
-//! sent within the clock skew of the member's start.
+//! as history if no neighbour stores it any more.
+//!
+//! A member that has just started believes the ages of its backlog, up to what the timestamps allow. If
+//! an author's clock is ahead, it may pass on that much history. If the clock is behind, a Byzantine relay
+//! can make it withhold from members that first started within that time.
 //!
 //! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence
 //! number, members may disagree on which one they deliver. Each member delivers only one, and
@@ -454,6 +457,7 @@ impl BroadcastState {
                 published.unsent_bytes =
                     if is_last { 0 } else { published.unsent_bytes - size(message) };
                 published.uploaded = (sequence + 1, now);
+                peer.to_confirm.insert(run_id);
             }
             peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
             let age = sent.age(now).try_into().unwrap_or(u32::MAX);

@@ -60,9 +60,10 @@ impl BroadcastState {
                 return Some(resume_at.min(deadline));
             };
             let starts = || fetch.offers.values().map(|offer| (offer.range.start, offer.is_start));
-            let is_history = next == 0
-                && starts().all(|(start, _)| start >= first)
+            let is_undisputed = starts().all(|(start, _)| start >= first)
                 && starts().any(|start| start == (first, true));
+            let is_history =
+                next == 0 && (is_undisputed || fetch.is_start_by(&run_id.author, first));
             if !is_history {
                 self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
@@ -113,8 +114,7 @@ impl BroadcastState {
     fn gap_deadline(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
         // Only the author's word settles where a newcomer starts. A relay's may be withholding.
-        let own = fetch.offers.get(&run_id.author);
-        if next == 0 && own.is_some_and(|offer| offer.is_start && offer.range.start == *first) {
+        if next == 0 && fetch.is_start_by(&run_id.author, *first) {
             return now;
         }
         let is_trusted = |id: &MemberId| self.peers.get(id).is_some_and(PeerState::is_trusted);

@@ -505,3 +505,57 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn lower_offer_of_a_relay_does_not_turn_history_into_a_gap() {
+    let mut net = Net::line(2);
+    net.publish(0, b"old");
+    net.run(LONG);
+    add_newcomer(&mut net, 9, &[1]);
+    net.publish(0, b"new");
+    let (now, run_id) = (net.now, RunId { author: id(0), run: 1, name: RunId::name_hash("") });
+    let message = net.end(0).state.store.get(run_id, 1).expect("broadcast is stored").clone();
+    let state = &mut net.end(9).state;
+    state.add_peer(id(0));
+    for (from, first) in [(0, 1), (1, 0)] {
+        let range = RelayFrame::Range { run_id, first, next: 2, tip: [0; 8], is_start: true };
+        state.receive(now, id(from), range, &Known(u8::MAX));
+    }
+    state.receive(
+        now,
+        id(0),
+        RelayFrame::Body(0, message.signed().bytes().to_vec()),
+        &Known(u8::MAX),
+    );
+    assert_eq!(state.next_event(), Some(BroadcastEvent::Delivered(message)));
+}
+
+#[test]
+fn broadcast_is_settled_only_if_a_neighbour_has_confirmed_it() {
+    for behaviour in [Behaviour::Correct, Behaviour::Silent] {
+        let mut net = Net::line(2);
+        net.set_behaviour(0, behaviour);
+        net.publish(0, b"last");
+        net.run(LONG);
+        let now = net.now;
+        net.end(0).state.settle(now);
+        assert_eq!(net.end(0).state.unconfirmed(1), usize::from(behaviour == Behaviour::Silent));
+    }
+}
+
+#[test]
+fn clock_that_was_set_back_loses_no_broadcast() {
+    let mut net = Net::line(2);
+    let fast = Now { wall: Wall(120_000), ..clocks(net.now) };
+    net.end(1).state.restore(fast, &[], false);
+    let saved = net.end(1).state.positions();
+    net.unlink(0, 1);
+    net.publish(0, b"while stopped");
+    net.run(LONG);
+    net.start(1);
+    let now = clocks(net.now);
+    net.end(1).state.restore(now, &saved, false);
+    net.link(0, 1);
+    net.run(LONG);
+    assert_eq!(net.bodies(1, 0).len(), 1);
+}
