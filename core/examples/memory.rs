@@ -1,4 +1,5 @@
 //! Three members in memory and in virtual time: a message, a crash, and its detection.
+//! Requires `cargo add --path CHECKOUT/core --features testing`. Member `n` has the id `[n; 32]`.
 
 use ifrit_core::*;
 use std::collections::{BTreeSet, VecDeque};

@@ -51,7 +51,8 @@
 //!   [probes](params::NetworkParams::is_probe) from a second socket, and read that one too.
 //! * **Report the outcome of each action**, as in the table below. The core warns with
 //!   [`Notification::Unreported`] if a kind of outcome never arrives, and with
-//!   [`Notification::LaneStalled`] if a lane makes no progress.
+//!   [`Notification::LaneStalled`] if a lane makes no progress. Its messages stay pending until the peer
+//!   responds, or you close the link and report [`Event::LinkDown`].
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
 //!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
 //! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported

@@ -35,7 +35,7 @@
 //! - [`Client::owner`] returns the member responsible for a key, consistently across members.
 //! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::named`]. [`Service`] combines handlers in one type. Each handler receives a [`Context`].
 //! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
-//! - If your application uses rustls with its default provider, disable the default features and enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
+//! - If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
 //! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.
 //! - [`Client::leave`] finishes running handlers and pending broadcasts, and leaves the network. If the last client is dropped or the process is killed, the member stops responding and its peers report it down.
 //!

@@ -37,7 +37,7 @@
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
 //! The following work unchanged:
 //! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal. [`Network::start_with`]
-//!   grants names and roles, and each member has a [directory](Virtual::dir) that survives restarts;
+//!   takes a [`Grant`] of names and roles, and each member has a [directory](Virtual::dir) that survives restarts;
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
