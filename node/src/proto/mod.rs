@@ -477,7 +477,7 @@ impl Node {
     }
 
     /// Broadcasts `body` to all members and returns its sequence number within this run and name. Each
-    /// member receives this member's broadcasts once and in order, provided that a path of correct
+    /// member receives this member's broadcasts once and in order for each name, provided that a path of correct
     /// members connects the two. Members that were partitioned or restarted receive the broadcasts
     /// that are still retained. `body` is limited to
     /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for

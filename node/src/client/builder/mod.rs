@@ -171,7 +171,8 @@ impl<R: Runtime> Builder<R> {
     /// to those supplied by the CA.
     ///
     /// If the seed advertises a different address and is reachable there, the link moves. Running
-    /// requests and streams finish on the old connection.
+    /// requests and streams finish on the old connection, unless a one-way message is still unanswered
+    /// a minute after the join: they then all fail with `Lost`.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its network.

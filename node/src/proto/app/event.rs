@@ -179,7 +179,8 @@ pub enum Broadcast {
     },
     /// The receiver fell behind, and some items were dropped.
     Lagged {
-        /// The author of the dropped broadcasts. `None` only if thousands of authors are affected.
+        /// The author of the dropped broadcasts. `None` for equivocations, or if thousands of authors are
+        /// affected.
         author: Option<MemberId>,
         /// Number of items dropped.
         missed: u64,

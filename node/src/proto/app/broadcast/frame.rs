@@ -41,7 +41,7 @@ pub(crate) enum RelayFrame {
     Tips(Vec<Tip>),
     /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
-    /// Asks how far the receiver has delivered a run of the sender, which is about to stop.
+    /// Asks how far the receiver has delivered a run of the sender, after an upload or before a stop.
     Confirm { run_id: RunId },
     /// Responds to [`RelayFrame::Confirm`] with the next sequence number to be delivered.
     Delivered { run_id: RunId, next: u64 },

@@ -113,7 +113,7 @@ impl BroadcastState {
     /// Returns the time at which to give up on `next`, because later broadcasts are buffered.
     fn gap_deadline(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
-        // Only the author's word settles where a newcomer starts. A relay's may be withholding.
+        // Only the author's offer ends a newcomer's wait, because a relay may be withholding.
         if next == 0 && fetch.is_start_by(&run_id.author, *first) {
             return now;
         }
