@@ -207,14 +207,17 @@ pub(crate) struct Slot {
     pub(crate) valid: bool,
     /// Whether `valid` must be recomputed.
     pub(super) unjudged: bool,
+    /// Whether the accusation has been pushed while it was valid (R7).
+    pub(super) is_pushed: bool,
     /// Time from which the age is measured (R4), or `None` while the accusation is not ageing.
     pub(crate) since: Option<Mono>,
 }
 
 impl Slot {
     pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>, received: Mono) -> Self {
-        let ring = accusation.ring;
-        Self { ring, accuser, accusation, received, valid: false, unjudged: true, since: None }
+        let (ring, since) = (accusation.ring, None);
+        let (valid, unjudged, is_pushed) = (false, true, false);
+        Self { ring, accuser, accusation, received, valid, unjudged, is_pushed, since }
     }
 }
 

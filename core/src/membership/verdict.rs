@@ -309,15 +309,14 @@ impl Membership {
         self.update_timer(ix);
     }
 
-    /// Pushes the first valid accusation against a member (R7).
+    /// Pushes the first valid accusation against a member, unless it has been pushed before (R7). One
+    /// note from a member that they skip can make k accusations valid again.
     fn push_first_valid(&mut self, suspicion: &mut Suspicion) {
-        let first = suspicion.slots.iter().find(|slot| slot.valid);
-        let Some(accusation) = first.map(|slot| Arc::clone(&slot.accusation)) else { return };
         planted!(PushAll => suspicion.pushed_valid = false);
-        if suspicion.pushed_valid {
-            return;
-        }
-        suspicion.pushed_valid = true;
+        let first = suspicion.slots.iter_mut().find(|slot| slot.valid && !slot.is_pushed);
+        let Some(slot) = first.filter(|_| !suspicion.pushed_valid) else { return };
+        (slot.is_pushed, suspicion.pushed_valid) = (true, true);
+        let accusation = Arc::clone(&slot.accusation);
         mark!(R1Valid);
         if cfg!(ifrit_bug) && self.between(&accusation).next().is_some() {
             mark!(R1OverOut);
