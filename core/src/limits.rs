@@ -339,6 +339,7 @@ pub const MESSAGE_WINDOW: usize = 128 * 1024;
 /// Bytes added to the size of each message, which limits a window to 512 messages.
 pub const MESSAGE_OVERHEAD: usize = 256;
 /// Maximum number of message bytes waiting for a link, across all recipients: 64 full windows.
+/// Beyond it, each recipient may still queue one message, so that none can block the others.
 pub const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
 /// Time for which messages wait for a link: enough for three dials, given [`DIAL_BACKOFF_MIN`].
 pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);

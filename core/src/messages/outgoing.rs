@@ -54,8 +54,8 @@ impl OutgoingMessages {
         if is_connected {
             return self.channels.get(to).is_none_or(|sent| sent.cost < MESSAGE_WINDOW);
         }
-        self.queued_cost < MESSAGES_QUEUED_MAX
-            && self.queued.get(to).is_none_or(|queue| queue.cost < MESSAGE_WINDOW)
+        let is_full = self.queued_cost >= MESSAGES_QUEUED_MAX;
+        self.queued.get(to).is_none_or(|queue| queue.cost < MESSAGE_WINDOW && !is_full)
     }
 
     /// Queues a message until there is a link to its recipient.
@@ -193,5 +193,22 @@ impl OutgoingMessages {
 
     pub(crate) fn has_in_flight(&self, to: &MemberId) -> bool {
         self.channels.get(to).is_some_and(|sent| !sent.messages.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn r26_full_queues_do_not_block_another_recipient() {
+        let mut outgoing = OutgoingMessages::default();
+        for to in (0..100).map(|n| MemberId([n; 32])) {
+            assert!(outgoing.has_capacity(&to, false));
+            while outgoing.has_capacity(&to, false) {
+                outgoing.enqueue(to, 0, &[0; PAGE], Mono(0));
+            }
+        }
+        assert!(outgoing.queued_cost <= MESSAGES_QUEUED_MAX + 100 * cost(PAGE));
     }
 }
