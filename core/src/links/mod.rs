@@ -25,6 +25,10 @@ use core::time::Duration;
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
 pub(crate) const KEEP_DELTAS: u32 = 16;
 
+/// Silence after which a link gets a keep-alive at the next sweep, at most 18 s later. This exceeds the
+/// default ping intervals, and precedes a transport's idle timeout of a minute, which would not drain it.
+const KEEP_ALIVE: Duration = Duration::from_secs(36);
+
 /// Connected members and the state of their links.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTable {
@@ -42,10 +46,20 @@ struct LinkState {
     opened: Mono,
     /// Time at which the peer last delivered a new record.
     last_useful: Mono,
-    /// Time at which anything was last received from the peer.
+    /// Time at which a frame was last received from the peer.
     last_received: Mono,
+    /// Time of the last datagram in either direction.
+    last_datagram: Mono,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
+}
+
+impl LinkState {
+    /// Returns `true` if this member must keep the link alive and close it. The peer is responsible
+    /// for an inbound link, unless the application may have opened it.
+    fn is_owned(&self) -> bool {
+        self.dialed || self.last_message.is_some()
+    }
 }
 
 impl LinkTable {
@@ -65,6 +79,7 @@ impl LinkTable {
             opened,
             last_useful: opened,
             last_received: opened,
+            last_datagram: opened,
             last_message: None,
         };
         self.links.insert(member, link);
@@ -106,6 +121,11 @@ impl LinkTable {
     pub(crate) fn on_received(&mut self, member: &MemberId, now: Mono) -> bool {
         let link = self.links.get_mut(member);
         link.map(|link| link.last_received = now).is_some()
+    }
+
+    /// Records a datagram in either direction. Returns `true` if the peer is connected.
+    pub(crate) fn on_datagram(&mut self, member: &MemberId, now: Mono) -> bool {
+        self.links.get_mut(member).map(|link| link.last_datagram = now).is_some()
     }
 
     /// Records application traffic, which keeps the link from being closed as idle.
@@ -184,8 +204,15 @@ impl LinkTable {
             .map(|(id, _)| *id)
     }
 
-    /// Returns the links that are past their minimum lifetime and no longer needed. The peer is
-    /// responsible for an inbound link, unless the application may have opened it.
+    /// Returns the owned links that need a keep-alive.
+    pub(crate) fn silent(&self, now: Mono) -> Vec<MemberId> {
+        let is_silent = |(_, link): &(_, &LinkState)| {
+            link.is_owned() && link.last_received.max(link.last_datagram) + KEEP_ALIVE <= now
+        };
+        self.links.iter().filter(is_silent).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the owned links that are past their minimum lifetime and no longer needed.
     pub(crate) fn idle(
         &self,
         is_needed: impl Fn(&MemberId) -> bool,
@@ -193,7 +220,7 @@ impl LinkTable {
         now: Mono,
     ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
-            (link.dialed || link.last_message.is_some())
+            link.is_owned()
                 && link.last_message.unwrap_or(link.opened) + delta * KEEP_DELTAS <= now
                 && !is_needed(id)
         };

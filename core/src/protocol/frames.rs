@@ -76,7 +76,7 @@ impl Protocol {
 
     /// Handles a ping, a pong, or a probe or answer that uses a link.
     pub(super) fn on_datagram(&mut self, from: MemberId, bytes: &[u8], now: Now) {
-        if !self.links.contains(&from) {
+        if !self.links.on_datagram(&from, now.mono) {
             return;
         }
         self.counters.received.datagram(bytes);

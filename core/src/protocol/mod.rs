@@ -598,6 +598,11 @@ impl Protocol {
                 self.drain_link(peer);
             }
         }
+        for peer in self.links.silent(now.mono) {
+            if !self.membership.is_timed_out(&peer) {
+                self.send_datagram(peer, Kind::Pong, 0);
+            }
+        }
         let expired = self.links.expired(&self.membership, now);
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
@@ -688,8 +693,13 @@ impl Protocol {
         // A pong from a skippable member triggers a hello, which asks it for a new note (R3).
         let is_acked = self.detector.is_acked(&member) && !self.membership.is_timed_out(&member);
         let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
+        self.send_datagram(member, kind, token);
+    }
+
+    fn send_datagram(&mut self, to: MemberId, kind: Kind, token: u64) {
+        self.links.on_datagram(&to, self.now.mono);
         let bytes = self.encode(&self.datagram(kind, token));
-        self.out.push(Action::Datagram { to: member, token, bytes });
+        self.out.push(Action::Datagram { to, token, bytes });
     }
 
     /// Builds a ping or pong with the local digests.

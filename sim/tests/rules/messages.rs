@@ -5,6 +5,7 @@ use ifrit_core::{
     Inbox, Lane, MemberId, Misbehaviour, Mono, Notification, Refused, SendError,
     internals::{FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_PART},
     limits::{FRAME_WORK, MESSAGE_MAX, WORK_BURST, WORK_PER_SECOND},
+    params::Preset,
     view::State,
 };
 use ifrit_node::{NodeEvent, Target};
@@ -279,5 +280,26 @@ fn r26_closing_an_idle_link_loses_no_message_or_request() {
             let all = [outcomes(&world, from), outcomes(&world, to)].concat();
             assert_eq!(all, [Ok(()); 3], "{early_ms} ms, from {from}");
         }
+    }
+}
+
+/// QUIC closes a link after a minute of silence, without draining it.
+#[test]
+fn r26_silent_link_does_not_time_out_before_it_has_drained() {
+    for preset in [Preset::Lan, Preset::Wan] {
+        let mut setup = Setup::new(8, 1).rings(1).quic();
+        setup.spec.preset = preset;
+        let mut world = World::converged(setup);
+        world.run_for(s(200));
+        let peer = (1..8).find(|node| !world.linked(0).contains(node)).unwrap();
+        world.with_node(peer, |node, now| node.set_inbox(now, Inbox::Paused));
+        world.send_message(0, peer, b"hello").unwrap();
+        world.run_for(s(200));
+        world.with_node(peer, |node, now| node.set_inbox(now, Inbox::Open));
+        let drained = |world: &World| world.member(0).counters().disconnects.idle;
+        let before = drained(&world);
+        world.run_for(s(200));
+        assert_eq!(outcomes(&world, 0), [Ok(())], "{preset:?}");
+        assert_eq!(drained(&world), before + 1, "{preset:?}");
     }
 }
