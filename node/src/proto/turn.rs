@@ -191,7 +191,12 @@ impl Node {
         let event = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
-                Event::LinkUp { member: *member, certificate }
+                self.core(now, Event::LinkUp { member: *member, certificate })?;
+                if !self.transport.has_moved(member) {
+                    return Ok(());
+                }
+                // Neither core has dialled this link, so neither would drain it when it is idle.
+                Event::LinkUsed { member: *member }
             }
             LinkEvent::Dialing { member } => Event::Dialing { member: *member },
             LinkEvent::Down { member } => Event::LinkDown { member: *member },
@@ -506,6 +511,9 @@ impl Node {
 
     /// Passes a frame to the core and deducts the resulting work from the turn's budget.
     fn dispatch_frame(&mut self, now: Now, frame: Frame) {
+        if frame.is_retired {
+            return self.spend(frame.bytes.len() + FRAME_WORK as usize);
+        }
         let before = self.protocol.work_done();
         let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
         if self.core(now, event) == Err(Refused::Backpressure) {

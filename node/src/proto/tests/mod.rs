@@ -385,10 +385,15 @@ fn seeds_can_be_replaced() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn flood_on_any_lane_does_not_lengthen_turn() {
-    for lane in Lane::ALL {
+    for (lane, is_retired) in
+        Lane::ALL.map(|lane| (lane, false)).into_iter().chain([(Lane::Sync, true)])
+    {
         let mut world = World::joined(2);
         world.run(Duration::from_secs(5));
         let now = world.at();
+        if is_retired {
+            world.end(1).node.transport.retire(now, id(2));
+        }
         let flooder = world.end(2);
         // The shortest valid frames: a tag, and on the application lane a sequence number.
         let len = if lane == Lane::App { 5 } else { 1 };
@@ -399,6 +404,7 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
         let frames = |world: &World| world.ends[&1].counters().transport.frames_in;
         let (before, mut longest) = (frames(&world), 0);
         while frames(&world) - before < 50_000 {
+            assert!(world.now.since(now.mono) < LONG, "{lane:?}: frames are not counted");
             // Deliver all datagrams queued at the socket, then run one turn.
             let (began, now) = (frames(&world), world.at());
             let victim = world.ends.get_mut(&1).expect("the member is running");

@@ -127,6 +127,8 @@ pub(crate) struct Frame {
     pub(crate) from: MemberId,
     pub(crate) lane: Lane,
     pub(crate) bytes: Vec<u8>,
+    /// Whether the link is retired. Its frames are read only to keep its receive window open.
+    pub(crate) is_retired: bool,
     pub(super) link: LinkKey,
 }
 

@@ -72,13 +72,8 @@ impl Lanes {
         match read {
             Ok(Some(bytes)) => {
                 self.readable[lane as usize].push_back(key);
-                // A retired link's frames are discarded, or they would fill its receive window.
-                (stage != Stage::Retired).then_some(LaneRead::Frame(Frame {
-                    from,
-                    lane,
-                    bytes,
-                    link: key,
-                }))
+                let is_retired = stage == Stage::Retired;
+                Some(LaneRead::Frame(Frame { from, lane, bytes, is_retired, link: key }))
             }
             _ if stage == Stage::Lost => {
                 self.set_wide(key, lane, false, connections);

@@ -396,6 +396,12 @@ impl Transport {
         self.active(member).is_some()
     }
 
+    /// Returns `true` if the active link to a member comes from [`Transport::move_link`].
+    pub(crate) fn has_moved(&self, member: &MemberId) -> bool {
+        let link = self.active(member).and_then(|slot| self.connections.get(slot));
+        link.is_some_and(Link::is_replacement)
+    }
+
     /// Returns `true` if a dial to the member is queued or in progress.
     pub(crate) fn is_dialing(&self, member: &MemberId) -> bool {
         self.peers.dial(member).is_some() || self.dialer.is_queued(*member)
