@@ -339,3 +339,32 @@ fn leave_before_joining_delivers_the_last_value() {
     let values = net.run(members[1].values().of(brief.id())).expect("member is running");
     assert_eq!(values["result"], "42");
 }
+
+#[test]
+fn newcomer_does_not_confirm_a_broadcast_that_it_never_gets() {
+    for size in [1, 3] {
+        let (mut net, members) = joined(1, size);
+        net.cut(&Vec::from_iter(1..size));
+        net.run_for(SETTLE_TIME);
+        net.run(members[0].broadcast("last")).expect("member is running");
+        net.run_for(Duration::from_secs(1));
+        let _newcomer = net.start(1, echo);
+        net.run_for(SETTLE_TIME);
+        let left = net.run(members[0].leave());
+        assert_eq!(left.is_ok(), size == 1, "{left:?}");
+    }
+}
+
+#[test]
+fn one_earlier_confirmation_does_not_settle_a_broadcast() {
+    let (mut net, members) = joined(1, 3);
+    let mut broadcasts = members[2].broadcasts();
+    net.cut(&[2]);
+    net.run(members[0].broadcast("last")).expect("member is running");
+    net.run_for(Duration::from_secs(1));
+    net.run(members[1].stop()).expect("nothing is unfinished");
+    net.heal();
+    assert_eq!(net.run(members[0].stop()), Ok(()));
+    net.run_for(SETTLE_TIME);
+    assert_eq!(bodies(&mut broadcasts), ["last"]);
+}

@@ -583,18 +583,17 @@ impl Node {
     }
 
     /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
-    /// only after [`Node::drain`]. Takes O(streams) time.
+    /// only after [`Node::drain`]. Takes O(streams + members) time.
     pub fn unfinished(&self) -> Unfinished {
         let view = self.view();
-        let connected = view.neighbours().filter(|id| self.transport.is_up(id)).count();
+        let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
         // Members that are down may only be on the other side of a partition.
-        let has_peers = !view.joined()
-            || view.live() > 1
-            || view.members().any(|member| member.state == ifrit_core::view::State::Down);
-        // As with a newcomer's contacts, at least one of these is assumed to be correct (R16).
-        let neighbours = connected.min(view.params().contacts).max(has_peers.into());
-        let values = view.has_unconfirmed_values(neighbours);
-        Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(neighbours) }
+        let down = view.members().filter(|it| it.state == ifrit_core::view::State::Down).count();
+        let peers = if view.joined() { view.live().saturating_sub(1) + down } else { usize::MAX };
+        let quorum = app::Quorum { neighbours, contacts: view.params().contacts, peers };
+        let needed = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
+        let values = view.has_unconfirmed_values(needed);
+        Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been

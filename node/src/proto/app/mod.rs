@@ -37,7 +37,7 @@ pub use self::{
     sign::Verdict,
     streams::{Received, Sent, Stream},
 };
-pub(crate) use self::{directory::Directory, sign::AppSigner};
+pub(crate) use self::{broadcast::Quorum, directory::Directory, sign::AppSigner};
 
 use self::{
     broadcast::Relay,
@@ -196,10 +196,10 @@ impl App {
     }
 
     /// Returns the accepted work that is not complete yet. Takes O(streams) time.
-    pub(crate) fn unfinished(&self, neighbours: usize) -> Unfinished {
+    pub(crate) fn unfinished(&self, quorum: &Quorum) -> Unfinished {
         let Parts { incoming, local_requests, messages, relay, .. } = &self.parts;
         Unfinished {
-            broadcasts: relay.broadcasts.unconfirmed(neighbours),
+            broadcasts: relay.broadcasts.unconfirmed(quorum),
             requests: incoming.unfinished() + local_requests.len(),
             streams: messages.unfinished(),
             ..Unfinished::default()

@@ -2,8 +2,7 @@
 //! positions over to the next run.
 
 use super::{BroadcastState, store::Stamp};
-use ifrit_core::{MemberId, Mono, Now, Wall, records::RunId};
-use std::collections::BTreeMap;
+use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
 
 /// The local member's broadcasts to one name.
 #[derive(Debug, Default)]
@@ -16,8 +15,17 @@ pub(super) struct Published {
     relayed: u64,
     /// Number of broadcasts that need no confirmation.
     settled: u64,
-    /// The position that each neighbour has confirmed, among those that were asked.
-    confirmed: BTreeMap<MemberId, u64>,
+}
+
+/// The members that can take over the work of a member that stops.
+#[derive(Debug)]
+pub(crate) struct Quorum {
+    /// The connected ring neighbours.
+    pub(crate) neighbours: Vec<MemberId>,
+    /// Number of neighbours of which at least one is assumed to be correct (R16).
+    pub(crate) contacts: usize,
+    /// Number of other members that may be running.
+    pub(crate) peers: usize,
 }
 
 /// Size of a saved position: the author, its floor, the run, the next sequence number and the name.
@@ -28,11 +36,11 @@ const OLD_POSITION_LEN: usize = 56;
 const MAGIC: [u8; 8] = *b"position";
 
 impl BroadcastState {
-    /// Exempts the broadcasts that a neighbour took over long ago from confirmation. Otherwise the last members
-    /// of a cluster to stop would wait in vain.
+    /// Exempts the broadcasts that a neighbour took over a detection bound ago from confirmation. Pings have
+    /// announced them since, and a silent neighbour could otherwise delay every stop.
     pub(crate) fn settle(&mut self, now: Mono) {
-        for published in
-            self.published.values_mut().filter(|it| now.since(it.uploaded.1) >= self.delta)
+        let bound = Params::derive(&self.network).detection;
+        for published in self.published.values_mut().filter(|it| now.since(it.uploaded.1) >= bound)
         {
             published.settled = published.relayed;
         }
@@ -41,18 +49,10 @@ impl BroadcastState {
     /// Announces each local run to every neighbour that has not confirmed all of it, and asks for its
     /// position.
     pub(crate) fn request_confirmations(&mut self) {
-        for (run_id, published) in &mut self.published {
+        for (run_id, published) in &self.published {
             let end = self.store.range(*run_id).0.end;
             for (id, peer) in self.peers.iter_mut().filter(|_| published.settled < end) {
-                let confirmed = published.confirmed.entry(*id).or_default();
-                // A newcomer needs none of the broadcasts from before its start.
-                if peer
-                    .started_at
-                    .is_some_and(|at| self.store.first_since(*run_id, at) == (end, true))
-                {
-                    *confirmed = end;
-                }
-                if *confirmed < end {
+                if peer.position(*run_id, &self.store).is_some_and(|next| next < end) {
                     peer.queue_range(*run_id);
                     peer.to_confirm.insert(*run_id);
                     self.active.insert(*id);
@@ -65,18 +65,25 @@ impl BroadcastState {
         let Some(published) = self.published.get_mut(&run_id) else { return };
         let next = next.min(self.store.range(run_id).0.end);
         published.relayed = published.relayed.max(next);
-        published.confirmed.entry(from).and_modify(|confirmed| *confirmed = next);
+        self.peers.entry(from).and_modify(|peer| _ = peer.confirmed.insert(run_id, next));
     }
 
-    /// Returns the number of local broadcasts that are not settled, and that fewer than `neighbours`
-    /// peers have confirmed.
-    pub(crate) fn unconfirmed(&self, neighbours: usize) -> usize {
-        let Some(rank) = neighbours.checked_sub(1) else { return 0 };
+    /// Returns the number of local broadcasts that are not settled, and that too few of the neighbours
+    /// that need them have confirmed.
+    pub(crate) fn unconfirmed(&self, quorum: &Quorum) -> usize {
         let unconfirmed = |(run_id, published): (&RunId, &Published)| {
-            let mut positions: Vec<u64> = published.confirmed.values().copied().collect();
+            let end = self.store.range(*run_id).0.end;
+            let position =
+                |id| self.peers.get(id).map_or(Some(0), |it| it.position(*run_id, &self.store));
+            let mut positions: Vec<u64> = quorum.neighbours.iter().filter_map(position).collect();
             positions.sort_unstable_by(|a, b| b.cmp(a));
-            let done = positions.get(rank).map_or(0, |next| *next).max(published.settled);
-            (self.store.range(*run_id).0.end - done) as usize
+            let done = match positions.iter().take(quorum.contacts).next_back() {
+                Some(next) => published.settled.max(*next),
+                // The last members of a cluster to stop have only their earlier confirmations.
+                None if quorum.peers > quorum.neighbours.len() => published.relayed,
+                None => end,
+            };
+            (end - done) as usize
         };
         self.published.iter().map(unconfirmed).sum()
     }

@@ -7,7 +7,7 @@ use ifrit_core::{MemberId, Mono, records::BroadcastMessage};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// The broadcasts that a request has yet to transfer. Both ends count them in the same way.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Transfer {
     pub(super) range: Range<u64>,
     bytes_left: usize,

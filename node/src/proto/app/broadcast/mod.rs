@@ -55,6 +55,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::drain::Quorum;
 use self::{
     drain::Published,
     fetch::{Fetch, Offer},
@@ -436,7 +437,7 @@ impl BroadcastState {
                 peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
                 return Some(frame);
             }
-            let Some((run_id, mut transfer)) = peer.uploads.pop_front() else {
+            let Some((run_id, mut transfer)) = peer.uploads.pop() else {
                 return peer.to_confirm.pop_first().map(|run_id| RelayFrame::Confirm { run_id });
             };
             let sequence = transfer.range.start.max(self.store.range(run_id).0.start);
@@ -448,7 +449,7 @@ impl BroadcastState {
                 return Some(offer(run_id).1);
             };
             if transfer.advance(sequence, size(message)) {
-                peer.uploads.push_back((run_id, transfer));
+                peer.uploads.push(run_id, transfer);
             }
             if let Some(published) =
                 self.published.get_mut(&run_id).filter(|it| sequence >= it.uploaded.0)
@@ -506,26 +507,15 @@ impl BroadcastState {
             self.withdraw(&from, run_id);
             return self.check_tip(from, run_id, range.clone().next_back(), tip);
         }
-        // Half of the capacity is reserved for authors with few offers.
-        let first = RunId { run: 0, name: [0; 8], ..run_id };
-        let of_author =
-            self.fetches.range(first..).take_while(|(other, _)| other.author == run_id.author);
-        let mut of_author = of_author.filter(|(_, fetch)| fetch.offers.contains_key(&from));
-        let has_capacity = peer.offers < BROADCAST_OFFERS_PER_PEER / 2
-            || peer.offers < BROADCAST_OFFERS_PER_PEER
-                && of_author.nth(BROADCAST_RUNS_MAX - 1).is_none();
         let offers = &mut self.fetches.entry(run_id).or_default().offers;
         if let Some(offer) = offers.get_mut(&from) {
             offer.update(range, is_start);
-        } else if has_capacity {
-            peer.offers += 1;
+        } else if peer.admit_offer(run_id) {
             self.offer_counter += 1;
             offers.insert(
                 from,
                 Offer { range, is_start, order: self.offer_counter, ..Offer::default() },
             );
-        } else {
-            peer.overflowed = true;
         }
     }
 
@@ -731,13 +721,7 @@ impl BroadcastState {
     /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected
     /// runs.
     fn withdraw_all(&mut self, id: &MemberId) -> Vec<RunId> {
-        let has_offer = |fetch: &Fetch| fetch.offers.contains_key(id);
-        let runs: Vec<_> = self
-            .fetches
-            .iter()
-            .filter(|(_, fetch)| has_offer(fetch))
-            .map(|(run_id, _)| *run_id)
-            .collect();
+        let runs = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
         runs.into_iter().filter(|run_id| self.withdraw(id, *run_id)).collect()
     }
 

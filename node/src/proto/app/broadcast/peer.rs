@@ -3,44 +3,42 @@
 use super::{
     fetch::Transfer,
     frame::{TIPS_MAX, Tip},
-    store::Stamp,
+    store::{MessageStore, Stamp},
 };
 use crate::limits::*;
 use ifrit_core::{Mono, internals::TokenBucket, records::RunId};
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
     time::Duration,
 };
 
-/// A FIFO queue of runs without duplicates.
+/// A FIFO queue with one entry per run. A peer's frame can add or remove any entry, so neither
+/// takes linear time.
 #[derive(Debug, Default)]
-struct RunQueue {
-    order: VecDeque<RunId>,
-    listed: BTreeSet<RunId>,
+pub(super) struct RunQueue<T = ()> {
+    order: BTreeMap<u64, (RunId, T)>,
+    /// The key of each run in `order`.
+    entries: BTreeMap<RunId, u64>,
 }
 
-impl RunQueue {
-    fn push(&mut self, run_id: RunId) {
-        if self.listed.insert(run_id) {
-            self.order.push_back(run_id);
-        }
+impl<T> RunQueue<T> {
+    /// Appends an entry, or replaces that of the same run in place.
+    pub(super) fn push(&mut self, run_id: RunId, value: T) {
+        let end = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.order.insert(*self.entries.entry(run_id).or_insert(end), (run_id, value));
     }
 
-    fn remove(&mut self, run_id: RunId) {
-        if self.listed.remove(&run_id) {
-            self.order.retain(|listed| *listed != run_id);
-        }
+    fn remove(&mut self, run_id: RunId) -> Option<(RunId, T)> {
+        self.order.remove(&self.entries.remove(&run_id)?)
     }
 
-    fn pop(&mut self) -> Option<RunId> {
-        let run_id = self.order.pop_front()?;
-        self.listed.remove(&run_id);
-        Some(run_id)
+    pub(super) fn pop(&mut self) -> Option<(RunId, T)> {
+        self.remove(self.order.first_key_value()?.1.0)
     }
 
     fn is_empty(&self) -> bool {
-        self.order.is_empty()
+        self.entries.is_empty()
     }
 }
 
@@ -55,7 +53,7 @@ pub(super) struct PeerState {
     /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
     /// The peer's requests, which are served round-robin.
-    pub(super) uploads: VecDeque<(RunId, Transfer)>,
+    pub(super) uploads: RunQueue<Transfer>,
     pub(super) uploaded: TokenBucket,
     /// Requests that have yet to be sent to the peer.
     pub(super) pulls: BTreeMap<RunId, Range<u64>>,
@@ -68,9 +66,9 @@ pub(super) struct PeerState {
     /// Whether to request that the peer resend all announcements.
     pub(super) needs_resync: bool,
     /// Whether any of the peer's announcements were dropped for lack of capacity.
-    pub(super) overflowed: bool,
-    /// Number of runs in which the peer is ahead of the local member.
-    pub(super) offers: usize,
+    overflowed: bool,
+    /// The runs in which the peer is ahead of the local member.
+    offers: BTreeSet<RunId>,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
     /// Number of requests sent solely to check for equivocation.
@@ -83,6 +81,8 @@ pub(super) struct PeerState {
     pub(super) is_resend_pending: bool,
     /// The local runs whose delivery position the peer has yet to be asked for.
     pub(super) to_confirm: BTreeSet<RunId>,
+    /// The position that the peer has confirmed in each local run.
+    pub(super) confirmed: BTreeMap<RunId, u64>,
     /// The peer's runs whose delivery position it has asked for.
     pub(super) to_report: BTreeSet<RunId>,
 }
@@ -92,33 +92,56 @@ impl PeerState {
         self.pulls.insert(run_id, range);
     }
 
+    /// Returns how far the peer has confirmed a local run, or `None` if all of it predates the peer.
+    pub(super) fn position(&self, run_id: RunId, store: &MessageStore) -> Option<u64> {
+        let end = store.range(run_id).0.end;
+        let is_history =
+            self.started_at.is_some_and(|at| store.first_since(run_id, at) == (end, true));
+        (!is_history).then(|| self.confirmed.get(&run_id).copied().unwrap_or(0))
+    }
+
     /// Queues a response. A correct peer has at most one request per offer, so the oldest one beyond
     /// twice that number is obsolete.
     pub(super) fn queue_upload(&mut self, run_id: RunId, range: Range<u64>) {
-        self.uploads.retain(|(queued, _)| *queued != run_id);
-        if self.uploads.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
-            self.uploads.pop_front();
+        self.uploads.remove(run_id);
+        if self.uploads.entries.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
+            self.uploads.pop();
         }
-        self.uploads.push_back((run_id, Transfer::new(range)));
+        self.uploads.push(run_id, Transfer::new(range));
+    }
+
+    /// Counts a new offer if there is capacity, half of which is reserved for authors with few offers.
+    pub(super) fn admit_offer(&mut self, run_id: RunId) -> bool {
+        let mut of_author = self.offers.range(RunId { run: 0, name: [0; 8], ..run_id }..);
+        let has_many =
+            of_author.nth(BROADCAST_RUNS_MAX - 1).is_some_and(|it| it.author == run_id.author);
+        let has_capacity =
+            self.offers.len() < BROADCAST_OFFERS_PER_PEER / if has_many { 2 } else { 1 };
+        self.overflowed |= !has_capacity;
+        has_capacity && self.offers.insert(run_id)
+    }
+
+    pub(super) fn offers(&self) -> Vec<RunId> {
+        self.offers.iter().copied().collect()
     }
 
     /// Returns `true` if there is now capacity for the offers that were dropped.
     pub(super) fn on_offer_removed(&mut self, run_id: RunId) -> bool {
-        self.offers -= 1;
+        self.offers.remove(&run_id);
         self.pulls.remove(&run_id);
-        let has_capacity = self.overflowed && self.offers <= BROADCAST_OFFERS_PER_PEER / 4;
+        let has_capacity = self.overflowed && self.offers.len() <= BROADCAST_OFFERS_PER_PEER / 4;
         self.overflowed &= !has_capacity;
         self.needs_resync |= has_capacity;
         has_capacity
     }
 
     pub(super) fn queue_range(&mut self, run_id: RunId) {
-        self.pending_ranges.push(run_id);
+        self.pending_ranges.push(run_id, ());
     }
 
     /// Queues a run's tip to be sent with the next ping.
     pub(super) fn queue_tip(&mut self, run_id: RunId) {
-        self.pending_tips.push(run_id);
+        self.pending_tips.push(run_id, ());
     }
 
     /// Cancels the queued announcement and tip for a run in which the peer is up to date.
@@ -128,7 +151,7 @@ impl PeerState {
     }
 
     pub(super) fn next_pending_range(&mut self) -> Option<RunId> {
-        self.pending_ranges.pop()
+        Some(self.pending_ranges.pop()?.0)
     }
 
     /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on
@@ -141,7 +164,7 @@ impl PeerState {
     /// Takes the runs whose tips should be sent now.
     pub(super) fn take_pending_tips(&mut self) -> Vec<RunId> {
         let count = if std::mem::take(&mut self.should_send_tips) { TIPS_MAX } else { 0 };
-        std::iter::from_fn(|| self.pending_tips.pop()).take(count).collect()
+        std::iter::from_fn(|| Some(self.pending_tips.pop()?.0)).take(count).collect()
     }
 
     /// Returns `true` if there is an announcement or broadcast to send.
@@ -174,7 +197,10 @@ impl PeerState {
 
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        let runs = self.pending_ranges.order.len() + self.pending_tips.order.len();
-        runs + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers
+        let runs = self.pending_ranges.entries.len() + self.pending_tips.entries.len();
+        runs + self.unknown.len()
+            + self.uploads.entries.len()
+            + self.pulls.len()
+            + self.offers.len()
     }
 }

@@ -121,7 +121,8 @@ impl MessageStore {
     /// Returns the next expected sequence number, or `None` if the run has ended or has too many names.
     pub(super) fn next(&self, run_id: RunId) -> Option<u64> {
         let Some(author) = self.authors.get(&run_id.author) else { return Some(0) };
-        let names = || author.runs.keys().filter(|known| known.run == run_id.run).count();
+        let named = |byte| RunId { name: [byte; 8], ..run_id };
+        let names = || author.runs.range(named(0)..=named(u8::MAX)).count();
         match author.runs.get(&run_id) {
             Some(run) => Some(run.next),
             None => (run_id.run >= author.floor && names() < BROADCAST_NAMES_MAX).then_some(0),

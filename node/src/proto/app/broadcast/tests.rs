@@ -539,7 +539,11 @@ fn broadcast_is_settled_only_if_a_neighbour_has_confirmed_it() {
         net.run(LONG);
         let now = net.now;
         net.end(0).state.settle(now);
-        assert_eq!(net.end(0).state.unconfirmed(1), usize::from(behaviour == Behaviour::Silent));
+        let quorum = Quorum { neighbours: vec![id(2)], contacts: 1, peers: 2 };
+        assert_eq!(
+            net.end(0).state.unconfirmed(&quorum),
+            usize::from(behaviour == Behaviour::Silent)
+        );
     }
 }
 
