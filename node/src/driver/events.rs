@@ -2,7 +2,7 @@
 //! notified of how many events it missed. The sources of the items share that queue fairly.
 
 use crate::{
-    limits::{EVENTS_MAX, Limits},
+    limits::{EVENT_BYTES_MAX, EVENTS_MAX, Limits},
     proto::Broadcast,
     types::{event::Event, name::Name},
 };
@@ -30,6 +30,10 @@ pub(crate) trait Publish: Clone {
 
 /// The author and name of a broadcast. Items without a source concern every name.
 type Source = Option<(MemberId, Name)>;
+
+fn author(source: &Source) -> Option<MemberId> {
+    source.as_ref().map(|(author, _)| *author)
+}
 
 fn is_for(source: &Source, wanted: &Name) -> bool {
     source.as_ref().is_none_or(|(_, name)| name == wanted)
@@ -64,15 +68,39 @@ impl Publish for Broadcast {
     }
 
     fn lagged(missed: u64, source: &Source) -> Self {
-        Self::Lagged { author: source.as_ref().map(|(author, _)| *author), missed }
+        Self::Lagged { author: author(source), missed }
     }
 }
 
-/// Serves its sources round-robin, and drops the oldest item of the largest source when it is full.
+/// The share of a queue that each author occupies.
+#[derive(Debug, Default)]
+struct Shares {
+    by_author: BTreeMap<Option<MemberId>, usize>,
+    by_size: BTreeSet<(usize, Option<MemberId>)>,
+}
+
+impl Shares {
+    fn update(&mut self, source: &Source, change: impl FnOnce(usize) -> usize) {
+        let author = author(source);
+        let old = self.by_author.remove(&author).unwrap_or(0);
+        self.by_size.remove(&(old, author));
+        if let new @ 1.. = change(old) {
+            self.by_author.insert(author, new);
+            self.by_size.insert((new, author));
+        }
+    }
+}
+
+/// Size added to each item's share, so that either default limit is reached at about the same share.
+const ITEM_COST: usize = EVENT_BYTES_MAX / EVENTS_MAX;
+
+/// Serves its sources round-robin. When it is full, drops the oldest item of the largest name of the
+/// largest author.
 #[derive(Debug)]
 struct EventQueue<T> {
     name: Name,
     sources: BTreeMap<Source, SourceQueue<T>>,
+    shares: Shares,
     /// The source that was served last.
     served: Source,
     len: usize,
@@ -82,7 +110,7 @@ struct EventQueue<T> {
     limits: Limits,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct SourceQueue<T> {
     missed: u64,
     items: VecDeque<T>,
@@ -94,6 +122,7 @@ impl<T: Publish> EventQueue<T> {
         Self {
             name,
             sources: BTreeMap::new(),
+            shares: Shares::default(),
             served: None,
             len: 0,
             bytes: 0,
@@ -131,21 +160,22 @@ impl<T: Publish> EventQueue<T> {
         queue.bytes -= item.bytes();
         self.bytes -= item.bytes();
         self.len -= 1;
+        self.shares.update(source, |share| share - item.bytes() - ITEM_COST);
         Some(item)
     }
 
     fn push(&mut self, event: T) {
         self.len += 1;
+        self.shares.update(&event.source(), |share| share + event.bytes() + ITEM_COST);
         self.bytes += event.bytes();
         let queue = self.source(event.source());
         queue.bytes += event.bytes();
         queue.items.push_back(event);
         while self.len > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
-            let by_bytes = self.bytes > self.limits.event_bytes;
-            let largest = self
-                .sources
-                .iter()
-                .max_by_key(|(_, it)| if by_bytes { it.bytes } else { it.items.len() });
+            let Some(&(_, largest)) = self.shares.by_size.last() else { return };
+            let names = self.sources.range(largest.map(|author| (author, Name::default()))..);
+            let names = names.take_while(|(source, _)| author(source) == largest);
+            let largest = names.max_by_key(|(_, it)| it.bytes + it.items.len() * ITEM_COST);
             let Some(mut source) = largest.map(|(source, _)| source.clone()) else { return };
             self.pop(&source);
             let mut missed = 1;
@@ -246,9 +276,8 @@ impl<T: Publish> Publisher<T> {
             for (source, stored) in
                 backlog.sources.iter().filter(|(source, _)| is_for(source, &name))
             {
-                queue.len += stored.items.len();
-                queue.bytes += stored.bytes;
-                queue.sources.insert(source.clone(), stored.clone());
+                queue.source(source.clone()).missed = stored.missed;
+                stored.items.iter().for_each(|item| queue.push(item.clone()));
             }
         }
         subscription
@@ -361,16 +390,30 @@ mod tests {
         assert_eq!(broadcasts.try_next(), None);
     }
 
-    #[test]
-    fn flood_displaces_and_delays_no_other_author_or_name() {
-        let message = |author, name, len| Broadcast::Message {
+    fn message(author: u8, name: &str, len: usize) -> Broadcast {
+        Broadcast::Message {
             author: MemberId([author; 32]),
             run: 1,
             sequence: 0,
             timestamp: Wall(0),
             name: Name::new(name).expect("name is valid"),
             body: vec![0; len].into(),
-        };
+        }
+    }
+
+    #[test]
+    fn many_names_do_not_increase_an_authors_share() {
+        let publisher = Publisher::new(Limits::default());
+        publisher.start_backlog();
+        (0..1_000).for_each(|_| publisher.publish(&message(2, "", 1)));
+        (0..2 * EVENTS_MAX)
+            .for_each(|n| publisher.publish(&message(1, &format!("n{}", n % 64), 1)));
+        let broadcasts = publisher.subscribe_with_backlog(Name::default());
+        assert_eq!(std::iter::from_fn(|| broadcasts.try_next()).count(), 1_000);
+    }
+
+    #[test]
+    fn flood_displaces_and_delays_no_other_author_or_name() {
         for (flooder, name, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
             let publisher = Publisher::new(Limits::default());
             publisher.start_backlog();
