@@ -24,7 +24,8 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
     io::{self, Read, Write},
     net::{TcpStream, ToSocketAddrs},
-    sync::Arc,
+    sync::{Arc, mpsc},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -67,11 +68,17 @@ fn connect(ca: &str, proxy: Option<&Proxy>) -> io::Result<TimedStream> {
         return Err(invalid());
     }
     let began = Instant::now();
-    let addrs = Vec::from_iter(proxy.map_or(ca, |proxy| &proxy.addr).to_socket_addrs()?);
+    // The system's resolver cannot be interrupted, so a slow lookup finishes in the background.
+    let (host, (done, resolved)) =
+        (proxy.map_or(ca, |proxy| &proxy.addr).to_owned(), mpsc::sync_channel(1));
+    thread::Builder::new()
+        .spawn(move || done.send(host.to_socket_addrs().map(Vec::from_iter)).is_ok())?;
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
+    let addrs = resolved.recv_timeout(CA_REQUEST_TIMEOUT).map_err(timed_out)??;
+    let timeout = CONNECT_TIMEOUT.min(CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
     let mut socket = Err(invalid());
     for addr in &addrs {
-        socket = socket
-            .or_else(|_| TcpStream::connect_timeout(addr, CONNECT_TIMEOUT / addrs.len() as u32));
+        socket = socket.or_else(|_| TcpStream::connect_timeout(addr, timeout / addrs.len() as u32));
     }
     let socket = socket?;
     socket.set_nodelay(true)?;

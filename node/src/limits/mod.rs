@@ -326,7 +326,7 @@ pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
 
-/// Timeout for an entire exchange with the CA. It does not interrupt the DNS lookup.
+/// Timeout for an entire exchange with the CA, including the DNS lookup.
 pub const CA_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of root rotations, besides the last one, across which the CA proves its descent. A member
