@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let (me, stored) = (network.identity(n), PersistedState::default());
         members.push(Protocol::new(config, me, stored, RngSeed([n; 32]), clock(0))?);
     }
+    let mut inbox = Vec::new();
     for ms in 0..15_000 {
         queue.extend((0..3).map(|n| (n, Event::Wake.into_owned())));
         if ms == 3_000 {
@@ -49,6 +50,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                         post(member.0[0], Event::LinkDown { member: from });
                     }
                     Action::Persist { seq, .. } => post(n, Event::Persisted { seq }),
+                    Action::Notify(Notification::Message { bytes, .. }) => inbox.push((n, bytes)),
                     Action::Notify(it) => match it.liveness() {
                         Some((peer, live)) => println!("{ms} ms, {n}: {} live: {live}", peer.0[0]),
                         None => println!("{ms} ms, {n}: {it:?}"),
@@ -69,6 +71,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
     }
+    assert_eq!(inbox, [(1, b"hello"[..].into())]);
     assert!(members.iter().all(|member| member.view().live() == 2));
     Ok(())
 }
