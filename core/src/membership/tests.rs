@@ -195,6 +195,27 @@ fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
 }
 
 #[test]
+fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
+    let network = network(RINGS);
+    let mut state = world(&network);
+    let chain = before(&state, 0, 0);
+    let (near, far) = (chain[0], chain[1]);
+    for epoch in 2..=8 {
+        state.apply_note(
+            certificate(near),
+            note(&network, near, epoch, &[], epoch % 2 == 0),
+            now(SETTLED),
+        );
+        if epoch == 2 {
+            state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED).mono);
+        }
+    }
+    assert_eq!(state.take_pushes().len(), 1);
+    fire_all(&mut state, now(3 * SETTLED));
+    assert_eq!(state.take_pushes().len(), 1);
+}
+
+#[test]
 fn r1_suspected_member_cannot_be_skipped() {
     let network = network(RINGS);
     let mut state = world(&network);

@@ -310,10 +310,13 @@ impl Membership {
     }
 
     /// Pushes the first valid accusation against a member, unless it has been pushed before (R7). One
-    /// note from a member that they skip can make k accusations valid again.
+    /// note from a member that they skip can make k accusations valid again. The timeout, which takes seconds,
+    /// does repeat the push: it stops the monitors, and peers may have rejected the first one.
     fn push_first_valid(&mut self, suspicion: &mut Suspicion) {
         planted!(PushAll => suspicion.pushed_valid = false);
-        let first = suspicion.slots.iter_mut().find(|slot| slot.valid && !slot.is_pushed);
+        let is_timed_out = suspicion.is_timed_out();
+        let first =
+            suspicion.slots.iter_mut().find(|slot| slot.valid && (!slot.is_pushed || is_timed_out));
         let Some(slot) = first.filter(|_| !suspicion.pushed_valid) else { return };
         (slot.is_pushed, suspicion.pushed_valid) = (true, true);
         let accusation = Arc::clone(&slot.accusation);
