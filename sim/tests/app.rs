@@ -342,13 +342,18 @@ fn leave_before_joining_delivers_the_last_value() {
 
 #[test]
 fn newcomer_does_not_confirm_a_broadcast_that_it_never_gets() {
-    for size in [1, 3] {
+    for (size, later) in [(1, 0), (3, 0), (3, 1)] {
         let (mut net, members) = joined(1, size);
         net.cut(&Vec::from_iter(1..size));
         net.run_for(SETTLE_TIME);
         net.run(members[0].broadcast("last")).expect("member is running");
         net.run_for(Duration::from_secs(1));
-        let _newcomer = net.start(1, echo);
+        let _newcomers = net.start(2, echo);
+        net.run_for(SETTLE_TIME);
+        net.crash(size);
+        for _ in 0..later {
+            net.run(members[0].broadcast("later")).expect("member is running");
+        }
         net.run_for(SETTLE_TIME);
         let left = net.run(members[0].leave());
         assert_eq!(left.is_ok(), size == 1, "{left:?}");

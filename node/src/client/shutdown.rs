@@ -43,7 +43,8 @@ impl Client {
     /// First the member is *drained* for up to [`DRAIN_TIMEOUT`]. It refuses new requests, streams
     /// and messages, and waits until its handlers have returned, their responses are delivered, and
     /// its own broadcasts and messages are confirmed. A stream handler that waits for its peer
-    /// counts as running.
+    /// counts as running. Only connected neighbours confirm broadcasts: a member that is unreachable gets them
+    /// later only from a member that still runs.
     ///
     /// **In one of the member's handlers**, this call and [`Client::leave`] only begin the shutdown, because it waits for that
     /// handler and its response. `Ok` then says nothing about the outcome; spawn a task to await that.

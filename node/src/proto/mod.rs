@@ -587,13 +587,20 @@ impl Node {
     pub fn unfinished(&self) -> Unfinished {
         let view = self.view();
         let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
-        // Members that are down may only be on the other side of a partition.
-        let down = view.members().filter(|it| it.state == ifrit_core::view::State::Down).count();
-        let peers = if view.joined() { view.live().saturating_sub(1) + down } else { usize::MAX };
+        let peers = self.count_peers(usize::MAX);
         let quorum = app::Quorum { neighbours, contacts: view.params().contacts, peers };
         let needed = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
         let values = view.has_unconfirmed_values(needed);
         Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
+    }
+
+    /// Counts the other members that may be running, up to `limit`. Those that are down may only be on the
+    /// other side of a partition, and before the join there may be any number.
+    fn count_peers(&self, limit: usize) -> usize {
+        let view = self.view();
+        let live = if view.joined() { view.live().saturating_sub(1).min(limit) } else { limit };
+        let down = view.members().filter(|it| it.state == ifrit_core::view::State::Down);
+        live + down.take(limit - live).count()
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been

@@ -37,6 +37,9 @@ impl Node {
             self.transport.retry_frames();
         }
         self.session(now).wake();
+        if self.count_peers(1) == 0 {
+            self.app.on_alone(now.mono);
+        }
         self.update_seeds(now);
         self.confirm_values(now);
         (self.may_wake, self.may_wake_links) = (true, true);

@@ -189,6 +189,11 @@ impl App {
         self.parts.relay.on_members_changed();
     }
 
+    /// Records that the network has no other member.
+    pub(crate) fn on_alone(&mut self, now: Mono) {
+        self.parts.relay.broadcasts.on_alone(now);
+    }
+
     /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too
     /// large.
     pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {

@@ -3,6 +3,7 @@
 
 use super::{BroadcastState, store::Stamp};
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
+use std::collections::BTreeSet;
 
 /// The local member's broadcasts to one name.
 #[derive(Debug, Default)]
@@ -11,8 +12,9 @@ pub(super) struct Published {
     pub(super) uploaded: (u64, Mono),
     /// Size of the broadcasts beyond that range.
     pub(super) unsent_bytes: usize,
-    /// The highest position that any neighbour has confirmed.
-    relayed: u64,
+    /// The position up to which some neighbour has confirmed each broadcast, or there was no other
+    /// member, and when it last advanced.
+    relayed: (u64, Mono),
     /// Number of broadcasts that need no confirmation.
     settled: u64,
 }
@@ -37,12 +39,18 @@ const MAGIC: [u8; 8] = *b"position";
 
 impl BroadcastState {
     /// Exempts the broadcasts that a neighbour took over a detection bound ago from confirmation. Pings have
-    /// announced them since, and a silent neighbour could otherwise delay every stop.
+    /// announced them to the connected ones since, and a silent neighbour could otherwise delay every stop.
     pub(crate) fn settle(&mut self, now: Mono) {
         let bound = Params::derive(&self.network).detection;
-        for published in self.published.values_mut().filter(|it| now.since(it.uploaded.1) >= bound)
-        {
-            published.settled = published.relayed;
+        for published in self.published.values_mut().filter(|it| now.since(it.relayed.1) >= bound) {
+            published.settled = published.relayed.0;
+        }
+    }
+
+    /// Records that the network has no other member, so that later ones need none of the broadcasts so far.
+    pub(crate) fn on_alone(&mut self, now: Mono) {
+        for (run_id, published) in &mut self.published {
+            published.relayed = (self.store.range(*run_id).0.end, now);
         }
     }
 
@@ -52,7 +60,7 @@ impl BroadcastState {
         for (run_id, published) in &self.published {
             let end = self.store.range(*run_id).0.end;
             for (id, peer) in self.peers.iter_mut().filter(|_| published.settled < end) {
-                if peer.position(*run_id, &self.store).is_some_and(|next| next < end) {
+                if peer.confirmed(*run_id, &self.store).end < end {
                     peer.queue_range(*run_id);
                     peer.to_confirm.insert(*run_id);
                     self.active.insert(*id);
@@ -61,29 +69,45 @@ impl BroadcastState {
         }
     }
 
-    pub(super) fn on_confirmation(&mut self, from: MemberId, run_id: RunId, next: u64) {
-        let Some(published) = self.published.get_mut(&run_id) else { return };
-        let next = next.min(self.store.range(run_id).0.end);
-        published.relayed = published.relayed.max(next);
-        self.peers.entry(from).and_modify(|peer| _ = peer.confirmed.insert(run_id, next));
+    pub(super) fn on_confirmation(&mut self, now: Mono, from: MemberId, run_id: RunId, next: u64) {
+        let (Some(Published { relayed, .. }), Some(peer)) =
+            (self.published.get_mut(&run_id), self.peers.get_mut(&from))
+        else {
+            return;
+        };
+        let stored = self.store.range(run_id).0;
+        peer.confirmed.insert(run_id, next.min(stored.end));
+        let confirmed = peer.confirmed(run_id, &self.store);
+        if confirmed.contains(&relayed.0.max(stored.start)) {
+            *relayed = (confirmed.end, now);
+        }
     }
 
     /// Returns the number of local broadcasts that are not settled, and that too few of the neighbours
     /// that need them have confirmed.
     pub(crate) fn unconfirmed(&self, quorum: &Quorum) -> usize {
         let unconfirmed = |(run_id, published): (&RunId, &Published)| {
-            let end = self.store.range(*run_id).0.end;
-            let position =
-                |id| self.peers.get(id).map_or(Some(0), |it| it.position(*run_id, &self.store));
-            let mut positions: Vec<u64> = quorum.neighbours.iter().filter_map(position).collect();
-            positions.sort_unstable_by(|a, b| b.cmp(a));
-            let done = match positions.iter().take(quorum.contacts).next_back() {
-                Some(next) => published.settled.max(*next),
-                // The last members of a cluster to stop have only their earlier confirmations.
-                None if quorum.peers > quorum.neighbours.len() => published.relayed,
-                None => end,
+            let stored = self.store.range(*run_id).0;
+            let confirmed =
+                |id| self.peers.get(id).map_or(0..0, |it| it.confirmed(*run_id, &self.store));
+            let ranges = Vec::from_iter(quorum.neighbours.iter().map(confirmed));
+            // Between two of these bounds, the same neighbours need each broadcast.
+            let bounds =
+                BTreeSet::from_iter(ranges.iter().map(|it| it.start).chain([0, stored.end]));
+            let missing = |(&start, &end): (&u64, &u64)| {
+                let mut positions =
+                    Vec::from_iter(ranges.iter().filter(|it| it.start <= start).map(|it| it.end));
+                positions.sort_unstable_by(|a, b| b.cmp(a));
+                let done = match positions.iter().take(quorum.contacts).next_back() {
+                    Some(next) => published.settled.max(*next),
+                    None if quorum.peers <= ranges.len() => end,
+                    // The last members of a cluster to stop have only their earlier confirmations.
+                    None if ranges.is_empty() => published.relayed.0,
+                    None => published.relayed.0.max(stored.start),
+                };
+                (end - done.clamp(start, end)) as usize
             };
-            (end - done) as usize
+            bounds.iter().zip(bounds.iter().skip(1)).map(missing).sum::<usize>()
         };
         self.published.iter().map(unconfirmed).sum()
     }

@@ -339,7 +339,7 @@ impl BroadcastState {
                 self.active.insert(from);
             }
             _ if peer.ignored_until.is_some() => {}
-            RelayFrame::Delivered { run_id, next } => self.on_confirmation(from, run_id, next),
+            RelayFrame::Delivered { run_id, next } => self.on_confirmation(now, from, run_id, next),
             RelayFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.run_of(tip).is_none());
                 // On overflow, fall back to requesting all announcements.

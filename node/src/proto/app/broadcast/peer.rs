@@ -92,12 +92,12 @@ impl PeerState {
         self.pulls.insert(run_id, range);
     }
 
-    /// Returns how far the peer has confirmed a local run, or `None` if all of it predates the peer.
-    pub(super) fn position(&self, run_id: RunId, store: &MessageStore) -> Option<u64> {
-        let end = store.range(run_id).0.end;
-        let is_history =
-            self.started_at.is_some_and(|at| store.first_since(run_id, at) == (end, true));
-        (!is_history).then(|| self.confirmed.get(&run_id).copied().unwrap_or(0))
+    /// Returns the part of a local run that the peer has confirmed. It starts after the broadcasts that
+    /// predate the peer.
+    pub(super) fn confirmed(&self, run_id: RunId, store: &MessageStore) -> Range<u64> {
+        let first = self.started_at.map(|at| store.first_since(run_id, at));
+        let start = first.filter(|(_, is_start)| *is_start).map_or(0, |(first, _)| first);
+        start..self.confirmed.get(&run_id).map_or(start, |next| start.max(*next))
     }
 
     /// Queues a response. A correct peer has at most one request per offer, so the oldest one beyond
