@@ -266,6 +266,26 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
 }
 
 #[test]
+fn restarted_member_waits_for_the_neighbour_that_can_fill_its_gap() {
+    for seed in 1..=6 {
+        let (mut net, mut members) = joined(seed, 6);
+        net.run_for(Duration::from_secs(3));
+        net.run(members[1].stop()).expect("nothing is unfinished");
+        net.run(members[0].broadcast("a")).expect("member is running");
+        net.run_for(Duration::from_secs(1));
+        for (n, member) in members.iter_mut().enumerate().skip(2) {
+            net.run(member.stop()).expect("nothing is unfinished");
+            *member = net.restart(n);
+        }
+        net.run(members[0].broadcast("b")).expect("member is running");
+        net.run_for(Duration::from_secs(2));
+        let restarted = net.restart(1);
+        net.run_for(SETTLE_TIME);
+        assert_eq!(bodies(&mut restarted.broadcasts()), ["a", "b"], "seed {seed}");
+    }
+}
+
+#[test]
 fn bulky_name_does_not_displace_a_quiet_one() {
     let (mut net, members) = joined(1, 3);
     let named = |member: usize, name| members[member].named(name).expect("name is valid");

@@ -1,7 +1,7 @@
 //! Tracks how far neighbours have taken over the local member's broadcasts, and carries its delivery
 //! positions over to the next run.
 
-use super::{BroadcastState, store::Stamp};
+use super::{BroadcastState, CATCH_UP_DELTAS, store::Stamp};
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
 use std::collections::BTreeSet;
 
@@ -141,6 +141,9 @@ impl BroadcastState {
             first_start
         };
         (self.first_start, self.restored_at) = (first_start, now);
+        if !saved.is_empty() {
+            self.gaps_until = now.mono + self.delta * CATCH_UP_DELTAS;
+        }
         if !wants_history {
             self.since =
                 Stamp::at(now.mono).earlier_by(now.wall.since(first_start).as_millis() as u64);

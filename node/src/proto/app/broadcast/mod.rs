@@ -20,7 +20,8 @@
 //! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
 //! broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed.
 //! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
-//! or within 4Δ if a trusted neighbour still offers the missing ones. If an author crashes before
+//! or within 4Δ if a trusted neighbour still offers the missing ones. A restarted member waits up to
+//! 16Δ for its links, because neighbours that have restarted too store nothing older. If an author crashes before
 //! any member has fetched its last broadcasts, their loss is undetectable.
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
@@ -160,6 +161,8 @@ pub(crate) struct BroadcastState {
     first_start: Wall,
     /// Time at which this process started.
     restored_at: Now,
+    /// Time until which a restarted member waits for neighbours that can fill its gaps.
+    gaps_until: Mono,
     /// Time before which the member wants no broadcasts.
     since: Stamp,
     store: MessageStore,
@@ -188,6 +191,7 @@ impl BroadcastState {
             published: BTreeMap::new(),
             first_start: Wall(0),
             restored_at: Now { mono: Mono(0), wall: Wall(0) },
+            gaps_until: Mono(0),
             since: Stamp::MIN,
             store: MessageStore::new(capacity),
             fetches: BTreeMap::new(),

@@ -126,7 +126,11 @@ impl BroadcastState {
         if !has_quota && offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
         }
-        *fetch.blocked_since.get_or_insert(now) + self.delta * deltas
+        let deadline = *fetch.blocked_since.get_or_insert(now) + self.delta * deltas;
+        // What the author no longer offers is unlikely to be stored elsewhere, and history is not wanted.
+        let is_settled = fetch.offers.contains_key(&run_id.author)
+            || next == 0 && fetch.offers.values().all(|offer| offer.is_start);
+        if is_settled { deadline } else { deadline.max(self.gaps_until) }
     }
 
     /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet. Prefers
