@@ -234,6 +234,15 @@ fn leave_delivers_the_last_value_or_says_that_it_could_not() {
     }
 }
 
+#[test]
+fn last_member_to_leave_does_not_wait_for_a_value_that_has_spread() {
+    let (mut net, members) = joined(1, 2);
+    net.run(members[0].values().set("offset", "1")).expect("value is small");
+    net.run_for(SETTLE_TIME);
+    net.run(members[1].stop()).expect("nothing is unfinished");
+    assert_eq!(net.run(members[0].leave()), Ok(()));
+}
+
 /// Returns the bodies of the buffered broadcasts. Panics if there is a gap.
 fn bodies(broadcasts: &mut Broadcasts) -> Vec<Bytes> {
     let body = |item| match item {

@@ -100,6 +100,9 @@ impl Protocol {
         self.sync.on_digest(&from, datagram.digest);
         if datagram.kind != Kind::Pong {
             let pong = self.datagram(Kind::Pong, datagram.token);
+            if pong.values == datagram.values {
+                self.values.on_agreement(from);
+            }
             let is_redundant = pong == Datagram { kind: Kind::Pong, ..datagram };
             // R5: the transport-level acknowledgement may be sufficient.
             if datagram.kind == Kind::Ping || !is_redundant {

@@ -238,6 +238,14 @@ impl Values {
         Some((hash, size))
     }
 
+    /// Records a ping with the same digest. The last member to leave has nobody left to ask, and one
+    /// confirmation is all that it needs.
+    pub(crate) fn on_agreement(&mut self, peer: MemberId) {
+        if self.confirmed.is_empty() {
+            self.confirmed.insert(peer);
+        }
+    }
+
     /// Asks the neighbours that have not confirmed the last local set for the version that they store.
     pub(crate) fn request_confirmations(&self, ctx: &mut ValuesContext<'_>) {
         let own = AdvertisedSet { id: ctx.me.prefix(), version: self.store.version(&ctx.me) };
