@@ -106,6 +106,7 @@ impl Sample {
                     && !is_ending(snapshot, &source, id)
                     && !is_revoked(&view, id)
                     && !are_strangers(snapshot, &mut components, observer, self.source)
+                    && !is_path_partitioned(snapshot, self.source, observer)
                 {
                     missing.push((observer, *id));
                 }
@@ -113,6 +114,22 @@ impl Sample {
         }
         missing
     }
+}
+
+/// Returns `true` if a partition cuts every path of ring neighbours between two members on one side. Their
+/// rings close only once the other side is skippable (R17, condition 2).
+fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool {
+    let mut edges = Vec::new();
+    for member in (0..snapshot.world.len()).filter(|it| snapshot.truth.connected(from, *it)) {
+        let successor = |ring| snapshot.world.find(&snapshot.view(member)?.successor(ring)?);
+        edges.extend((0..snapshot.params.rings).filter_map(successor).map(|next| [member, next]));
+    }
+    let cut = edges.extract_if(.., |[a, b]| !snapshot.truth.connected(*a, *b)).count();
+    let mut reached = BTreeSet::from([from]);
+    while let Some(at) = edges.iter().position(|edge| edge.iter().any(|it| reached.contains(it))) {
+        reached.extend(edges.swap_remove(at));
+    }
+    cut > 0 && !reached.contains(&to)
 }
 
 /// Returns the view of `member` if it has not paused since `since`, and had by then had a detection
