@@ -30,14 +30,27 @@ fn claimed_name_and_role_do_not_shadow_attested_ones() {
         agent.wait_for_live(&world, 2);
         let rows = agent.query(&world, "members", &["--role", "db"]);
         let fields = |row: &serde_json::Value| {
-            json!([row["id"], row["name"], row["name_attested"], row["roles"]])
+            json!([row["id"], row["name"], row["declared_name"], row["roles"]])
         };
         assert_eq!(
             rows.iter().map(fields).collect::<Vec<_>>(),
-            [json!([db.id, "db-1", true, ["db"]])]
+            [json!([db.id, "db-1", null, ["db"]])]
         );
         assert_eq!(agent.query(&world, "explain", &["db-1"])[0]["id"], db.id);
     }
+    world.ok(&["ca", "revoke", "--dir", &ca.dir, &db.id]);
+    let client = ca.admit(&world, "client", &[]);
+    client.wait_for_state(&world, &db.id, "revoked");
+    client.wait_for_state(&world, &liar.id, "live");
+    client.wait_for_ports("db", &[]);
+    for call in ["POST members/db-1/request", "GET values?member=db-1", "GET members/db-1"] {
+        client.api(call, "").expect_error(404, "declared:NAME");
+    }
+    let row = client.api("GET members/declared:db-1", "").json();
+    assert_eq!(
+        json!([row["id"], row["name"], row["declared_name"]]),
+        json!([liar.id, null, "db-1"])
+    );
 }
 
 #[test]

@@ -38,7 +38,8 @@ fn members_command_lists_and_filters_members() {
     let mut agents = network(&world, 3);
     let names = |args: &[&str]| -> Vec<String> {
         let rows = agents[0].query(&world, "members", args);
-        let mut names: Vec<_> = rows.iter().map(|row| text(&row["name"]).to_owned()).collect();
+        let mut names: Vec<_> =
+            rows.iter().map(|row| text(&row["declared_name"]).to_owned()).collect();
         names.sort();
         names
     };
@@ -67,7 +68,7 @@ fn members_command_lists_and_filters_members() {
     world
         .run(&["explain", "--dir", agents[0].dir(), "node9"])
         .expect_code(2)
-        .expect_stderr(&["not a member id"]);
+        .expect_stderr(&["there is no member node9"]);
     world
         .run(&["monitor", "--dir", agents[0].dir(), "--event", "dwon"])
         .expect_code(2)
@@ -265,12 +266,15 @@ fn name_and_tags_can_change_at_runtime() {
     fs::write(&config, "name = \"one\"\n").unwrap();
     let agent = world.agent("node", &["--config", &config]).started();
     let me = || agent.query(&world, "members", &[]).remove(0);
-    assert_eq!(me()["name"], "one");
+    assert_eq!(me()["declared_name"], "one");
     fs::write(&config, "name = \"two\"\ntags = [\"role=db\"]\n").unwrap();
     agent.process.signal("-HUP");
     wait_with_context(
         "the new name and tags are advertised",
-        || (me()["name"] == "two" && me()["tags"] == json!({ "role": "db" })).then_some(()),
+        || {
+            (me()["declared_name"] == "two" && me()["tags"] == json!({ "role": "db" }))
+                .then_some(())
+        },
         || agent.process.output().concat(),
     );
 }

@@ -59,6 +59,6 @@ async fn chat() -> Result<(), Error> {
 /// Returns a member's name followed by its short id, which distinguishes members with the same
 /// name.
 async fn name_of(me: &Client, member: MemberId) -> Result<String, Error> {
-    let name = me.member(member).await?.and_then(|member| member.name).unwrap_or_default();
+    let name = me.member(member).await?.and_then(|member| member.label()).unwrap_or_default();
     Ok(format!("{name} ({})", member.short()))
 }

@@ -65,7 +65,7 @@ fn member_directory_keeps_identity_view_and_revocations() {
     let node = Node::new(config, Instant::now(), now).expect("member starts");
     let view = node.view();
     assert_eq!(view.me(), id(MEMBER));
-    assert!(view.member(&id(PEER)).is_some() && view.is_name_attested("web-2"));
+    assert_eq!(view.member(&id(PEER)).and_then(|peer| peer.grant.name), Some("web-2".into()));
     assert!(view.revocations().contains(&id(REVOKED)));
 }
 

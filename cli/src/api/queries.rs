@@ -189,9 +189,9 @@ fn revoked(view: &View<'_>) -> Vec<MemberView> {
         .collect()
 }
 
-/// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced
-/// may have had the same name, so live ones come first. A declared name proves nothing, so only
-/// one live member may have it. It never matches if another member's certificate has that name.
+/// Finds a member by its id, an id prefix or its attested name. Any member can declare any name, so that
+/// takes `declared:NAME`, except in an open network. Replaced members may have had the same name, so live
+/// ones come first.
 pub(super) async fn resolve(client: &Client, text: &str) -> Result<MemberId, ApiError> {
     find(client, text, None).await
 }
@@ -205,13 +205,17 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<Mem
     let look = move |node: &Node| {
         let mut found = Found::default();
         let view = node.view();
-        // Otherwise a member whose id happens to start with the name would receive its requests.
-        let is_attested = view.is_name_attested(&name);
+        let declared =
+            name.strip_prefix("declared:").or_else(|| view.root().is_open().then_some(&name));
+        // Otherwise a member whose id happens to start with a name would receive its requests.
+        let is_id = name.to_ascii_lowercase().starts_with("m-");
         for member in view.members().chain(revoked(&view)) {
-            let begins =
-                !is_attested && prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
-            let has_name = || Member::new(member.clone(), &view).name.as_deref() == Some(&*name);
-            if begins || has_name() {
+            let begins = is_id && prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
+            let has_name = match declared {
+                Some(_) => Member::new(member.clone()).declared_name.as_deref() == declared,
+                None => member.grant.name.as_ref() == Some(&name),
+            };
+            if begins || has_name {
                 found.add(&member, begins, last == Some(member.id));
             }
         }
@@ -219,7 +223,9 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<Mem
     };
     let (prefix, found) = client.query(look).await?;
     match found.best() {
-        [] => prefix.and_then(|_| pick(text, &[])),
+        [] if text.starts_with("m-") || text.len() < PREFIX_MIN => {
+            prefix.and_then(|_| pick(text, &[]))
+        }
         best => pick(text, best),
     }
 }
@@ -283,7 +289,7 @@ fn pick(text: &str, found: &[MemberId]) -> Result<MemberId, ApiError> {
 
 fn unknown(text: &str) -> ApiError {
     ApiError::not_found(format!(
-        "there is no member {text}: `ifrit members` lists all that this agent knows"
+        "there is no member {text}: `ifrit members` lists all that this agent knows. For a name that is not in a certificate, write declared:NAME"
     ))
 }
 

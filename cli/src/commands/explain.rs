@@ -9,7 +9,7 @@ use crate::{
             text::{event_summary, name, ring_list, roles, short, style_of, tags},
         },
     },
-    output::{BAD, BOLD, DIM, Out, format_ms, paint},
+    output::{BAD, BOLD, DIM, Out, error::exit_code, format_ms, paint, warn},
 };
 use clap::Args;
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -27,7 +27,18 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
-    let row: ExplainRow = args.agent.api().get(&member_path(&args.member)?)?;
+    let get = |member: &str| args.agent.api().get::<ExplainRow>(&member_path(member)?);
+    let row = get(&args.member).or_else(|error| {
+        if exit_code(&error) != 2 {
+            return Err(error);
+        }
+        let row = get(&format!("declared:{}", args.member)).map_err(|_| error)?;
+        warn(format_args!(
+            "no certificate has the name {}; this member only declares it",
+            args.member
+        ));
+        Ok(row)
+    })?;
     out.print(&row, describe(&row))
 }
 
@@ -53,7 +64,7 @@ fn describe(row: &ExplainRow) -> String {
     );
     field("epoch", member.epoch.to_string());
     field("addresses", addrs(&member.addrs));
-    if member.name.is_some() {
+    if !name(member).is_empty() {
         field("name", name(member));
     }
     if !member.roles.is_empty() {

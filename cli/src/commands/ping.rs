@@ -32,7 +32,7 @@ is 1 if no reply is received.")]
 pub(crate) struct PingArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's name, id or id prefix.
+    /// The member's attested name, declared:NAME, id or id prefix.
     pub(crate) member: Option<String>,
     /// Number of pings to send.
     #[arg(long, value_name = "COUNT", requires = "member", default_value_t = 4,

@@ -21,7 +21,7 @@ connection alone, use `ifrit ping`.")]
 pub(crate) struct RequestArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's name, id or id prefix.
+    /// The member's attested name, declared:NAME, id or id prefix.
     pub(crate) member: String,
     /// The request body.
     pub(crate) text: String,

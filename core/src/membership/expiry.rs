@@ -148,7 +148,6 @@ impl Membership {
         self.timed_out.remove(&ix);
         self.doubts.remove(&ix);
         self.unreviewed.remove(&ix);
-        self.names.remove(ix, &self.roster[ix].certificate);
         self.roster.remove(ix);
         self.mark_all_changed();
         self.notifications.push(notification);

@@ -9,7 +9,6 @@ mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod joining;
-mod names;
 mod oracle;
 mod roster;
 pub(crate) mod shared;
@@ -25,10 +24,7 @@ pub(crate) use sorted::Sorted;
 pub(crate) use touched::Touched;
 pub(crate) use verdict::AccusationCheck;
 
-use self::{
-    names::Names,
-    shared::{NoInterning, RecordInterner},
-};
+use self::shared::{NoInterning, RecordInterner};
 use crate::{
     api::action::Notification,
     certificate::Certificate,
@@ -63,7 +59,6 @@ pub(crate) struct Membership {
     /// Parameters that apply after a patience change, and the time at which they take effect (R14).
     pending_params: Option<(Mono, Params)>,
     roster: Roster,
-    names: Names,
     rings: Rings,
     tree: Trie,
     /// Record interner shared by the members in this process.
@@ -129,7 +124,6 @@ impl Membership {
             params: Params::derive(network),
             pending_params: None,
             roster: Roster::default(),
-            names: Names::default(),
             rings: Rings::new(network.id, network.rings),
             tree: Trie::default(),
             store: Arc::new(NoInterning),
@@ -401,16 +395,9 @@ impl Membership {
         peer.certificate_since = now;
         peer.renewed = true;
         if old.grant() != peer.certificate.grant() {
-            self.names.remove(ix, &old);
-            self.names.insert(ix, &peer.certificate);
             let (member, epoch) = (old.id, peer.note.epoch());
             self.notifications.push(Notification::Updated { member, epoch });
         }
-    }
-
-    /// Returns `true` if the certificate of any known member has this name, ignoring ASCII case.
-    pub(crate) fn is_name_attested(&self, name: &str) -> bool {
-        self.names.contains(name)
     }
 
     /// Marks certificates as issued by the former root, which is trusted until `until` (R14).
@@ -448,7 +435,6 @@ impl Membership {
             certificate_since: now,
             renewed: false,
         });
-        self.names.insert(ix, &self.roster[ix].certificate);
         self.newcomers.push(ix);
         self.expiries.insert((until, ix));
         self.live += usize::from(status.is_live());

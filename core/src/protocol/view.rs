@@ -331,12 +331,6 @@ impl View<'_> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.grant()).unwrap_or_default()
     }
 
-    /// Returns `true` if the CA has granted `name` to any known member, ignoring ASCII case. O(log
-    /// N).
-    pub fn is_name_attested(&self, name: &str) -> bool {
-        self.0.membership.is_name_attested(name)
-    }
-
     /// Returns the expiry time of a member's certificate. O(log N).
     pub fn certificate_expiry(&self, id: &MemberId) -> Option<Wall> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.not_after)

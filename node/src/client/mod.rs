@@ -293,7 +293,7 @@ impl Client {
     /// This method is cancel safe: it changes nothing.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
         self.query(|node| {
-            node.view().members().map(|member| Member::new(member, &node.view())).collect()
+            node.view().members().map(Member::new).collect()
         })
         .await
     }
@@ -304,7 +304,7 @@ impl Client {
     /// This method is cancel safe: it changes nothing.
     pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
         self.query(move |node| {
-            node.view().member(&id).map(|member| Member::new(member, &node.view()))
+            node.view().member(&id).map(Member::new)
         })
         .await
     }

@@ -127,8 +127,7 @@ impl Among {
             // A member that is not ready may see only itself, and would therefore own every key.
             let view = node.view();
             let ranked = rank(key, view.live_members().filter(|_| view.is_ready()));
-            let members =
-                ranked.filter_map(|id| view.member(&id)).map(|member| Member::new(member, &view));
+            let members = ranked.filter_map(|id| view.member(&id)).map(Member::new);
             members.filter(|member| filter(member)).take(count).collect()
         };
         self.client.query(owners).await

@@ -188,7 +188,7 @@ impl Claims {
             };
             let records = view.values(&id).filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
             let pairs: Vec<_> = records.map(|(key, value)| (key.into(), value.into())).collect();
-            (id, presence, (!pairs.is_empty()).then(|| (Member::new(member, view), pairs)))
+            (id, presence, (!pairs.is_empty()).then(|| (Member::new(member), pairs)))
         };
         Self {
             members: ids.into_iter().map(copy).collect(),

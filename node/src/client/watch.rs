@@ -112,7 +112,7 @@ impl Client {
 pub(super) fn live_members(node: &crate::proto::Node) -> Vec<Member> {
     let (view, me) = (node.view(), node.view().me());
     let others = view.live_members().filter(|id| *id != me);
-    others.filter_map(|id| view.member(&id)).map(|member| Member::new(member, &view)).collect()
+    others.filter_map(|id| view.member(&id)).map(Member::new).collect()
 }
 
 /// All known members, and whether the local member is ready.
@@ -121,7 +121,7 @@ type Reloaded = (Vec<Member>, bool);
 /// Returns all members, regardless of state, sorted by id, and whether the local member is ready.
 fn all_members(node: &crate::proto::Node) -> Reloaded {
     let view = node.view();
-    (view.members().map(|member| Member::new(member, &view)).collect(), view.is_ready())
+    (view.members().map(Member::new).collect(), view.is_ready())
 }
 
 impl Watch {
@@ -180,22 +180,6 @@ impl Watch {
     /// Applies the member state carried by an event. Every event carries the full state, so the
     /// latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
-        let is_new = self.members.get(&member.id).is_none_or(|known| known.name != member.name);
-        self.apply_row(member);
-        if member.name_attested && is_new {
-            // The attested name displaces the same name if another member has declared it.
-            let is_claimant = |other: &&Member| {
-                let names = other.name.as_ref().zip(member.name.as_ref());
-                !other.name_attested && names.is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
-            };
-            let claimants = self.members.values().chain([&self.me]).filter(is_claimant);
-            for claimant in claimants.cloned().collect::<Vec<_>>() {
-                self.apply_row(&Member { name: None, ..claimant });
-            }
-        }
-    }
-
-    fn apply_row(&mut self, member: &Member) {
         if member.id == self.me.id {
             self.is_ready &= !member.state.is_gone();
             self.is_due |= *member != std::mem::replace(&mut self.me, member.clone());

@@ -106,7 +106,7 @@ mod tests {
         let member = |n: u8| {
             let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
             Member {
-                name_attested: false,
+                declared_name: None,
                 roles: Default::default(),
                 id,
                 state: State::Left,

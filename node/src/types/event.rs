@@ -394,7 +394,7 @@ impl Event {
 
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |member: &Member| match &member.name {
+        let name = |member: &Member| match member.label() {
             Some(name) => format!("{name} ({})", member.id.short()),
             None => member.id.short().to_string(),
         };

@@ -15,21 +15,20 @@ use std::{
 /// A member as seen in the local view. Serialises as a JSON object with these fields, and displays
 /// as a sentence.
 ///
-/// The CA attests the id, the [roles](Self::roles) and, if [`name_attested`](Self::name_attested)
-/// is set, the name. Everything else is self-declared.
+/// The CA attests the id, the [name](Self::name) and the [roles](Self::roles).
+/// Everything else is self-declared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The member's id, authenticated by its certificate.
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
-    /// The name in the member's certificate, or else the name that it declares. A declared name is
-    /// omitted while another member in the view has it in its certificate.
+    /// The name in the member's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Whether `name` comes from the certificate.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub name_attested: bool,
+    /// The name that the member gives itself. Any member can declare any name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared_name: Option<String>,
     /// The roles in the member's certificate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<String>,
@@ -67,23 +66,36 @@ impl Member {
             id,
             state,
             name: None,
-            name_attested: false,
+            declared_name: None,
             roles: BTreeSet::new(),
             addrs: Vec::new(),
             tags: BTreeMap::new(),
             epoch: 0,
             run: 0,
         };
-        view.member(&id).map_or_else(placeholder, |member| Self::new(member, view))
+        view.member(&id).map_or_else(placeholder, Self::new)
     }
 
-    /// Decodes a member of `view`.
-    pub fn new(member: MemberView, view: &View<'_>) -> Self {
+    /// Decodes a member of a view.
+    pub fn new(member: MemberView) -> Self {
         let MemberView { id, state, addrs, epoch, run, grant, tags, .. } = member;
-        let Tags { name: declared, tags } = Tags::decode(&tags).unwrap_or_default();
-        let name_attested = grant.name.is_some();
-        let name = grant.name.or_else(|| declared.filter(|name| !view.is_name_attested(name)));
-        Self { id, state, name, name_attested, roles: grant.roles, addrs, tags, epoch, run }
+        let Tags { name: declared_name, tags } = Tags::decode(&tags).unwrap_or_default();
+        Self {
+            id,
+            state,
+            name: grant.name,
+            declared_name,
+            roles: grant.roles,
+            addrs,
+            tags,
+            epoch,
+            run,
+        }
+    }
+
+    /// Returns a name to display: the attested one, or else the declared one in quotes.
+    pub fn label(&self) -> Option<String> {
+        self.name.clone().or_else(|| Some(format!("{:?}", self.declared_name.as_ref()?)))
     }
 
     /// Returns `true` if the CA has granted the member this role.
@@ -94,7 +106,7 @@ impl Member {
 
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.name {
+        match self.label() {
             Some(name) => write!(f, "{name} ({})", self.id.short())?,
             None => write!(f, "{}", self.id.short())?,
         }

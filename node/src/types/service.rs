@@ -301,8 +301,7 @@ impl Instance {
         }
         let values: BTreeMap<_, _> = values.into_iter().collect();
         let authority = Authority { roles: &member.roles, is_open: reader.is_open };
-        let node = member.name.clone().filter(|_| member.name_attested);
-        let node = node.unwrap_or_else(|| member.id.to_string());
+        let node = member.name.clone().unwrap_or_else(|| member.id.to_string());
         let parse = |(name, value): (&str, &[u8])| {
             let Record { port, tags, maintenance } = serde_json::from_slice(value).ok()?;
             let mut definition = ServiceDefinition { name: name.to_owned(), port, tags };
@@ -375,8 +374,8 @@ mod tests {
         Member {
             id: MemberId([1; 32]),
             state: State::Live,
-            name: Some("web-1".into()),
-            name_attested: false,
+            name: None,
+            declared_name: Some("web-1".into()),
             roles: roles.iter().map(|role| (*role).to_owned()).collect(),
             addrs: vec![([192, 0, 2, 1], 8301).into()],
             tags: BTreeMap::new(),
@@ -427,7 +426,7 @@ mod tests {
     fn declared_name_is_never_the_node_name() {
         let declared = member(&["web"]);
         assert_eq!(claim(&declared, "web", PLAIN, false)[0].node, declared.id.to_string());
-        let attested = Member { name_attested: true, ..declared };
+        let attested = Member { name: Some("web-1".into()), ..declared };
         assert_eq!(claim(&attested, "web", PLAIN, false)[0].node, "web-1");
     }
 

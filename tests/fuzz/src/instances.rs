@@ -12,8 +12,8 @@ pub(crate) fn run(bytes: &[u8]) {
     let member = Member {
         id: MemberId([1; 32]),
         state: State::Live,
-        name: Some("declared".into()),
-        name_attested: false,
+        name: None,
+        declared_name: Some("declared".into()),
         roles: roles
             .filter(|(bit, _)| choice >> bit & 1 == 1)
             .map(|(_, role)| role.into())

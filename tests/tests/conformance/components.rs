@@ -155,12 +155,12 @@ pub(crate) async fn own_tags_are_read_back_and_changed_singly<D: Driver>() {
     for key in ["a", "b", "c"] {
         member.set_tag(key, "1").await.expect("tag is valid");
         let own = member.member(id).await.expect("member is running").expect("own note");
-        assert_eq!((own.tag(key), own.name.as_deref()), (Some("1"), Some("db-1")));
+        assert_eq!((own.tag(key), own.declared_name.as_deref()), (Some("1"), Some("db-1")));
     }
     member.remove_tag("old").await.expect("member is running");
     cluster
         .wait_for_all::<D>("tags", move |view| {
-            let member = view.member(&id).map(|member| ifrit_node::Member::new(member, &view));
+            let member = view.member(&id).map(ifrit_node::Member::new);
             member.is_some_and(|member| member.tags.keys().eq(["a", "b", "c"]))
         })
         .await;

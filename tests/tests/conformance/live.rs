@@ -18,7 +18,7 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     let three = cluster.add::<D>(|builder| builder.name("three")).await.id();
     let added = D::within("new member", watch.next()).await.expect("member is running");
     assert!(matches!(&added.changes[..], [Change::Added(row), ..] if row.id == three), "{added:?}");
-    assert_eq!(added.members[&three].name.as_deref(), Some("three"));
+    assert_eq!(added.members[&three].declared_name.as_deref(), Some("three"));
     cluster.converge::<D>().await;
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let tagged = async {

@@ -52,12 +52,12 @@ pub(crate) struct EventRow {
     pub(crate) event: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) member: Option<String>,
-    /// The member's name, if it has one.
+    /// The name in the member's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// Whether the name comes from the member's certificate.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) name_attested: bool,
+    /// The name that the member gives itself. Any member can declare any name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) declared_name: Option<String>,
     /// The roles in the member's certificate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) roles: BTreeSet<String>,
@@ -110,7 +110,7 @@ impl From<&Event> for EventRow {
             event: event.kind().to_owned(),
             member: member.map(|member| member.id.to_string()).or_else(accused),
             name: member.and_then(|member| member.name.clone()),
-            name_attested: member.is_some_and(|member| member.name_attested),
+            declared_name: member.and_then(|member| member.declared_name.clone()),
             roles: member.map(|member| member.roles.clone()).unwrap_or_default(),
             epoch: epoch(event),
             evidence: event.evidence().cloned(),

@@ -34,11 +34,12 @@ pub(crate) struct MemberRow {
     pub(crate) addrs: Vec<SocketAddr>,
     /// The advertised name and tags in their raw form, escaped.
     pub(crate) raw_tags: String,
+    /// The name in the member's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// Whether the name comes from the member's certificate. Otherwise it is self-declared.
-    #[serde(default)]
-    pub(crate) name_attested: bool,
+    /// The name that the member gives itself. Any member can declare any name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) declared_name: Option<String>,
     /// The roles in the member's certificate.
     #[serde(default)]
     pub(crate) roles: BTreeSet<String>,
@@ -55,8 +56,7 @@ pub(crate) struct MemberRow {
 
 impl MemberRow {
     pub(crate) fn new(member: &MemberView, view: &View<'_>, now: Mono) -> Self {
-        let Member { name, name_attested, roles, tags, addrs, .. } =
-            Member::new(member.clone(), view);
+        let Member { name, declared_name, roles, tags, addrs, .. } = Member::new(member.clone());
         Self {
             id: member.id.to_string(),
             me: member.id == view.me(),
@@ -70,7 +70,7 @@ impl MemberRow {
             addrs,
             raw_tags: member.tags.escape_ascii().to_string(),
             name,
-            name_attested,
+            declared_name,
             roles,
             ephemeral: member.grant.ephemeral,
             tags,

@@ -19,7 +19,7 @@ pub(crate) fn node(node: &str) -> &str {
 
 pub(crate) fn tags(row: &MemberRow) -> String {
     // Quote raw tags in a foreign format, so that they cannot be mistaken for decoded tags.
-    if row.tags.is_empty() && row.name.is_none() {
+    if row.tags.is_empty() && row.declared_name.is_none() {
         return if row.raw_tags.is_empty() {
             String::new()
         } else {
@@ -30,10 +30,14 @@ pub(crate) fn tags(row: &MemberRow) -> String {
     tags.join(" ")
 }
 
-/// Returns the member's name, marked if the CA attests it.
+/// Returns the member's name, marked if the CA attests it, and otherwise in quotes.
 pub(crate) fn name(row: &MemberRow) -> String {
-    let mark = if row.name_attested { " (attested)" } else { "" };
-    format!("{}{mark}", row.name.as_deref().unwrap_or_default())
+    let attested = row.name.as_ref().map(|name| format!("{name} (attested)"));
+    attested.or_else(|| declared(row)).unwrap_or_default()
+}
+
+fn declared(row: &MemberRow) -> Option<String> {
+    row.declared_name.as_ref().map(|name| format!("{name:?}"))
 }
 
 pub(crate) fn roles(row: &MemberRow) -> String {
@@ -42,7 +46,7 @@ pub(crate) fn roles(row: &MemberRow) -> String {
 
 /// Returns the member's name, falling back to its short id.
 pub(crate) fn label(row: &MemberRow) -> String {
-    row.name.clone().unwrap_or_else(|| short(&row.id).to_owned())
+    row.name.clone().or_else(|| declared(row)).unwrap_or_else(|| short(&row.id).to_owned())
 }
 
 /// Returns a symbol for the state, so that states are distinguishable without colour.
@@ -75,8 +79,9 @@ pub(crate) fn event(row: &EventRow) -> String {
     let at = row.at_ms.map(|ms| std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms));
     let at = at.map(|at| humantime::format_rfc3339_millis(at).to_string()).unwrap_or_default();
     let member = row.member.as_deref().map(short).unwrap_or_default();
-    let origin = if row.name_attested { "attested" } else { "declared" };
-    let name = row.name.iter().map(|name| format!(" {name} ({origin})"));
+    let origin = if row.name.is_some() { "attested" } else { "declared" };
+    let name =
+        row.name.iter().chain(&row.declared_name).take(1).map(|name| format!(" {name} ({origin})"));
     let who: String = name.chain(row.roles.iter().map(|role| format!(" role={role}"))).collect();
     format!("{} {member:<SHORT$} {}{}", paint(DIM, at), event_summary(row), paint(DIM, who))
 }

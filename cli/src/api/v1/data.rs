@@ -32,7 +32,7 @@ struct Binary(Vec<u8>);
 
 /// Send the body, up to 1 MiB, to a member's application and return its response.
 #[utoipa::path(post, path = "/v1/members/{member}/request",
-    params(("member" = String, Path, description = "A name, an id or an id prefix."), Timeout),
+    params(("member" = String, Path, description = "An attested name, `declared:NAME`, an id or an id prefix."), Timeout),
     request_body(content = inline(Binary), content_type = "application/octet-stream"),
     responses((status = 200, body = inline(Binary), content_type = "application/octet-stream",
         headers(("Ifrit-From" = String, description = "The id of the member that responded.")))))]
@@ -80,7 +80,7 @@ pub(super) async fn broadcast(
 pub(super) struct ValueFilter {
     /// Only keys that start with this.
     prefix: Option<String>,
-    /// Only the values of this member: a name, an id or an id prefix.
+    /// Only the values of this member: an attested name, an id or an id prefix.
     member: Option<String>,
 }
 

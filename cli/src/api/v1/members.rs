@@ -85,7 +85,7 @@ pub(super) async fn list(
 
 /// Explain a member's state, with the signed evidence.
 #[utoipa::path(get, path = "/v1/members/{member}",
-    params(("member" = String, Path, description = "A name, an id or an id prefix.")),
+    params(("member" = String, Path, description = "An attested name, `declared:NAME`, an id or an id prefix.")),
     responses((status = 200, body = ExplainRow)))]
 pub(super) async fn explain(
     agent: Agent,
@@ -113,7 +113,7 @@ impl Timeout {
 
 /// Measure the round-trip time to another member, without involving its application.
 #[utoipa::path(post, path = "/v1/members/{member}/ping",
-    params(("member" = String, Path, description = "A name, an id or an id prefix."), Timeout),
+    params(("member" = String, Path, description = "An attested name, `declared:NAME`, an id or an id prefix."), Timeout),
     responses((status = 200, body = PongRow)))]
 pub(super) async fn ping(
     agent: Agent,

@@ -56,7 +56,7 @@ impl Ring {
     pub(super) fn new(view: &View<'_>, number: u8) -> Self {
         let spot = |(id, now, enabled): (MemberId, State, bool)| Point {
             id: id.to_string(),
-            name: view.member(&id).and_then(|member| Member::new(member, view).name),
+            name: view.member(&id).and_then(|member| Member::new(member).label()),
             state: now.as_str(),
             enabled,
         };

@@ -187,7 +187,7 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets a human-readable name, such as `web-1`, that is visible to all members. See [`Tags`].
+    /// Declares a name, such as `web-1`, which all members see as `declared_name`. See [`Tags`].
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.tags = self.tags.name(name);
         self

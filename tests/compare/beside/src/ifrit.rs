@@ -45,7 +45,7 @@ pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
         select! {
             live = members.next() => {
                 let live = live.context("the member has stopped")?;
-                report_view(live.members.values().filter_map(|member| member.name.as_ref()));
+                report_view(live.members.values().filter_map(|member| member.declared_name.as_ref()));
             }
             Some(change) = values.next() => {
                 if let ValueChange::Set(new) = change {
