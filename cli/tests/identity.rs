@@ -46,6 +46,7 @@ fn claimed_name_and_role_do_not_shadow_attested_ones() {
     for call in ["POST members/db-1/request", "GET values?member=db-1", "GET members/db-1"] {
         client.api(call, "").expect_error(404, "declared:NAME");
     }
+    client.api(&format!("GET members/{}", &liar.id[2..10]), "").expect(404);
     let row = client.api("GET members/declared:db-1", "").json();
     assert_eq!(
         json!([row["id"], row["name"], row["declared_name"]]),
@@ -168,4 +169,16 @@ fn agent_enrols_through_a_proxy_unless_the_ca_is_exempt() {
     let dead_proxy = format!("http://127.0.0.1:{}", free_port());
     // Loopback always bypasses the proxy, but the unspecified address also reaches this host.
     enrol("b", &dead_proxy, "0.0.0.0/8", &format!("0.0.0.0:{}", ca.port));
+}
+
+#[test]
+fn files_that_other_users_can_write_are_refused_wherever_they_are() {
+    let world = World::new();
+    let file = world.path("planted");
+    fs::write(&file, "#0123456789abcdef").unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
+    for flag in ["--config=", "--read-token-file=", "--write-token-file=", "--join=@", "--open="] {
+        let mut agent = world.agent("a", &["--api=0", &format!("{flag}{}", file.display())]);
+        agent.process.expect_failure(2, &["planted", "every user can write"]);
+    }
 }

@@ -31,7 +31,9 @@ impl Token {
                     .with_context(|| format!("failed to create the token file {at}"))?;
                 return Ok(token);
             }
-            Err(error) => return Err(error).context(format!("failed to read the token file {at}")),
+            Err(error) => {
+                return Err(bad_input(format!("failed to read the token file {at}: {error}")));
+            }
         };
         if text.len() < LENGTH_MIN || !text.bytes().all(|c| c.is_ascii_graphic()) {
             return Err(bad_input(format!(

@@ -12,7 +12,7 @@ use super::{
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
 use ifrit_core::RecoveryPolicy;
-use ifrit_node::{Tags, limits::Limits, pki::Invite};
+use ifrit_node::{Tags, limits::Limits, pki::Invite, store::read_trusted};
 use serde::{Deserialize, Serialize};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -238,8 +238,8 @@ impl AgentSettings {
                 Ok(())
             };
         };
-        self.join = match std::fs::read_to_string(file) {
-            Ok(invite) => Some(Secret(invite)),
+        self.join = match read_trusted(file.as_ref()) {
+            Ok(invite) => Some(Secret(String::from_utf8_lossy(&invite).into())),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
             Err(error) if is_enrolled => {
                 tracing::warn!(

@@ -4,7 +4,7 @@ use super::flags::{Settings, arguments};
 use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
-use ifrit_node::store::check_trusted;
+use ifrit_node::store::{check_trusted, read_trusted};
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
 
@@ -39,12 +39,13 @@ impl<S: Settings> File<S> {
         let default_path = || Some(given.get_one::<PathBuf>("dir")?.join(FILE_NAME));
         let Some(path) = named.cloned().or_else(default_path) else { return Ok(None) };
         if let Some(dir) = path.parent().filter(|_| named.is_none() && path.exists()) {
-            check_trusted(dir, &[FILE_NAME]).map_err(|error| bad_input(error.to_string()))?;
+            check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
         }
-        match std::fs::read_to_string(&path) {
-            Ok(text) => Self::read(path, &text).map(Some),
-            Err(error) if error.kind() == ErrorKind::InvalidData => {
-                Err(bad_input(format!("{}: invalid UTF-8", path.display())))
+        match read_trusted(&path).map(String::from_utf8) {
+            Ok(Ok(text)) => Self::read(path, &text).map(Some),
+            Ok(Err(_)) => Err(bad_input(format!("{}: invalid UTF-8", path.display()))),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                Err(bad_input(format!("failed to read {}: {error}", path.display())))
             }
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(error).with_context(|| format!("failed to read {}", path.display()))

@@ -1,6 +1,10 @@
 //! Checks that no other local user controls a directory or key, as ssh does.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs::{File, Metadata},
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
 
 /// Error returned for a directory or file that another local user controls. That user could plant a
 /// key and have it certified.
@@ -26,28 +30,47 @@ pub struct Untrusted {
 pub fn check_trusted(dir: &Path, files: &[&str]) -> Result<(), Untrusted> {
     let paths = [dir.to_owned()].into_iter().chain(files.iter().map(|file| dir.join(file)));
     for path in paths {
-        if let Some(problem) = problem(&path, dir) {
+        if let Some(problem) = problem(&path, path.metadata().ok(), dir) {
             return Err(Untrusted { path, problem });
         }
     }
     Ok(())
 }
 
+/// Reads a file or pipe that only this user and root can modify, by the rules of [`check_trusted`]. It
+/// checks the open descriptor, so the file cannot be swapped after the check.
+///
+/// # Errors
+/// Fails if the file is unreadable, or with [`io::ErrorKind::PermissionDenied`] if it is not trusted.
+pub fn read_trusted(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    if let Some(problem) = problem(path, Some(file.metadata()?), &path.with_file_name(".")) {
+        return Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            format!("refusing to use it: {problem}"),
+        ));
+    }
+    file.read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 #[cfg(unix)]
-fn problem(path: &Path, dir: &Path) -> Option<String> {
+fn problem(path: &Path, target: Option<Metadata>, dir: &Path) -> Option<String> {
     use rustix::{fs::StatVfsMountFlags, process};
-    use std::os::unix::fs::MetadataExt;
+    use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
     let me = process::geteuid().as_raw();
     let is_foreign = |uid: &u32| *uid != me && *uid != 0;
     // Whoever owns a symbolic link chooses its target. A trailing slash would follow the link.
-    let link = path.components().collect::<PathBuf>().symlink_metadata().ok()?;
-    let target = path.metadata().ok();
-    if let Some(uid) =
-        [Some(&link), target.as_ref()].into_iter().flatten().map(MetadataExt::uid).find(is_foreign)
+    let link = path.components().collect::<PathBuf>().symlink_metadata().ok();
+    if let Some(uid) = [link.as_ref(), target.as_ref()]
+        .into_iter()
+        .flatten()
+        .map(MetadataExt::uid)
+        .find(is_foreign)
     {
         return Some(format!(
-            "it belongs to user {uid}, but this process runs as user {me}; run as its owner, or use a new directory"
+            "it belongs to user {uid}, but this process runs as user {me}; run as its owner, `chown` it, or use a new directory"
         ));
     }
     let target = target?;
@@ -57,6 +80,8 @@ fn problem(path: &Path, dir: &Path) -> Option<String> {
         groups.into_iter().chain([process::getegid()]).any(|group| group.as_raw() == target.gid());
     let others = match target.mode() {
         _ if target.is_dir() && target.uid() == 0 && is_mount_point(path) => return None,
+        // What is written to a terminal or to /dev/null is not read back.
+        _ if target.file_type().is_char_device() => return None,
         mode if mode & 0o002 != 0 => "every user",
         mode if mode & 0o020 != 0 && !is_own_group => "a group of other users",
         _ => return None,
@@ -81,6 +106,6 @@ fn is_mount_point(_: &Path) -> bool {
 }
 
 #[cfg(not(unix))]
-fn problem(_: &Path, _: &Path) -> Option<String> {
+fn problem(_: &Path, _: Option<Metadata>, _: &Path) -> Option<String> {
     None
 }

@@ -1,5 +1,6 @@
 //! Atomic file writes: after a crash, a file has either its old or its new contents.
 
+use super::access::read_trusted;
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -42,15 +43,15 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io:
     sync_dir(dir)
 }
 
-/// Reads a file, unless it is a pipe or device, which could block forever.
+/// Like [`read_trusted`], but rejects a pipe or device, which could block forever.
 ///
 /// # Errors
-/// Fails if the file is unreadable or not a regular file.
+/// Fails if the file is unreadable, not trusted or not a regular file.
 pub fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    fs::read(path)
+    read_trusted(path)
 }
 
 /// Maximum number of unusable files kept per name, so that a recurring fault cannot fill the disk.

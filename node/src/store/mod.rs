@@ -24,7 +24,7 @@ mod tests;
 mod wills;
 
 pub use self::{
-    access::{Untrusted, check_trusted},
+    access::{Untrusted, check_trusted, read_trusted},
     file::{create_private_dir, read_regular, set_aside, write_atomic},
     identity::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_root, save_key},
     wills::{exit_cause, publish_will},

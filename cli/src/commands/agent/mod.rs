@@ -24,7 +24,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_node::store::{CERTIFICATE_FILE, check_unused};
+use ifrit_node::store::{CERTIFICATE_FILE, check_unused, read_trusted};
 use ifrit_tokio::ShutdownError;
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId};
 use serde_json::json;
@@ -87,6 +87,10 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
         tracing::warn!(
             "other local users can read an invite on the command line: use --join @FILE or IFRIT_JOIN"
         );
+    }
+    let has_query = loaded.settings.app.as_ref().is_some_and(|url| url.0.query().is_some());
+    if has_query && loaded.origins["app"] == "--app" {
+        tracing::warn!("other local users can read the query of --app: use IFRIT_APP");
     }
     let settings = loaded.start()?;
     check_no_ca(settings.dir())?;
@@ -255,7 +259,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         builder = builder.ca(&*ca.0);
     }
     if let Some(file) = &settings.open {
-        let root = std::fs::read(file);
+        let root = read_trusted(file);
         let root =
             root.map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))?;
         tracing::warn!(

@@ -151,7 +151,7 @@ fn token(settings: &AgentSettings, file: Option<&PathBuf>, name: &str) -> anyhow
     }
     let dir = settings.dir();
     create_private_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-    check_trusted(dir, &[name]).map_err(|error| bad_input(error.to_string()))?;
+    check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
     Token::load_or_create(&dir.join(name))
 }
 
