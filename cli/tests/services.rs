@@ -144,6 +144,20 @@ fn no_listener_reveals_a_hijacked_record() {
 }
 
 #[test]
+fn api_and_library_agree_on_owners() {
+    let site = Site::new(3);
+    let library = Attacker::hijack(&site);
+    library.runtime.block_on(library.client.wait_for(|view| view.live() == 5)).unwrap();
+    for key in (0..8).map(|n| format!("user/{n}")) {
+        let expected = library.runtime.block_on(library.client.with_role("web").owners(&key, 2));
+        let expected = Vec::from_iter(expected.unwrap().iter().map(|it| it.id.to_string()));
+        let rows = site.front.api(&format!("GET owners/{key}?role=web&count=2"), "").json();
+        assert_eq!(json!([rows[0]["id"], rows[1]["id"]]), json!(expected));
+    }
+    assert_eq!(site.front.api("GET owners/a?role=none", "").json(), json!([]));
+}
+
+#[test]
 fn checks_and_maintenance_decide_what_is_listed() {
     let mut site = Site::new(2);
     let (ports, world) = (site.ports(), &site.world);

@@ -70,9 +70,8 @@ pub(super) async fn list(
     Params(filter): Params<Filter>,
 ) -> Result<Json<Vec<MemberRow>>, ApiError> {
     let _scan = agent.scan.lock().await;
-    let readiness = agent.client.readiness().await?;
-    if !filter.partial && readiness != ifrit_tokio::Readiness::Ready {
-        return Err(ApiError::unavailable(readiness));
+    if !filter.partial {
+        check_ready(&agent).await?;
     }
     let mut rows = queries::members(&agent.client).await?;
     rows.retain(|row| {
@@ -81,6 +80,57 @@ pub(super) async fn list(
             && filter.tag.iter().all(|tag| tags::matches(&row.tags, tag))
     });
     Ok(Json(rows))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Candidates {
+    /// The number of members to return; 1 by default.
+    #[param(maximum = 65535)]
+    count: Option<u16>,
+    /// Only members with all of these roles.
+    #[serde(default)]
+    #[param(required = false)]
+    role: Vec<String>,
+    /// Only members with all of these tags, as `KEY` or `KEY=VALUE`. Any member can declare any tag.
+    #[serde(default)]
+    #[param(required = false)]
+    tag: Vec<String>,
+}
+
+/// List the live members that own a key, starting with its first owner.
+///
+/// Agents and libraries with equal views agree. Ownership is not a lock: each side of a partition has
+/// its own owner.
+#[utoipa::path(get, path = "/v1/owners/{key}",
+    params(("key" = String, Path, description = "Any text; may contain slashes."), Candidates),
+    responses((status = 200, body = Vec<MemberRow>)))]
+pub(super) async fn owners(
+    agent: Agent,
+    Segment(key): Segment,
+    Params(Candidates { count, role, tag }): Params<Candidates>,
+) -> Result<Json<Vec<MemberRow>>, ApiError> {
+    let _scan = agent.scan.lock().await;
+    check_ready(&agent).await?;
+    let candidates = agent.client.among(move |member| {
+        role.iter().all(|role| member.has_role(role))
+            && tag.iter().all(|tag| tags::matches(&member.tags, tag))
+    });
+    let (owners, now) =
+        (candidates.owners(key, count.unwrap_or(1).into()).await?, agent.client.now().mono);
+    let rows = agent.client.query(move |node| {
+        let members = owners.iter().filter_map(|owner| node.view().member(&owner.id));
+        members.map(|member| MemberRow::new(&member, &node.view(), now)).collect()
+    });
+    Ok(Json(rows.await?))
+}
+
+async fn check_ready(agent: &Agent) -> Result<(), ApiError> {
+    match agent.client.readiness().await? {
+        ifrit_tokio::Readiness::Ready => Ok(()),
+        reason => Err(ApiError::unavailable(reason)),
+    }
 }
 
 /// Explain a member's state, with the signed evidence.

@@ -36,7 +36,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
         description = "Served on the agent's Unix socket, and with `--api` on TCP, where the read \
             token permits GET and `/v1/verify`, and the write token permits everything."
     ),
-    paths(data::set_value, data::remove_value),
+    paths(data::set_value, data::remove_value, members::owners),
     components(schemas(ErrorBody, data::Scheduled)),
     security(("token" = []))
 )]
@@ -76,6 +76,7 @@ fn routes() -> (Router<Shared>, openapi::OpenApi) {
         .routes(routes!(agent::leave))
         // Keys contain slashes, for which OpenAPI has no syntax.
         .route("/v1/agent/values/{*key}", put(data::set_value).delete(data::remove_value))
+        .route("/v1/owners/{*key}", get(members::owners))
         .split_for_parts()
 }
 
