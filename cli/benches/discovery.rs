@@ -8,7 +8,7 @@
 #[path = "../tests/common/mod.rs"]
 mod common;
 
-use common::{Ca, Process, World, dns, free_port, http, ifrit, pause, wait_for};
+use common::{Ca, Process, World, consul, dns, free_port, http, ifrit, pause};
 use serde_json::json;
 use std::{
     fs,
@@ -86,32 +86,18 @@ fn start_ifrit(world: &World) -> Cluster {
 fn start_consul(world: &World) -> Cluster {
     let (dns, seed, apis) = (free_port(), free_port(), [(); BACKENDS + 1].map(|()| free_port()));
     let start = |n: usize| {
-        let serf = if n == 0 { seed } else { free_port() };
-        let mut config = json!({
-            "node_name": format!("n{n}"), "data_dir": world.path(&format!("consul{n}")),
-            "bind_addr": "127.0.0.1", "retry_join": [format!("127.0.0.1:{seed}")], "retry_interval": "1s",
-            "disable_update_check": true, "log_level": "warn", "performance": { "raft_multiplier": 1 },
-            "limits": { "http_max_conns_per_client": 2000 },
-            // By default, a UDP response has only three records.
-            "dns_config": { "udp_answer_limit": BACKENDS },
-            "ports": { "http": apis[n], "dns": -1, "serf_lan": serf, "serf_wan": -1, "server": free_port() },
-        });
+        let mut config = consul::config(world, &format!("n{n}"), seed, n == 0);
+        config["ports"]["http"] = apis[n].into();
+        config["limits"] = json!({ "http_max_conns_per_client": 2000 });
+        // By default, a UDP response has only three records.
+        config["dns_config"] = json!({ "udp_answer_limit": BACKENDS });
         if n == 0 {
-            (config["server"], config["bootstrap"], config["ports"]["dns"]) =
-                (true.into(), true.into(), dns.into());
+            config["ports"]["dns"] = dns.into();
         } else {
             config["service"] =
                 json!({ "name": "web", "port": 8000 + n, "check": { "ttl": "1h" } });
         }
-        let file = world.path(&format!("consul{n}.json"));
-        fs::write(&file, config.to_string()).unwrap();
-        let mut consul = Command::new("consul");
-        consul.args(["agent", "-config-file"]).arg(file);
-        let process = Process::spawn(world, "consul", consul);
-        wait_for("Consul has a leader", || {
-            http::get(apis[n], LOOKUP).filter(|response| response.status == 200)
-        });
-        process
+        consul::start(world, &config)
     };
     let agents: Vec<Process> = (0..=BACKENDS).map(start).collect();
     Cluster {

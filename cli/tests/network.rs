@@ -115,7 +115,7 @@ fn wait_for_left(agent: &Agent, world: &World, id: &str) {
 }
 
 #[test]
-fn agent_keeps_identity_and_honours_leave_on_stop() {
+fn agent_keeps_identity_and_leaves_on_ctrl_c() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "a");
@@ -125,10 +125,10 @@ fn agent_keeps_identity_and_honours_leave_on_stop() {
     a.wait_for_live(&world, 2);
 
     let epoch = a.epoch_of(&world, &b.id);
-    b.process.signal("-TERM");
+    b.process.signal("-USR2");
     assert_eq!(b.process.wait(), Some(0));
     assert!(!b.dir.join("control.sock").exists());
-    let mut restarted = world.agent("b", &["--leave-on-stop"]).started();
+    let mut restarted = world.agent("b", &[]).started();
     assert_eq!(restarted.id, b.id);
     // The agent restores its view from disk and may be back before its absence is detected. Only
     // the new epoch proves that the two agents have reconnected.

@@ -6,12 +6,13 @@
 use crate::{
     api::bearer,
     common::{
-        Ca, Process, World, free_port,
+        Ca, Process, World, dns, free_port,
         http::{App, echo_url, get, request},
-        wait_with_context,
+        recipe, wait_with_context,
     },
     services::{Attacker, Site},
 };
+use domain::base::Rtype;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -21,7 +22,7 @@ use std::{
     process::Command,
 };
 
-fn program(name: &str) -> Option<Command> {
+pub(crate) fn program(name: &str) -> Option<Command> {
     let path = env::var_os("PATH").unwrap_or_default();
     // Debian installs HAProxy outside an ordinary user's path.
     let dirs = env::split_paths(&path).chain(["/usr/sbin".into()]);
@@ -42,21 +43,18 @@ fn shipped(path: &str) -> PathBuf {
 
 /// Copies a configuration file of the guide, with the site's ports and `listen` as the proxy's.
 fn configure(site: &Site, name: &str, listen: u16) -> PathBuf {
-    let mut text = fs::read_to_string(shipped("deploy/discovery").join(name)).unwrap();
-    for (from, to) in
-        [(8500, site.consul), (8600, site.dns), (8380, site.api), (8000, listen), (8001, listen)]
-    {
-        text = text.replace(&format!(":{from}"), &format!(":{to}"));
-    }
-    fs::write(site.world.path(name), text).unwrap();
+    let ports =
+        [(8500, site.consul), (8600, site.dns), (8380, site.api), (8000, listen), (8001, listen)];
+    fs::write(site.world.path(name), recipe(name, &ports)).unwrap();
     site.world.path(name)
 }
 
 #[test]
 fn guide_shows_the_tested_files() {
     let guide = fs::read_to_string(shipped("SERVICES.md")).unwrap();
-    for name in ["traefik.yml", "haproxy.cfg", "prometheus.yml"] {
-        let text = fs::read_to_string(shipped("deploy/discovery").join(name)).unwrap();
+    for file in fs::read_dir(shipped("deploy/discovery")).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        let text = recipe(&name, &[]);
         assert!(guide.contains(&format!("\n{text}```")), "SERVICES.md differs from {name}");
     }
 }
@@ -110,11 +108,12 @@ fn assert_proxy_follows(site: &mut Site, proxy: &Process, port: u16, on_attack: 
 
     // An instance moves, without a change of health.
     let moved = App::start();
-    for port_now in [moved.port, ports[0]] {
-        let registration = format!(r#"{{"port":{port_now},"tags":["n0"]}}"#);
-        site.backends[0].1.api("PUT agent/services/web", &registration).expect(200);
-        wait_for_routes(proxy, port, "web", &[port_now, ports[2]]);
-    }
+    let (agent, body) =
+        (&site.backends[0].1, format!(r#"{{"port":{},"tags":["n0","public"]}}"#, moved.port));
+    agent.api("PUT agent/services/web", &body).expect(200);
+    wait_for_routes(proxy, port, "web", &[moved.port, ports[2]]);
+    agent.api(&format!("DELETE agent/services/web:{}", moved.port), "").expect(200);
+    wait_for_routes(proxy, port, "web", &[ports[0], ports[2]]);
 
     // Routes survive an agent that has restarted and cannot rejoin.
     drop(attacker);
@@ -139,10 +138,19 @@ fn traefik_follows_health_and_ignores_hijacks() {
     traefik.arg("--configFile").arg(configure(&site, "traefik.yml", port));
     let proxy = Process::spawn(&site.world, "traefik", traefik);
     let ports = site.ports();
+    let internal = site.ca.admit_with(
+        &site.world,
+        "db",
+        &["--role", "db"],
+        &[&format!("--service=db:{}", ports[0])],
+    );
+    site.front.wait_for_ports("db", &ports[..1]);
     assert_proxy_follows(&mut site, &proxy, port, |attacker| {
         // Traefik has loaded the attacker's records once its own service is routed.
         wait_for_routes(&proxy, port, "cache", &[attacker.port]);
         assert_eq!(responders(port, "web"), Some(ports.into_iter().collect()));
+        request(port, "GET", "/", &["Host: db.localhost"]).unwrap().expect(404);
+        drop(internal);
     });
 }
 
@@ -153,6 +161,80 @@ fn haproxy_follows_health_and_ignores_hijacks() {
     haproxy.arg("-f").arg(configure(&site, "haproxy.cfg", port));
     let proxy = Process::spawn(&site.world, "haproxy", haproxy);
     assert_proxy_follows(&mut site, &proxy, port, |_| {});
+}
+
+#[test]
+fn nginx_follows_health() {
+    let Some(mut nginx) = program("nginx") else { return };
+    let (site, port) = (Site::new(2), free_port());
+    let (recipe, main) = (configure(&site, "nginx.conf", port), site.world.path("main.conf"));
+    let temp = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|it| format!("{it}_temp_path tmp;"))
+        .concat();
+    let http = format!("http {{ access_log off; {temp} include {}; }}", recipe.display());
+    fs::write(
+        &main,
+        format!("daemon off; master_process off; user root; pid pid; events {{}} {http}"),
+    )
+    .unwrap();
+    nginx.args(["-e", "stderr", "-c"]).arg(main).arg("-p").arg(site.world.path(""));
+    let proxy = Process::spawn(&site.world, "nginx", nginx);
+    wait_for_routes(&proxy, port, "web", &site.ports());
+    site.world.ok(&["maintenance", "--dir", site.backends[0].1.dir(), "web", "on"]);
+    wait_for_routes(&proxy, port, "web", &site.ports()[1..]);
+}
+
+/// Runs a resolver with `script`, in which `$0` is the program, `$1` its recipe and `$2` its port.
+fn assert_resolver_follows(name: &str, file: &str, script: &str) {
+    let Some(resolver) = program(name) else { return };
+    let (site, port, mut shell) = (Site::new(1), free_port(), Command::new("sh"));
+    shell
+        .args(["-ec", script])
+        .arg(resolver.get_program())
+        .arg(configure(&site, file, port))
+        .arg(port.to_string());
+    let process = Process::spawn(&site.world, name, shell);
+    wait_with_context(
+        "the resolver listens",
+        || crate::common::http::connect(port),
+        || process.output().concat(),
+    );
+    for (mode, count) in [("off", 1), ("on", 0), ("off", 1)] {
+        site.world.ok(&["maintenance", "--dir", site.backends[0].1.dir(), "web", mode]);
+        for (name, rtype) in
+            [("web.service.ifrit", Rtype::A), ("_web._n0.service.ifrit", Rtype::SRV)]
+        {
+            let ask = || dns::tcp(port, name, rtype);
+            wait_with_context(
+                name,
+                || (ask().records.len() == count).then_some(()),
+                || format!("{:?}", ask()),
+            );
+        }
+    }
+}
+
+#[test]
+fn dnsmasq_forwards_the_domain() {
+    let script = r#"exec "$0" -d --no-resolv --stop-dns-rebind -C "$1" -p "$2""#;
+    assert_resolver_follows("dnsmasq", "dnsmasq.conf", script);
+}
+
+#[test]
+fn unbound_forwards_the_domain() {
+    let script = r#"echo "server: port: $2 do-ip6: no" 'username: "" chroot: "" pidfile: ""' >>"$1"
+        exec "$0" -dd -c "$1""#;
+    assert_resolver_follows("unbound", "unbound.conf", script);
+}
+
+#[test]
+fn systemd_resolved_forwards_the_domain() {
+    // It reads only fixed paths, so it gets its own /run.
+    let script = r#"printf '%s\n' LLMNR=no MulticastDNS=no DNSStubListener=no "DNSStubListenerExtra=127.0.0.1:$2" >>"$1"
+        exec unshare --mount sh -ec 'mount -t tmpfs tmpfs /run; install -d -o 65534 /run/systemd/resolve
+            install -D -m 644 "$1" /run/systemd/resolved.conf.d/ifrit.conf; install "$0" /run/resolved
+            exec setpriv --reuid 65534 --bounding-set -all /run/resolved' "$0" "$1""#;
+    assert_resolver_follows("systemd-resolved", "resolved.conf", script);
 }
 
 #[test]

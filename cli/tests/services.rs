@@ -35,7 +35,7 @@ impl Site {
         Self::with_ca(Ca::init(&world, "ca").serve(&world), world, backends)
     }
 
-    fn with_ca(ca: Ca, world: World, backends: usize) -> Self {
+    pub(crate) fn with_ca(ca: Ca, world: World, backends: usize) -> Self {
         let [consul, dns, api] = [(); 3].map(|()| free_port());
         let [a, b, c] = [consul, dns, api].map(|port| port.to_string());
         let front =
@@ -45,7 +45,7 @@ impl Site {
             let agent = ca.admit(&world, &name, &["--role", "web", "--name", &name]);
             let check = json!({ "http": "/health", "interval": "100ms", "timeout": "1m" });
             let registration =
-                json!({ "port": app.port, "tags": [format!("n{n}")], "check": check });
+                json!({ "port": app.port, "tags": [format!("n{n}"), "public"], "check": check });
             agent.api("PUT agent/services/web", &registration.to_string()).expect(200);
             (app, agent)
         };
@@ -59,7 +59,7 @@ impl Site {
         self.backends.iter().map(|(app, _)| app.port).collect()
     }
 
-    fn consul(&self, path: &str) -> http::Response {
+    pub(crate) fn consul(&self, path: &str) -> http::Response {
         get(self.consul, &format!("/v1/{path}")).unwrap()
     }
 }
@@ -83,7 +83,7 @@ impl Attacker {
             .name("web-0");
         let client = runtime.block_on(builder.start()).unwrap();
         let tags = [
-            "plain",
+            "public",
             "traefik.http.routers.stolen.rule=Host(`web.localhost`)",
             "traefik.http.routers.stolen.priority=9999",
             "traefik.http.routers.web.rule=Host(`nowhere`)",
@@ -122,7 +122,7 @@ fn no_listener_reveals_a_hijacked_record() {
     site.front.wait_for_ports("web", &site.ports());
     assert_eq!(
         site.consul("catalog/services").json(),
-        json!({ "cache": ["plain"], "web": ["n0", "n1"] })
+        json!({ "cache": ["public"], "web": ["n0", "n1", "public"] })
     );
     assert_eq!(site.consul("health/service/web-").json(), json!([]));
     let cache = site.consul("health/service/cache").json();
@@ -180,6 +180,7 @@ fn checks_and_maintenance_decide_what_is_listed() {
         let registration = json!({ "port": 81, "check": check });
         agent.api("PUT agent/services/web", &registration.to_string()).expect(200);
     };
+    agent.api("DELETE agent/services/web", "").expect(200);
     let listener = App::start();
     register(json!({ "tcp": listener.port, "interval": "50ms" }));
     front.wait_for_ports("web", &[81, ports[1]]);
@@ -289,6 +290,10 @@ fn consul_queries_block_until_their_service_changes() {
     );
     assert_eq!(site.consul("health/checks/web").json().as_array().unwrap().len(), 2);
     assert_eq!(site.consul("catalog/service/web?tag=n1").json()[0]["ServicePort"], site.ports()[1]);
+    // An index from another agent must not make the client spin.
+    let started = std::time::Instant::now();
+    site.consul(&format!("health/service/web?index={}", u64::MAX)).expect(200);
+    assert!(started.elapsed().as_secs() >= 1);
     for path in ["agent/self", "status/leader", "catalog/nodes", "health/state/critical"] {
         site.consul(path).expect(200).json();
     }
@@ -306,16 +311,43 @@ fn consul_queries_block_until_their_service_changes() {
 }
 
 #[test]
+fn blocking_queries_do_not_lock_other_clients_out() {
+    raise_file_limit();
+    let site = Site::new(1);
+    let index = site.consul("health/service/web").header("x-consul-index").unwrap().to_owned();
+    let block = |n| {
+        // This also keeps the listener's backlog from overflowing.
+        if n % 64 == 0 {
+            site.consul("catalog/services").expect(200);
+        }
+        let mut stream = http::connect(site.consul).unwrap();
+        http::send(&mut stream, "GET", &format!("/v1/health/service/web?index={index}"), &[], "");
+        stream
+    };
+    let blocked: Vec<_> = (0..2_200).map(block).collect();
+    http::receive(&blocked[0]).unwrap().expect(200);
+}
+
+#[test]
 fn dns_lists_passing_instances_over_udp_and_tcp() {
     let site = Site::new(2);
     let v6 = site.ca.admit_with(
         &site.world,
         "v6",
-        &["--role", "db"],
+        &["--role", "*"],
         &["--advertise", "127.0.0.1:0,[2001:db8::1]:0"],
     );
-    v6.api("PUT agent/services/db", r#"{"port":5432}"#).expect(200);
+    v6.api("PUT agent/services/db", r#"{"port":5432,"address":["127.0.0.1","2001:db8::1"]}"#)
+        .expect(200);
     site.front.wait_for_ports("db", &[5432]);
+    // One instance of three must not be alone in the family that clients prefer.
+    v6.api("PUT agent/services/web", r#"{"port":80,"address":"2001:db8::1"}"#).expect(200);
+    v6.api("PUT agent/services/v4", r#"{"port":80}"#).expect(200);
+    site.front.wait_for_ports("v4", &[80]);
+    for name in ["web.service.ifrit", "v4.service.ifrit"] {
+        assert!(dns::udp(site.dns, name, Rtype::AAAA).records.is_empty(), "{name}");
+    }
+    v6.api("DELETE agent/services/web", "").expect(200);
     site.backends[0].0.set_status(500);
     site.front.wait_for_ports("web", &site.ports()[1..]);
     let garbage = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -388,15 +420,18 @@ fn newcomer_never_lists_only_some_instances() {
 }
 
 #[test]
-fn cut_off_agent_fails_lookups_until_its_peers_return() {
+fn cut_off_agent_keeps_the_last_passing_instances_until_its_peers_return() {
     let site = Site::new(3);
     let signal = |signal| site.backends.iter().for_each(|(_, agent)| agent.process.signal(signal));
     signal("-STOP");
     site.front.wait_for_log("cut off");
     site.front.wait_for_live(&site.world, 1);
-    wait_for("lookups fail", || (site.front.api("GET services", "").status == 503).then_some(()));
-    assert_unavailable(&site.front, site.consul, site.dns, "cut off");
+    let health = || site.front.api("GET services/web", "").expect(200).body;
+    wait_for("all instances are stale", || (health().matches("stale").count() == 3).then_some(()));
+    assert_eq!(site.consul("health/service/web?passing").json().as_array().unwrap().len(), 3);
+    assert_eq!(dns::udp(site.dns, "web.service.ifrit", Rtype::SRV).records.len(), 3);
     signal("-CONT");
+    wait_for("no instance is stale", || (!health().contains("stale")).then_some(()));
     site.front.wait_for_ports("web", &site.ports());
 }
 
@@ -416,13 +451,13 @@ fn cut_off_agent_serves_only_what_it_can_see() {
     }
     agent.wait_for_log("cut off");
     agent.wait_for_ports("web", &[80]);
-    for path in ["services", "services/web?tag=n0", "services/db", "prometheus/targets?service=db"]
-    {
-        agent.api(&format!("GET {path}"), "").expect_error(503, "cut off");
+    for path in ["services/web?tag=n0", "services/db", "prometheus/targets?service=db"] {
+        assert_eq!(agent.api(&format!("GET {path}"), "").json(), json!([]));
     }
-    for path in ["/v1/health/state/passing", "/v1/health/service/web?tag=n0"] {
-        get(consul, path).unwrap().expect_error(503, "cut off");
-    }
+    assert_eq!(
+        get(consul, "/v1/health/state/passing").unwrap().json().as_array().unwrap().len(),
+        1
+    );
     // The response must come from the address that was queried.
     let (socket, mut response) = (UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), [0; 512]);
     if cfg!(target_os = "linux") {

@@ -57,7 +57,7 @@ fn stray_signals_are_ignored_by_agent_and_supervisor() {
     let peer = start_peer(&world, "b");
     let mut agent = world.agent("b", &["--supervisor", "--seed-addr", &peer.addr]).started();
     let child = fs::read_to_string(agent.dir.join("lock")).unwrap();
-    for signal in ["-USR1", "-USR2", "-ALRM", "-VTALRM", "-PROF", "-IO", "-XFSZ"] {
+    for signal in ["-USR1", "-ALRM", "-VTALRM", "-PROF", "-IO", "-XFSZ"] {
         agent.process.signal(signal);
         crate::common::kill(&[signal, child.trim()]);
         agent.wait_for_live(&world, 2);

@@ -88,7 +88,7 @@ fn r25_supervisor_reports_cause_and_forwards_exit_code() {
     a.wait_for_state(&world, &agent.id, "live");
     let mut second = world.agent("victim", &["--supervisor"]);
     second.process.expect_failure(1, &["in use"]);
-    agent.process.signal("-TERM");
+    agent.process.signal("-USR2");
     assert_eq!(agent.process.wait(), Some(0));
     assert_eq!(a.state_of(&world, &agent.id), "live", "neither exit should publish a will");
 }

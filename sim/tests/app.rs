@@ -402,3 +402,32 @@ fn one_earlier_confirmation_does_not_settle_a_broadcast() {
     net.run_for(SETTLE_TIME);
     assert_eq!(bodies(&mut broadcasts), ["last"]);
 }
+
+#[test]
+fn instance_stays_listed_across_a_restart_in_place_but_not_after_a_crash() {
+    let server = |health| {
+        move |builder: Builder<Virtual>| async move {
+            builder
+                .offer(ServiceDefinition::new("web", 80), health)
+                .start()
+                .await
+                .map(|me| (me, ()))
+        }
+    };
+    let (mut net, members) = joined(1, 2);
+    let (mut web, ()) =
+        net.start_with(1, &Grant::default().with_role("web"), server(Health::Passing)).remove(0);
+    net.run_for(SETTLE_TIME);
+    for (downtime, health, expected) in
+        [(Duration::ZERO, Health::Passing, 1), (SETTLE_TIME, Health::Critical, 0)]
+    {
+        net.run(web.stop()).expect("nothing is unfinished");
+        net.run_for(downtime);
+        (web, ()) = net.restart_with(2, server(health));
+        for ms in 0..3_000 {
+            let found = net.run(members[0].services().lookup("web")).expect("view is complete");
+            assert_eq!(found.len(), expected, "after {ms} ms");
+            net.run_for(Duration::from_millis(1));
+        }
+    }
+}

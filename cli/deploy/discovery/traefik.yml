@@ -6,6 +6,7 @@ providers:
   consulCatalog:
     endpoint:
       address: 127.0.0.1:8500
+    constraints: Tag(`public`) # without this, every service is exposed
     watch: true
     refreshInterval: 1s # the delay before a retry
     defaultRule: Host(`{{ .Name }}.localhost`)

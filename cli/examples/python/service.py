@@ -63,7 +63,8 @@ for target in server.serve_forever, follow:
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 try:
     while True:
-        call("PUT", "agent/services/web/check", {"passing": True})
+        call("PUT", f"agent/services/web:{PORT}/check", {"passing": True})
         time.sleep(1)
 except KeyboardInterrupt:
-    call("DELETE", "agent/services/web")
+    call("DELETE", f"agent/services/web:{PORT}")
+    time.sleep(2)  # serve the requests that proxies still send

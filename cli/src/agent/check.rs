@@ -1,21 +1,34 @@
 //! HTTP and TCP health checks.
 
-use crate::{http::client, settings::service::Probe};
-use anyhow::{Context, ensure};
+use crate::{
+    http::client,
+    settings::service::{Probe, Target},
+};
+use anyhow::{Context, bail, ensure};
 use axum::http::{
-    Request,
-    header::{CONNECTION, HOST, USER_AGENT},
+    Request, StatusCode,
+    header::{ACCEPT, CONNECTION, HOST, LOCATION, USER_AGENT},
 };
 use http_body_util::{BodyExt, Full};
-use ifrit_tokio::Client;
-use std::net::{IpAddr, SocketAddr};
+use ifrit_tokio::{Client, ServiceDefinition};
+use serde::{Deserialize, Serialize};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    time::Duration,
+};
 use tokio::{
-    net::TcpStream,
-    time::{Instant, timeout_at},
+    net::{TcpSocket, TcpStream, lookup_host},
+    time::{Instant, timeout, timeout_at},
 };
 
+/// Maximum number of redirects, as in Consul.
+const REDIRECTS_MAX: usize = 10;
+/// Timeout for a connection from loopback, which either succeeds at once or is filtered.
+const LOOPBACK_TIMEOUT: Duration = Duration::from_millis(20);
+
 /// The result of a check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) is_passing: bool,
     /// Description for the operator. It stays on this agent.
@@ -28,49 +41,172 @@ impl Outcome {
     }
 }
 
-/// Returns the IP address to check. Only the agent's own host is allowed, so that a client of the
-/// API cannot use the agent to reach other hosts.
-pub(super) async fn target(probe: &Probe, client: &Client) -> anyhow::Result<IpAddr> {
-    if let Some(ip) = probe.ip.filter(IpAddr::is_loopback) {
-        return Ok(ip);
+/// Performs a check once. Also returns whether a connection was refused, which proves that no server
+/// is listening.
+pub(super) async fn run(
+    probe: &Probe,
+    service: &ServiceDefinition,
+    client: &Client,
+) -> (Outcome, bool) {
+    let (advertised, mut targets) = (advertised(client).await, vec![probe.target.clone()]);
+    if probe.target.authority.is_none() {
+        let at = |addr: &SocketAddr| Target {
+            authority: Some(SocketAddr::new(addr.ip(), probe.target.port).to_string()),
+            host: addr.ip().to_string(),
+            ..probe.target.clone()
+        };
+        targets = service.addrs(&advertised).iter().map(at).collect();
     }
-    let me = client.member(client.id()).await?;
-    let mut own = me.iter().flat_map(|me| &me.addrs).map(SocketAddr::ip);
-    own.find(|own| probe.ip.is_none_or(|ip| ip == *own))
-        .context("check: the address must be on loopback, or one that this agent advertises")
-}
-
-/// Performs a check once.
-pub(super) async fn run(probe: &Probe, client: &Client) -> Outcome {
-    let addr = match target(probe, client).await {
-        Ok(ip) => SocketAddr::new(ip, probe.port),
-        Err(error) => return Outcome::failed(error.to_string()),
-    };
-    let what = probe
-        .path
-        .as_ref()
-        .map_or_else(|| format!("TCP {addr}"), |path| format!("GET http://{addr}{path}"));
+    let mut outcome = Outcome::failed("the agent does not advertise the instance's address");
     let deadline = Instant::now() + probe.timeout;
-    match timeout_at(deadline, attempt(probe, addr, deadline)).await {
-        Ok(Ok(())) => Outcome { is_passing: true, output: format!("{what}: ok") },
-        Ok(Err(error)) => Outcome::failed(format!("{what}: {error:#}")),
-        Err(_) => Outcome::failed(format!("{what}: no response within {:?}", probe.timeout)),
+    for target in targets {
+        let result =
+            timeout_at(deadline, attempt(probe, target.clone(), &advertised, deadline)).await;
+        match result.unwrap_or_else(|_| bail!("no response within {:?}", probe.timeout)) {
+            Ok(status) => {
+                outcome = Outcome { is_passing: true, output: format!("{target}: {status}") }
+            }
+            Err(error) => {
+                let kind = error.downcast_ref().map(io::Error::kind);
+                return (
+                    Outcome::failed(format!("{target}: {error:#}")),
+                    kind == Some(io::ErrorKind::ConnectionRefused),
+                );
+            }
+        }
+    }
+    (outcome, false)
+}
+
+/// Fails if the check targets another host.
+pub(super) async fn validate(probe: &Probe, client: &Client) -> anyhow::Result<()> {
+    if probe.target.authority.is_some() {
+        let key = if probe.target.scheme == "tcp" { "check.tcp" } else { "check.http" };
+        resolve(&probe.target, &advertised(client).await).await.context(key)?;
+    }
+    Ok(())
+}
+
+/// Returns the agent's addresses, which are none once it has stopped.
+async fn advertised(client: &Client) -> Vec<SocketAddr> {
+    client.member(client.id()).await.ok().flatten().map(|me| me.addrs).unwrap_or_default()
+}
+
+/// Returns the target's addresses on this host. A client of the API must not reach other hosts through
+/// the agent.
+async fn resolve(target: &Target, advertised: &[SocketAddr]) -> anyhow::Result<Vec<SocketAddr>> {
+    let host = &target.host;
+    let addrs = lookup_host((&**host, target.port))
+        .await
+        .with_context(|| format!("cannot resolve {host}"))?;
+    let addrs = Vec::from_iter(
+        addrs.filter(|addr| is_local(*addr) || advertised.iter().any(|own| own.ip() == addr.ip())),
+    );
+    ensure!(!addrs.is_empty(), "{host} is not on loopback or another address of this host");
+    Ok(addrs)
+}
+
+fn is_local(addr: SocketAddr) -> bool {
+    let any: IpAddr =
+        if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // This sends nothing. The kernel selects a local address as its own source.
+    let source =
+        || UdpSocket::bind((any, 0)).and_then(|it| it.connect(addr).and_then(|()| it.local_addr()));
+    addr.ip().is_loopback() || source().is_ok_and(|source| source.ip() == addr.ip())
+}
+
+/// Connects from loopback if possible. MySQL and MariaDB ban any other client address after 100
+/// connections without a login.
+async fn connect_bare(addr: SocketAddr) -> io::Result<TcpStream> {
+    let from_loopback = async {
+        let (socket, source) = match addr {
+            SocketAddr::V4(_) => (TcpSocket::new_v4()?, IpAddr::from(Ipv4Addr::LOCALHOST)),
+            SocketAddr::V6(_) => (TcpSocket::new_v6()?, Ipv6Addr::LOCALHOST.into()),
+        };
+        socket.bind((source, 0).into())?;
+        socket.connect(addr).await
+    };
+    match timeout(LOOPBACK_TIMEOUT, from_loopback).await {
+        Ok(Ok(stream)) => Ok(stream),
+        _ => TcpStream::connect(addr).await,
     }
 }
 
-async fn attempt(probe: &Probe, addr: SocketAddr, deadline: Instant) -> anyhow::Result<()> {
-    let stream = TcpStream::connect(addr).await?;
-    let Some(path) = &probe.path else { return Ok(()) };
-    let request = Request::get(path.as_str())
-        .header(HOST, addr.to_string())
-        .header(USER_AGENT, "ifrit-health-check")
-        .header(CONNECTION, "close");
-    let (head, mut body) = client::send(stream, request.body(Full::default())?).await?.into_parts();
-    // Servers log a reset connection as an error, so read the body, although it does not count.
-    tokio::spawn(timeout_at(
-        deadline,
-        async move { while let Some(Ok(_)) = body.frame().await {} },
-    ));
-    ensure!(head.status.is_success(), "{}", head.status);
-    Ok(())
+async fn attempt(
+    probe: &Probe,
+    mut target: Target,
+    advertised: &[SocketAddr],
+    deadline: Instant,
+) -> anyhow::Result<String> {
+    for _ in 0..=REDIRECTS_MAX {
+        let addrs = resolve(&target, advertised).await?;
+        if target.scheme == "tcp" {
+            futures_util::future::select_ok(addrs.into_iter().map(connect_bare).map(Box::pin))
+                .await?;
+            return Ok("connected".into());
+        }
+        let stream = TcpStream::connect(&*addrs).await?;
+        let request = Request::builder()
+            .method(&probe.method)
+            .uri(&target.path)
+            .header(HOST, target.authority.as_deref().unwrap_or_default())
+            .header(USER_AGENT, "ifrit-health-check")
+            .header(ACCEPT, "*/*")
+            .header(CONNECTION, "close")
+            .body(Full::default())?;
+        let response = if target.scheme == "https" {
+            let name = probe.tls_server_name.as_ref().unwrap_or(&target.host);
+            client::send(super::tls::connect(stream, name, probe.tls_skip_verify).await?, request)
+                .await
+        } else {
+            client::send(stream, request).await
+        };
+        let (head, mut body) = response?.into_parts();
+        // Servers log a reset connection as an error, so read the body, although it does not count.
+        tokio::spawn(timeout_at(
+            deadline,
+            async move { while let Some(Ok(_)) = body.frame().await {} },
+        ));
+        // Removing an instance that sheds load would overload the others.
+        if head.status.is_success() || head.status == StatusCode::TOO_MANY_REQUESTS {
+            return Ok(head.status.to_string());
+        }
+        let location = head.headers.get(LOCATION).filter(|_| head.status.is_redirection());
+        target =
+            location.and_then(|it| redirect(&target, it.to_str().ok()?)).context(head.status)?;
+    }
+    bail!("more than {REDIRECTS_MAX} redirects")
+}
+
+/// Resolves a `Location` header (RFC 3986, section 5.2). Dot segments are left to the server.
+fn redirect(base: &Target, location: &str) -> Option<Target> {
+    let path = base.path.split('?').next()?;
+    let path = match location.as_bytes() {
+        [b'/', b'/', ..] => return Target::from_url(&format!("{}:{location}", base.scheme)),
+        [b'/', ..] => location.into(),
+        [b'?', ..] => format!("{path}{location}"),
+        _ if location.split(['/', '?']).next()?.contains(':') => return Target::from_url(location),
+        _ => format!("{}/{location}", path.rsplit_once('/')?.0),
+    };
+    Some(Target { path, ..base.clone() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locations_are_resolved_against_the_target() {
+        let base = Target::from_url("https://a:1/b/c?d").expect("URL is valid");
+        for (location, expected) in [
+            ("/x?to=http://y", "https://a:1/x?to=http://y"),
+            ("x", "https://a:1/b/x"),
+            ("?x", "https://a:1/b/c?x"),
+            ("//x", "https://x/"),
+            ("http://[::1]//x", "http://[::1]//x"),
+        ] {
+            assert_eq!(redirect(&base, location).expect(location).to_string(), expected);
+        }
+        assert!(redirect(&base, "tcp://a:22").is_none());
+    }
 }

@@ -4,6 +4,8 @@ pub(crate) mod app;
 mod check;
 pub(crate) mod logging;
 pub(crate) mod registry;
+pub(crate) mod saved;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod systemd;
+mod tls;

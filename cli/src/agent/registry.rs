@@ -8,41 +8,50 @@
 //! ```
 //! The file is written outside the lock on the entries, so a slow disk never delays a failure.
 
-use super::check::{self, Outcome};
+use super::{
+    check::{self, Outcome},
+    saved::{Own, Saved},
+};
 use crate::{
     http::ApiError,
-    settings::service::{Plan, Registration, ServiceSetting},
+    settings::service::{Plan, Probe, Registration, ServiceSetting},
 };
 use axum::http::StatusCode;
 use ifrit_core::Refused;
-use ifrit_node::{limits::LogThrottle, store};
-use ifrit_tokio::{Client, ClientError, Health};
+use ifrit_node::{
+    SERVICES_MAX,
+    limits::{LOG_INTERVAL, LogThrottle},
+};
+use ifrit_tokio::{Client, ClientError, Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::ErrorKind,
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, Notify},
     task::{AbortHandle, spawn_blocking},
-    time::{Instant, MissedTickBehavior, interval, sleep},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 use utoipa::ToSchema;
 
-/// File in the agent's directory that holds the registrations made through the API.
-const FILE: &str = "services.json";
+/// Time for which the result of an HTTP or TCP check outlives a restart in place.
+const RESULT_LIFETIME: Duration = Duration::from_secs(10);
+/// Minimum interval between writes that only extend TTL deadlines.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which a slow disk may delay the agent's exit.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A service of this agent.
+/// An instance of this agent.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct LocalService {
     pub(crate) name: String,
     pub(crate) registration: Registration,
     /// Whether the service comes from the agent's settings. The API cannot change such a service.
     pub(crate) configured: bool,
-    /// `passing`, `critical` or `maintenance`.
+    /// `pending`, `passing`, `critical` or `maintenance`.
     #[schema(value_type = String)]
     pub(crate) health: Health,
     /// The result of the last check.
@@ -62,23 +71,15 @@ pub(crate) struct Applied {
 /// A change that is requested through the API.
 #[derive(Debug)]
 pub(crate) enum Change {
-    Register(Registration),
+    Register(Box<Registration>),
     Deregister,
     Maintenance(bool),
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Saved {
-    services: BTreeMap<String, Registration>,
-    maintenance: BTreeSet<String>,
-}
-
 struct Entry {
-    registration: Registration,
-    is_configured: bool,
-    is_in_maintenance: bool,
-    outcome: Outcome,
+    own: Own,
+    /// Whether the settings have moved the service to another port. This one stays until that passes.
+    is_obsolete: bool,
     /// Runs the check, or waits for the TTL to expire.
     task: Option<Task>,
     log: LogThrottle,
@@ -93,264 +94,368 @@ impl Drop for Task {
     }
 }
 
-impl Entry {
-    fn health(&self) -> Health {
-        match (self.is_in_maintenance, self.outcome.is_passing) {
-            (true, _) => Health::Maintenance,
-            (false, true) => Health::Passing,
-            (false, false) => Health::Critical,
+#[derive(Default)]
+struct State {
+    /// Oldest first.
+    entries: Vec<Entry>,
+    /// The names of the services in maintenance.
+    maintenance: BTreeSet<String>,
+    /// Whether the agent is about to leave.
+    is_withdrawn: bool,
+    /// See [`Saved::providers`].
+    providers: BTreeSet<MemberId>,
+}
+
+impl State {
+    fn health(&self, own: &Own) -> Health {
+        own.health(self.is_withdrawn || self.maintenance.contains(&own.name))
+    }
+
+    fn position(&self, is_match: impl Fn(&Own) -> bool) -> Option<usize> {
+        self.entries.iter().position(|entry| is_match(&entry.own))
+    }
+
+    /// Finds the instance `NAME:PORT`, or the only one of `NAME`.
+    fn find(&self, id: &str) -> Result<usize, ApiError> {
+        let full_id = |at: usize| {
+            let (name, port) = self.entries[at].own.key();
+            format!("{name}:{port}")
+        };
+        let found = (0..self.entries.len())
+            .filter(|at| self.entries[*at].own.name == id || full_id(*at) == id);
+        match found.collect::<Vec<_>>()[..] {
+            [] => Err(unknown(id)),
+            [at] => Ok(at),
+            [at, ..] => Err(conflict(format!(
+                "{id} has several instances: add the port, as in {}",
+                full_id(at)
+            ))),
         }
     }
 }
-
-type Entries = BTreeMap<String, Entry>;
 
 pub(crate) struct Registry {
     client: Client,
-    file: PathBuf,
-    entries: Mutex<Entries>,
-    /// Orders the writes of the file.
-    saving: Mutex<()>,
+    dir: PathBuf,
+    state: Mutex<State>,
+    /// The contents of the file. The lock orders its writes.
+    saved: Mutex<Saved>,
+    /// Wakes [`Registry::maintain`].
+    changed: Notify,
 }
 
 impl Registry {
-    /// Registers the configured services and those saved in `dir`. Only the former can fail.
+    /// Resumes the saved instances, and then applies the settings as in a reload. Only that can fail.
     pub(crate) async fn start(
         client: Client,
         dir: &Path,
+        saved: Saved,
         configured: &[ServiceSetting],
     ) -> Result<Arc<Self>, ApiError> {
-        let (file, entries, saving) = (dir.join(FILE), Mutex::default(), Mutex::default());
-        let Saved { services, maintenance } = load(&file);
-        let registry = Arc::new(Self { client, file, entries, saving });
-        registry.replace_configured(configured, &maintenance).await?;
-        let mut entries = registry.entries.lock().await;
-        for (name, registration) in services {
-            if entries.contains_key(&name) {
-                continue;
-            }
-            let flags = (false, maintenance.contains(&name));
-            if let Err(error) = registry.insert(&mut entries, &name, registration, flags).await {
+        let (dir, instances, changed) = (dir.to_owned(), saved.instances.clone(), Notify::new());
+        let state =
+            Mutex::new(State { maintenance: saved.maintenance.clone(), ..State::default() });
+        let registry = Arc::new(Self { client, dir, state, saved: Mutex::new(saved), changed });
+        for own in instances {
+            let name = own.name.clone();
+            if let Err(error) = registry.insert(&mut *registry.state.lock().await, own).await {
                 tracing::error!("failed to restore the service {name}: {error}");
             }
         }
-        drop(entries);
+        registry.configure(configured).await?;
+        tokio::spawn(registry.clone().maintain());
         Ok(registry)
     }
 
-    /// Replaces the services that come from the settings. A service that fails keeps its previous
+    /// Replaces the instances that come from the settings. A service that fails keeps its previous
     /// registration, and does not affect the others.
     pub(crate) async fn configure(
         self: &Arc<Self>,
         configured: &[ServiceSetting],
     ) -> Result<(), ApiError> {
-        let result = self.replace_configured(configured, &BTreeSet::new()).await;
-        if self.file.exists() {
-            self.save().await;
-        }
-        result
-    }
-
-    async fn replace_configured(
-        self: &Arc<Self>,
-        configured: &[ServiceSetting],
-        maintenance: &BTreeSet<String>,
-    ) -> Result<(), ApiError> {
         let mut names = BTreeSet::new();
         if let Some(twice) = configured.iter().find(|service| !names.insert(&service.name)) {
             return Err(ApiError::bad_request(format!(
-                "service {} is defined twice: an agent offers one instance of each service",
+                "service {} is defined twice: lookups list one instance per agent and service",
                 twice.name
             )));
         }
-        let mut entries = self.entries.lock().await;
-        let removed =
-            entries.iter().filter(|(name, entry)| entry.is_configured && !names.contains(name));
-        for name in removed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            entries.remove(&name);
-            self.client.services().deregister(name).await?;
+        let mut state = self.state.lock().await;
+        while let Some(at) = state.position(|own| own.is_configured && !names.contains(&own.name)) {
+            self.remove(&mut state, at).await?;
         }
         let mut result = Ok(());
         for ServiceSetting { name, registration } in configured {
-            if entries.get(name).is_some_and(|entry| !entry.is_configured) {
+            let key = (&**name, registration.port);
+            if state.position(|own| own.key() == key && !own.is_configured).is_some() {
                 tracing::warn!("the settings replace the API's registration of the service {name}");
             }
-            let flags = (true, maintenance.contains(name));
-            let insert = async {
-                self.check_target(registration).await?;
-                self.insert(&mut entries, name, registration.clone(), flags).await
-            };
-            if let Err(error) = insert.await {
+            if let Err(error) =
+                self.insert(&mut state, Own::new(name.clone(), registration.clone(), true)).await
+            {
                 result = Err(ApiError::new(error.status, format!("service {name}: {error}")));
+                continue;
+            }
+            for entry in
+                state.entries.iter_mut().filter(|it| it.own.is_configured && it.own.name == *name)
+            {
+                entry.is_obsolete = entry.own.key() != key;
             }
         }
+        // Such a port could otherwise pass later, and be listed as the newest.
+        while let Some(at) =
+            state.entries.iter().position(|it| it.is_obsolete && it.own.is_passing() != Some(true))
+        {
+            self.remove(&mut state, at).await?;
+        }
+        self.changed.notify_one();
         result
     }
 
     pub(crate) async fn list(&self) -> Vec<LocalService> {
-        let row = |(name, entry): (&String, &Entry)| LocalService {
-            name: name.clone(),
-            registration: entry.registration.clone(),
-            configured: entry.is_configured,
-            health: entry.health(),
-            output: entry.outcome.output.clone(),
+        let state = self.state.lock().await;
+        let row = |Entry { own, .. }: &Entry| LocalService {
+            name: own.name.clone(),
+            registration: own.registration.clone(),
+            configured: own.is_configured,
+            health: state.health(own),
+            output: own.outcome.as_ref().map_or("no result yet", |it| &it.output).to_owned(),
         };
-        self.entries.lock().await.iter().map(row).collect()
+        state.entries.iter().map(row).collect()
     }
 
-    /// Applies and saves a change. Not cancel safe.
+    /// Applies and saves a change. `id` is a name, or to deregister also `NAME:PORT`. Not cancel safe.
     pub(crate) async fn apply(
         self: Arc<Self>,
-        name: String,
+        id: String,
         change: Change,
     ) -> Result<Applied, ApiError> {
-        let mut entries = self.entries.lock().await;
-        let delay = match (change, entries.get_mut(&name)) {
-            (Change::Maintenance(is_on), Some(entry)) => {
-                let was_on = std::mem::replace(&mut entry.is_in_maintenance, is_on);
-                let published = self.publish(&name, entry).await;
-                published.inspect_err(|_| entry.is_in_maintenance = was_on)?
+        if let Change::Register(registration) = &change
+            && let Ok(Some(Plan::Probe(probe))) = registration.plan()
+        {
+            let valid = check::validate(&probe, &self.client).await;
+            valid.map_err(|error| ApiError::bad_request(format!("{error:#}")))?;
+        }
+        let mut state = self.state.lock().await;
+        let delay = match change {
+            Change::Maintenance(is_on) => {
+                state.position(|own| own.name == id).ok_or_else(|| unknown(&id))?;
+                let before = state.maintenance.clone();
+                _ = if is_on {
+                    state.maintenance.insert(id)
+                } else {
+                    state.maintenance.remove(&id)
+                };
+                self.publish_all(&state).await.inspect_err(|_| state.maintenance = before)?
             }
-            (_, Some(entry)) if entry.is_configured => {
-                return Err(ApiError::new(
-                    StatusCode::CONFLICT,
-                    format!(
-                        "{name} is defined in the agent's settings: change the file and send SIGHUP, or restart with another --service"
-                    ),
+            Change::Register(registration) => {
+                self.register(&mut state, Own::new(id, *registration, false)).await?
+            }
+            Change::Deregister => {
+                let at = state.find(&id)?;
+                check_mutable(&state.entries[at].own)?;
+                self.remove(&mut state, at).await?
+            }
+        };
+        drop(state);
+        Ok(Applied { persisted: self.save().await, delay_ms: delay.as_millis() as u64 })
+    }
+
+    async fn register(self: &Arc<Self>, state: &mut State, new: Own) -> Result<Duration, ApiError> {
+        for known in state.entries.iter().map(|it| &it.own).filter(|it| it.name == new.name) {
+            check_mutable(known)?;
+            if known.key() == new.key() && known.definition().ips != new.definition().ips {
+                return Err(conflict(
+                    "this port is registered with another address: deregister it first, or use another port",
                 ));
             }
-            (Change::Register(registration), _) => {
-                self.check_target(&registration).await?;
-                self.insert(&mut entries, &name, registration, (false, false)).await?
-            }
-            (Change::Deregister, Some(_)) => {
-                entries.remove(&name);
-                self.client.services().deregister(name).await?.delay
-            }
-            (_, None) => return Err(unknown(&name)),
-        };
-        drop(entries);
-        Ok(Applied { persisted: self.save().await, delay_ms: delay.as_millis() as u64 })
+        }
+        self.insert(state, new).await
     }
 
     /// Records the application's report for a TTL check. Not cancel safe.
     pub(crate) async fn report(
         self: Arc<Self>,
-        name: String,
+        id: String,
         is_passing: bool,
         output: String,
     ) -> Result<(), ApiError> {
-        let mut entries = self.entries.lock().await;
-        let entry = entries.get_mut(&name).ok_or_else(|| unknown(&name))?;
-        let Ok(Some(Plan::Ttl(ttl))) = entry.registration.plan() else {
-            return Err(ApiError::new(
-                StatusCode::CONFLICT,
-                format!(r#"{name} has no TTL check: register it with "check": {{"ttl": "10s"}}"#),
-            ));
+        let mut state = self.state.lock().await;
+        let at = state.find(&id)?;
+        let Entry { own, task, .. } = &mut state.entries[at];
+        let Ok(Some(Plan::Ttl(ttl))) = own.registration.plan() else {
+            return Err(conflict(format!(
+                r#"{id} has no TTL check: register it with "check": {{"ttl": "10s"}}"#
+            )));
         };
-        entry.task = is_passing.then(|| {
-            let (registry, name) = (self.clone(), name.clone());
-            let expiry = async move {
-                sleep(ttl).await;
-                registry
-                    .on_checked(&name, Outcome::failed(format!("no report within {ttl:?}")))
-                    .await;
-            };
-            Task(tokio::spawn(expiry).abort_handle())
-        });
-        self.record(&name, entry, Outcome { is_passing, output }).await
-    }
-
-    /// Rejects a check that targets another host. A restored check is kept regardless, and fails.
-    async fn check_target(&self, registration: &Registration) -> Result<(), ApiError> {
-        if let Ok(Some(Plan::Probe(probe))) = registration.plan() {
-            check::target(&probe, &self.client).await.map_err(ApiError::bad_request)?;
+        own.valid_until = Some(SystemTime::now() + ttl);
+        *task = is_passing.then(|| self.spawn(Plan::Ttl(ttl), own));
+        let has_changed = own.is_passing() != Some(is_passing);
+        self.record(&mut state, at, Outcome { is_passing, output }).await?;
+        drop(state);
+        // A crash must not undo a failure. A later deadline alone can wait.
+        if has_changed {
+            self.save().await;
         }
+        self.changed.notify_one();
         Ok(())
     }
 
-    /// Adds or replaces a service. Repeating a registration keeps its health.
+    /// Takes all instances out of lookups until the agent stops. Returns `true` if there are any.
+    pub(crate) async fn withdraw(&self) -> bool {
+        let mut state = self.state.lock().await;
+        state.is_withdrawn = true;
+        if let Err(error) = self.publish_all(&state).await {
+            tracing::error!("failed to withdraw the instances: {error}");
+        }
+        !state.entries.is_empty()
+    }
+
+    /// Stops the checks and saves the TTL deadlines. For a restart in place, also saves the other results
+    /// and the [`Saved::providers`].
+    pub(crate) async fn close(&self, restart: Option<BTreeSet<MemberId>>) {
+        let mut state = self.state.lock().await;
+        let valid_until = restart.as_ref().map(|_| SystemTime::now() + RESULT_LIFETIME);
+        for Entry { own, task, .. } in &mut state.entries {
+            (*task, own.valid_until) = (None, own.valid_until.or(valid_until));
+        }
+        state.providers = restart.unwrap_or_default();
+        drop(state);
+        if timeout(CLOSE_TIMEOUT, self.save()).await.is_err() {
+            tracing::warn!("timed out saving the services");
+        }
+    }
+
+    /// Adds or replaces an instance. It keeps its health until its check has another result.
     async fn insert(
         self: &Arc<Self>,
-        entries: &mut Entries,
-        name: &str,
-        registration: Registration,
-        (is_configured, is_in_maintenance): (bool, bool),
+        state: &mut State,
+        mut own: Own,
     ) -> Result<Duration, ApiError> {
-        let plan = registration.plan().map_err(ApiError::bad_request)?;
-        let known = entries.get(name);
-        let is_same_check = |known: &&Entry| {
-            (known.registration.port, &known.registration.check)
-                == (registration.port, &registration.check)
-        };
-        let same = known.filter(is_same_check);
-        let outcome = match (same, &plan) {
-            (Some(known), _) => known.outcome.clone(),
-            (None, None) => Outcome { is_passing: true, output: "no check".into() },
-            (None, Some(Plan::Ttl(_))) => Outcome::failed("no report yet"),
-            (None, Some(Plan::Probe(_))) => Outcome::failed("not checked yet"),
-        };
-        let keeps_check = same.is_some();
-        let is_in_maintenance = known.map_or(is_in_maintenance, |known| known.is_in_maintenance);
-        let log = LogThrottle::default();
-        let mut entry =
-            Entry { registration, is_configured, is_in_maintenance, outcome, task: None, log };
-        let delay = self.publish(name, &entry).await?;
-        if keeps_check {
-            entry.task = entries.get_mut(name).and_then(|known| known.task.take());
-        } else if let Some(Plan::Probe(probe)) = plan {
-            let (registry, name) = (self.clone(), name.to_owned());
-            let checks = async move {
-                let mut ticks = interval(probe.interval);
-                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                loop {
-                    ticks.tick().await;
-                    registry.on_checked(&name, check::run(&probe, &registry.client).await).await;
-                }
-            };
-            entry.task = Some(Task(tokio::spawn(checks).abort_handle()));
+        let plan = own.registration.plan().map_err(ApiError::bad_request)?;
+        let at = state.position(|known| known.key() == own.key());
+        let known = at.map(|at| &state.entries[at].own);
+        let is_repeated = known.is_some_and(|known| known.registration == own.registration);
+        if let Some(known) = known {
+            (own.outcome, own.valid_until) = (known.outcome.clone(), known.valid_until);
         }
-        entries.insert(name.to_owned(), entry);
+        own.valid_until = match plan {
+            Some(Plan::Ttl(ttl)) => {
+                own.valid_until.into_iter().chain([SystemTime::now() + ttl]).min()
+            }
+            _ => None,
+        };
+        if plan.is_none() {
+            own.outcome = Some(Outcome { is_passing: true, output: "no check".into() });
+        }
+        let delay = self.publish(&own, state.health(&own)).await?;
+        let task = match at {
+            Some(at) if is_repeated => state.entries[at].task.take(),
+            _ => plan.map(|plan| self.spawn(plan, &own)),
+        };
+        let entry = Entry { own, is_obsolete: false, task, log: LogThrottle::default() };
+        match at {
+            Some(at) => state.entries[at] = entry,
+            None => state.entries.push(entry),
+        }
+        // Processes that crash never deregister, so keep a slot free for their next successor.
+        let is_superseded = |(at, old): &(usize, &Entry)| {
+            old.own.is_passing() == Some(false)
+                && state.entries[at + 1..].iter().any(|new| new.own.name == old.own.name)
+        };
+        if state.entries.len() >= SERVICES_MAX
+            && let Some((at, _)) = state.entries.iter().enumerate().find(is_superseded)
+        {
+            self.remove(state, at).await?;
+        }
         Ok(delay)
     }
 
-    async fn on_checked(&self, name: &str, outcome: Outcome) {
-        if let Some(entry) = self.entries.lock().await.get_mut(name)
-            // A task that was replaced while it was running may still get here.
-            && entry.task.as_ref().is_some_and(|task| task.0.id() == tokio::task::id())
-            && let Err(error) = self.record(name, entry, outcome).await
-            && error.status != StatusCode::SERVICE_UNAVAILABLE
-            && entry.log.check(Instant::now().into_std()).is_some()
-        {
-            tracing::error!("failed to publish the health of {name}: {error}");
+    async fn remove(&self, state: &mut State, at: usize) -> Result<Duration, ApiError> {
+        let Own { name, registration, .. } = state.entries.remove(at).own;
+        if state.position(|own| own.name == name).is_none() {
+            state.maintenance.remove(&name);
+        }
+        Ok(self.client.services().deregister(name, registration.port).await?.delay)
+    }
+
+    fn spawn(self: &Arc<Self>, plan: Plan, own: &Own) -> Task {
+        let (registry, service) = (self.clone(), own.definition());
+        let remaining = own.valid_until.and_then(|at| at.duration_since(SystemTime::now()).ok());
+        let task = async move {
+            match plan {
+                Plan::Probe(probe) => registry.probe(&probe, &service).await,
+                Plan::Ttl(ttl) => {
+                    sleep(remaining.unwrap_or_default()).await;
+                    registry
+                        .on_checked(Outcome::failed(format!("no report within {ttl:?}")), true)
+                        .await;
+                }
+            }
+        };
+        Task(tokio::spawn(task).abort_handle())
+    }
+
+    async fn probe(&self, probe: &Probe, service: &ServiceDefinition) {
+        let (mut ticks, mut failures) = (interval(probe.interval), 0u8);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let (outcome, is_refused) = check::run(probe, service, &self.client).await;
+            failures = if outcome.is_passing { 0 } else { failures.saturating_add(1) };
+            self.on_checked(outcome, is_refused || failures >= probe.failures).await;
         }
     }
 
-    async fn record(
-        &self,
-        name: &str,
-        entry: &mut Entry,
-        outcome: Outcome,
-    ) -> Result<(), ApiError> {
-        let previous = std::mem::replace(&mut entry.outcome, outcome);
-        if previous.is_passing == entry.outcome.is_passing {
-            return Ok(());
+    /// Records the current task's outcome. Only a conclusive failure affects a passing instance.
+    async fn on_checked(&self, mut outcome: Outcome, is_conclusive: bool) {
+        let mut state = self.state.lock().await;
+        // A task that was replaced while it was running may still get here.
+        let is_own = |entry: &Entry| {
+            entry.task.as_ref().is_some_and(|task| task.0.id() == tokio::task::id())
+        };
+        let Some(at) = state.entries.iter().position(is_own) else { return };
+        outcome.is_passing |= !is_conclusive && state.entries[at].own.is_passing() == Some(true);
+        if let Err(error) = self.record(&mut state, at, outcome).await
+            && error.status != StatusCode::SERVICE_UNAVAILABLE
+            && state.entries[at].log.check(Instant::now().into_std()).is_some()
+        {
+            tracing::error!(
+                "failed to publish the health of {}: {error}",
+                state.entries[at].own.name
+            );
         }
-        // Restore the previous outcome on failure, so that the next check publishes again.
-        self.publish(name, entry).await.inspect_err(|_| entry.outcome = previous)?;
-        if let Some(suppressed) = entry.log.check(Instant::now().into_std()) {
-            let output = &entry.outcome.output;
-            match entry.outcome.is_passing {
-                true => tracing::info!(service = name, ?output, suppressed, "check passed"),
-                false => tracing::warn!(service = name, ?output, suppressed, "check failed"),
+    }
+
+    async fn record(&self, state: &mut State, at: usize, outcome: Outcome) -> Result<(), ApiError> {
+        let own = Own { outcome: Some(outcome.clone()), ..state.entries[at].own.clone() };
+        if own.is_passing() != state.entries[at].own.is_passing() {
+            // A failure keeps the previous outcome, so that the next check publishes again.
+            self.publish(&own, state.health(&own)).await?;
+            self.changed.notify_one();
+            if let Some(suppressed) = state.entries[at].log.check(Instant::now().into_std()) {
+                let ((service, port), output) = (own.key(), outcome.output);
+                match outcome.is_passing {
+                    true => tracing::info!(service, port, ?output, suppressed, "check passed"),
+                    false => tracing::warn!(service, port, ?output, suppressed, "check failed"),
+                }
             }
         }
+        state.entries[at].own = own;
         Ok(())
     }
 
-    async fn publish(&self, name: &str, entry: &Entry) -> Result<Duration, ApiError> {
-        let definition = entry.registration.definition(name);
-        match self.client.services().register(&definition, entry.health()).await {
+    /// Publishes the oldest instance first, so that readers never fall back on it during a withdrawal.
+    async fn publish_all(&self, state: &State) -> Result<Duration, ApiError> {
+        let mut result = Ok(Duration::ZERO);
+        for Entry { own, .. } in &state.entries {
+            result = result.and(self.publish(own, state.health(own)).await);
+        }
+        result
+    }
+
+    async fn publish(&self, own: &Own, health: Health) -> Result<Duration, ApiError> {
+        match self.client.services().register(&own.definition(), health).await {
             Ok(scheduled) => Ok(scheduled.delay),
             Err(ClientError::Refused(Refused::TooLarge { limit })) => Err(ApiError::bad_request(
                 format!("this agent's services and values would exceed {limit} bytes: remove some"),
@@ -359,38 +464,76 @@ impl Registry {
         }
     }
 
-    /// Writes the file. Returns `false` after logging a failure.
-    async fn save(&self) -> bool {
-        let _saving = self.saving.lock().await;
-        let mut saved = Saved::default();
-        for (name, entry) in self.entries.lock().await.iter() {
-            saved
-                .services
-                .extend((!entry.is_configured).then(|| (name.clone(), entry.registration.clone())));
-            saved.maintenance.extend(entry.is_in_maintenance.then(|| name.clone()));
+    /// Saves the results, and removes obsolete instances once their successors are published. Ends with
+    /// the member.
+    async fn maintain(self: Arc<Self>) -> Result<(), ApiError> {
+        loop {
+            self.changed.notified().await;
+            let mut state = self.state.lock().await;
+            let is_replaced = |old: &Entry| {
+                let is_successor = |new: &Entry| {
+                    !new.is_obsolete
+                        && new.own.name == old.own.name
+                        && new.own.is_passing() == Some(true)
+                };
+                old.is_obsolete
+                    && (old.own.is_passing() != Some(true)
+                        || state.entries.iter().any(is_successor))
+            };
+            if let Some(at) = state.entries.iter().position(is_replaced) {
+                if self.client.query(|node| node.view().values_delay()).await?.is_zero() {
+                    self.remove(&mut state, at).await?;
+                }
+                self.changed.notify_one();
+            }
+            drop(state);
+            let is_saved = self.save().await;
+            sleep(if is_saved { SAVE_INTERVAL } else { LOG_INTERVAL }).await;
         }
-        let file = self.file.clone();
-        let write = move || store::write_atomic(&file, &serde_json::to_vec_pretty(&saved)?);
-        let result = spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into()));
-        result
-            .inspect_err(|error| tracing::warn!("failed to save {}: {error}", self.file.display()))
-            .is_ok()
+    }
+
+    /// Writes the file if it has changed. Returns `false` after logging a failure.
+    async fn save(&self) -> bool {
+        let (mut saved, state) = (self.saved.lock().await, self.state.lock().await);
+        let own = |Entry { own, .. }: &Entry| Own {
+            outcome: own.valid_until.and_then(|_| own.outcome.clone()),
+            ..own.clone()
+        };
+        let new = Saved {
+            instances: state.entries.iter().map(own).collect(),
+            maintenance: state.maintenance.clone(),
+            providers: state.providers.clone(),
+            ..Saved::default()
+        };
+        drop(state);
+        if new == *saved {
+            return true;
+        }
+        let (dir, contents) = (self.dir.clone(), new.clone());
+        let result = spawn_blocking(move || contents.write(&dir))
+            .await
+            .unwrap_or_else(|error| Err(error.into()));
+        match &result {
+            Ok(()) => *saved = new,
+            Err(error) => {
+                tracing::warn!("failed to save the services in {}: {error}", self.dir.display())
+            }
+        }
+        result.is_ok()
     }
 }
 
-fn load(file: &Path) -> Saved {
-    match store::read_regular(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-        Ok(saved) => saved,
-        Err(error) if error.kind() == ErrorKind::NotFound => Saved::default(),
-        Err(error) => {
-            let kept = store::set_aside(file).unwrap_or_else(|_| file.to_owned());
-            tracing::error!(
-                "failed to restore services from {}: {error}; register them again",
-                kept.display()
-            );
-            Saved::default()
-        }
+fn check_mutable(Own { name, is_configured, .. }: &Own) -> Result<(), ApiError> {
+    if *is_configured {
+        return Err(conflict(format!(
+            "{name} is defined in the agent's settings: change the file and send SIGHUP, or restart with another --service"
+        )));
     }
+    Ok(())
+}
+
+fn conflict(message: impl std::fmt::Display) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, message)
 }
 
 fn unknown(name: &str) -> ApiError {

@@ -1,4 +1,4 @@
-//! Handling of Ctrl-C, SIGTERM, SIGHUP and stray signals.
+//! Handling of Ctrl-C, SIGTERM, SIGHUP, SIGUSR2 and stray signals.
 
 use anyhow::Context;
 use std::time::Duration;
@@ -59,6 +59,11 @@ pub(crate) fn ignore_stray_signals() -> std::io::Result<()> {
     #[cfg(target_os = "linux")]
     drop(signal(SignalKind::from_raw(libc::SIGPWR))?);
     Ok(())
+}
+
+/// Listens for SIGUSR2, which stops the agent for a restart in place.
+pub(crate) fn restarts() -> anyhow::Result<Signal> {
+    signal(SignalKind::user_defined2()).context("failed to listen for SIGUSR2")
 }
 
 /// Listener for SIGHUP. While it exists, SIGHUP does not terminate the process.

@@ -34,8 +34,8 @@ const SUPERVISOR_PID_VAR: &str = "_IFRIT_SUPERVISOR";
 /// Signal that the kernel sends to the agent when its supervisor exits.
 const PARENT_DEATH_SIGNAL: (Signal, SignalKind) = (Signal::USR1, SignalKind::user_defined1());
 /// Signals that the supervisor forwards to the agent. systemd's watchdog sends `ABORT`.
-const FORWARDED_SIGNALS: [Signal; 5] =
-    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM];
+const FORWARDED_SIGNALS: [Signal; 6] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM, Signal::USR2];
 /// Maximum length of a systemd notification.
 const NOTIFICATION_MAX: usize = 4096;
 

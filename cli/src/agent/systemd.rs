@@ -1,13 +1,16 @@
 //! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify`
 //! service.
 
-use ifrit_tokio::{Client, Readiness};
+use ifrit_tokio::{Catalog, Client, Completeness, Readiness};
 use sd_notify::NotifyState;
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 /// Interval between status updates, unless the watchdog requires a shorter one.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
@@ -76,8 +79,9 @@ fn send(states: &[NotifyState<'_>]) {
     }
 }
 
-/// Sends readiness, status and watchdog notifications to systemd until the member stops.
-pub(crate) async fn report_status(client: Client) {
+/// Sends readiness, status and watchdog notifications to systemd until the member stops. The agent is
+/// ready once lookups work, so that a rolling restart waits for that.
+pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<Catalog>) {
     if !is_listening() {
         return;
     }
@@ -87,17 +91,20 @@ pub(crate) async fn report_status(client: Client) {
     // The query runs on the member's event loop, so the watchdog detects a hung loop.
     while let Ok(snapshot) = client.query(|node| Snapshot::new(&node.view())).await {
         let status = snapshot.status();
-        let is_ready = snapshot.is_ready(started.elapsed());
+        let can_answer = |catalog: &Catalog| catalog.completeness() != Completeness::Incomplete;
+        let has_catalog = can_answer(&catalog.borrow());
+        let is_ready = snapshot.is_ready(started.elapsed())
+            && (has_catalog || started.elapsed() >= JOIN_TIMEOUT);
         {
             let mut stage = stage();
             send(&notifications(&mut stage, is_ready, &status, status != last));
         }
         last = status;
-        if snapshot.readiness != Readiness::Joining {
+        if has_catalog && snapshot.readiness != Readiness::Joining {
             sleep(interval).await;
         } else {
             tokio::select! {
-                _ = client.joined() => {}
+                true = async { catalog.wait_for(can_answer).await.is_ok() } => {}
                 () = sleep(interval) => {}
             }
         }

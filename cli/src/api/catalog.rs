@@ -1,14 +1,21 @@
 //! The snapshot that answers all service lookups, and the rule for when it may.
 
-use crate::http::ApiError;
-use ifrit_tokio::{Catalog, Completeness, Instance, ServiceWatch};
-use std::time::Duration;
-use tokio::{sync::watch, time::timeout};
+use crate::http::{ApiError, server::Connection};
+use ifrit_tokio::{Catalog, Completeness, MemberId, ServiceWatch};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
 
 /// Default duration of a blocking query, as in Consul.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 /// Maximum duration of a blocking query, which frees the connections of vanished clients.
 const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// Duration of a query with a higher index than this agent's. Each agent has its own, so a client behind a
+/// load balancer would otherwise spin.
+const WAIT_FOREIGN: Duration = Duration::from_secs(1);
 
 /// A handle to the latest catalog.
 #[derive(Clone)]
@@ -18,15 +25,33 @@ pub(crate) struct Snapshots(watch::Receiver<Catalog>);
 pub(crate) struct Feed(watch::Sender<Catalog>);
 
 impl Feed {
-    /// Publishes every catalog until the member stops.
-    pub(crate) async fn run(self, mut watch: ServiceWatch) {
-        while let Some(catalog) = watch.next().await {
+    /// Publishes every catalog until the member stops. The first waits for the instances of the previous
+    /// run's `providers`, which may be restarting too: one `patience` to start, and one to rejoin.
+    pub(crate) async fn run(
+        self,
+        mut watch: ServiceWatch,
+        mut providers: BTreeSet<MemberId>,
+        patience: Duration,
+    ) {
+        let mut deadline = None;
+        while let Some(mut catalog) = watch.next().await {
+            while !providers.is_empty() && catalog.completeness() != Completeness::Incomplete {
+                catalog.all().for_each(|instance| _ = providers.remove(&instance.member));
+                if providers.is_empty() {
+                    break;
+                }
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience * 2);
+                match timeout_at(deadline, watch.next()).await {
+                    Ok(Some(next)) => catalog = next,
+                    _ => providers.clear(),
+                }
+            }
             let (completeness, previous) = (catalog.completeness(), self.0.send_replace(catalog));
             match (previous.completeness(), completeness) {
                 (Completeness::CutOff, Completeness::CutOff) => {}
                 (_, Completeness::CutOff) => {
                     tracing::warn!(
-                        "{completeness}: lookups that find no passing instance now fail"
+                        "{completeness}: services without a passing instance keep those that last passed"
                     );
                 }
                 (Completeness::CutOff, _) => tracing::info!("this member is no longer cut off"),
@@ -49,30 +74,38 @@ impl Snapshots {
         self.0.borrow().clone()
     }
 
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Catalog> {
+        self.0.clone()
+    }
+
     /// Returns the catalog for a lookup of `service`, or of all services, and the index of the
-    /// result. While that index equals `known`, waits for up to `wait`. `filter` is the caller's
-    /// selection of instances.
+    /// result. While that index equals `known`, waits for up to `wait`, or until the connection is evicted.
     pub(crate) async fn lookup(
         &self,
         service: Option<&str>,
-        filter: impl Fn(&Instance) -> bool,
         known: Option<u64>,
         wait: Option<Duration>,
+        connection: &Connection,
     ) -> Result<(Catalog, u64), ApiError> {
         let index = |catalog: &Catalog| {
             service.map_or_else(|| catalog.version(), |name| catalog.version_of(name))
         };
-        if known.is_some() {
-            let mut receiver = self.0.clone();
+        let current = index(&self.latest());
+        if known >= Some(current) {
+            let mut receiver = self.subscribe();
             let has_changed = |catalog: &Catalog| {
-                Some(index(catalog)) != known || !can_answer(catalog, service, &filter)
+                index(catalog) != current || catalog.completeness() == Completeness::Incomplete
             };
+            let limit = if known == Some(current) { WAIT_MAX } else { WAIT_FOREIGN };
             // After the timeout, the response repeats the current state.
-            _ = timeout(wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX), receiver.wait_for(has_changed))
-                .await;
+            tokio::select! {
+                _ = timeout(wait.unwrap_or(WAIT_DEFAULT).min(limit), receiver.wait_for(has_changed)) => {}
+                () = connection.evicted() => {}
+            }
         }
         let catalog = self.latest();
-        if !can_answer(&catalog, service, &filter) {
+        // Clients keep their routes after an error, but drop them after an empty list.
+        if catalog.completeness() == Completeness::Incomplete {
             return Err(ApiError::unavailable(format!(
                 "{}, so instances may be missing: retry, and keep using the last result",
                 catalog.completeness()
@@ -80,23 +113,5 @@ impl Snapshots {
         }
         let index = index(&catalog);
         Ok((catalog, index))
-    }
-}
-
-/// Returns `true` if a lookup may be answered. Clients keep their routes after an error, but drop
-/// them after an empty list, so an absence must be certain.
-pub(crate) fn can_answer(
-    catalog: &Catalog,
-    service: Option<&str>,
-    filter: impl Fn(&Instance) -> bool,
-) -> bool {
-    let has_passing = || match service {
-        Some(name) => catalog.passing(name).any(&filter),
-        None => catalog.all().any(|instance| instance.is_passing() && filter(instance)),
-    };
-    match catalog.completeness() {
-        Completeness::Complete => true,
-        Completeness::CutOff => has_passing(),
-        Completeness::Incomplete => false,
     }
 }

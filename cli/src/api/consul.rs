@@ -9,30 +9,30 @@ use crate::{
     http::{
         ApiError,
         extract::{Params, Segment},
+        server::Connection,
         token::{Token, bearer},
     },
+    output::hex,
     settings::values::parse_duration,
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::{FromRequestParts, Request, State},
     http::{Method, StatusCode, Uri, request::Parts},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_tokio::{Catalog, Completeness, Instance};
+use ifrit_tokio::{Catalog, Health, Instance, MemberId};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    sync::Arc,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
-
-/// The only data centre, with Consul's default name.
-const DATACENTER: &str = "dc1";
 
 /// Returns the API. With `token`, every request must present it.
 pub(crate) fn router(shared: Shared, token: Option<Token>) -> Router {
@@ -84,6 +84,8 @@ async fn authorise(
 /// The query parameters of a lookup.
 struct Lookup {
     shared: Shared,
+    connection: Connection,
+    is_near: bool,
     index: Option<u64>,
     wait: Option<Duration>,
     only_passing: bool,
@@ -96,7 +98,11 @@ impl FromRequestParts<Shared> for Lookup {
     async fn from_request_parts(parts: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
         let Params::<Vec<(String, String)>>(pairs) =
             Params::from_request_parts(parts, shared).await?;
+        let Extension(connection) =
+            Extension::from_request_parts(parts, shared).await.map_err(anyhow::Error::from)?;
         let mut lookup = Self {
+            connection,
+            is_near: false,
             shared: shared.clone(),
             index: None,
             wait: None,
@@ -111,9 +117,15 @@ impl FromRequestParts<Shared> for Lookup {
                 ("passing", "0" | "f" | "false") => lookup.only_passing = false,
                 ("passing", _) => return Err(invalid("true or false")),
                 // These cannot change which instances are returned.
-                (_, "")
-                | ("dc", DATACENTER)
-                | ("stale" | "consistent" | "cached" | "pretty" | "near" | "token", _) => {}
+                (_, "") | ("stale" | "consistent" | "cached" | "pretty" | "token", _) => {}
+                ("dc", name) if name == &*shared.datacenter => {}
+                ("dc", _) => {
+                    return Err(ApiError::bad_request(format!(
+                        "dc={value} is not supported: this agent has `datacenter = {:?}`",
+                        shared.datacenter
+                    )));
+                }
+                ("near", _) => lookup.is_near = true,
                 ("index", index) => {
                     lookup.index = Some(index.parse().map_err(|_| invalid("a number"))?)
                 }
@@ -147,32 +159,55 @@ impl Lookup {
     async fn respond(
         &self,
         service: Option<&str>,
-        body: impl FnOnce(&Catalog) -> Response,
+        body: impl FnOnce(&Catalog, u64) -> Response,
     ) -> Result<Response, ApiError> {
-        let (catalog, index) = self
-            .shared
-            .catalog
-            .lookup(service, |instance| self.has_tags(instance), self.index, self.wait)
-            .await?;
-        let headers = [("x-consul-knownleader", "true"), ("x-consul-lastcontact", "0")];
-        Ok(([("x-consul-index", index)], headers, body(&catalog)).into_response())
+        let (catalog, index) =
+            self.shared.catalog.lookup(service, self.index, self.wait, &self.connection).await?;
+        let headers = [
+            ("x-consul-knownleader", "true"),
+            ("x-consul-lastcontact", "0"),
+            ("x-consul-effective-consistency", "stale"),
+        ];
+        Ok(([("x-consul-index", index)], headers, body(&catalog, index)).into_response())
     }
 
-    /// Responds with one row per matching instance of a service.
-    async fn instances(
+    /// Responds with the matching instances of a service, or of all services.
+    async fn entries(
         &self,
-        name: &str,
-        row: impl Fn(Vec<&Instance>) -> Response,
+        name: Option<&str>,
+        body: impl FnOnce(Vec<Entry<'_>>) -> Response,
     ) -> Result<Response, ApiError> {
-        let is_wanted = |instance: &&Instance| {
-            (!self.only_passing || instance.is_passing()) && self.has_tags(instance)
-        };
         // Consul's names are case-insensitive.
-        let name = name.to_ascii_lowercase();
-        self.respond(Some(&name), |catalog| {
-            row(catalog.instances(&name).filter(is_wanted).collect())
-        })
-        .await
+        let name = name.map(str::to_ascii_lowercase);
+        let body = |catalog: &Catalog, index| {
+            let mut found: Vec<_> = match &name {
+                Some(name) => catalog.instances(name).collect(),
+                None => catalog.all().collect(),
+            };
+            // Consul has no state for an instance that is neither healthy nor failed.
+            found.retain(|it| {
+                it.health != Health::Pending
+                    && (!self.only_passing || it.is_passing())
+                    && self.has_tags(it)
+            });
+            if let Some(agent) = self.shared.running.get().filter(|_| self.is_near) {
+                // There are no coordinates. Each agent has its own order, which spreads the clients.
+                let (me, hasher) = (agent.client.id(), BuildHasherDefault::<DefaultHasher>::new());
+                found.sort_by_key(|it| (it.member != me, hasher.hash_one((me, it.member))));
+            }
+            body(
+                found
+                    .into_iter()
+                    .map(|it| Entry::new(it, &self.shared.datacenter, index))
+                    .collect(),
+            )
+        };
+        self.respond(name.as_deref(), body).await
+    }
+
+    /// Drops `passing` and `tag`, for the endpoints on which Consul ignores them.
+    fn unfiltered(self) -> Self {
+        Self { only_passing: false, tags: Vec::new(), ..self }
     }
 }
 
@@ -184,6 +219,13 @@ fn list<T: Serialize>(rows: impl IntoIterator<Item = T>) -> Response {
 #[derive(Serialize)]
 struct Empty {}
 
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Indexes {
+    create_index: u64,
+    modify_index: u64,
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node<'a> {
@@ -191,8 +233,11 @@ struct Node<'a> {
     id: String,
     node: &'a str,
     address: IpAddr,
-    datacenter: &'static str,
+    datacenter: &'a str,
+    tagged_addresses: BTreeMap<&'static str, IpAddr>,
     meta: Empty,
+    #[serde(flatten)]
+    indexes: Indexes,
 }
 
 #[derive(Serialize)]
@@ -204,8 +249,19 @@ struct Service<'a> {
     tags: &'a BTreeSet<String>,
     address: IpAddr,
     port: u16,
-    meta: Empty,
+    #[serde(flatten)]
+    defaults: &'static Value,
+    #[serde(flatten)]
+    indexes: Indexes,
 }
+
+/// The fields of a service that always have Consul's defaults.
+static DEFAULTS: LazyLock<Value> = LazyLock::new(|| {
+    json!({
+        "Meta": {}, "Weights": { "Passing": 1, "Warning": 1 }, "EnableTagOverride": false,
+        "Proxy": { "MeshGateway": {}, "Expose": {} }, "Connect": {},
+    })
+});
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -213,13 +269,18 @@ struct Check<'a> {
     node: &'a str,
     #[serde(rename = "CheckID")]
     check_id: String,
-    name: &'static str,
+    name: String,
     status: &'static str,
+    notes: &'static str,
     output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: &'a str,
     service_tags: &'a BTreeSet<String>,
+    r#type: &'static str,
+    definition: Empty,
+    #[serde(flatten)]
+    indexes: Indexes,
 }
 
 #[derive(Serialize)]
@@ -231,49 +292,60 @@ struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    fn new(instance: &'a Instance) -> Self {
+    fn new(instance: &'a Instance, datacenter: &'a str, index: u64) -> Self {
         let Instance { service, node, tags, .. } = instance;
         let (address, port) = (instance.addr().ip(), instance.addr().port());
+        let indexes = Indexes { create_index: 1, modify_index: index };
         // Proxies normalise punctuation in names, so only the full id keeps instances apart.
         let id = format!("{service}-{}", instance.member);
         let check = Check {
             node,
             check_id: format!("service:{id}"),
-            name: "Ifrit health",
+            name: format!("Service '{service}' check"),
             status: if instance.is_passing() { "passing" } else { "critical" },
+            notes: "",
             // Traefik reloads only if a check or a list of tags differs, so a new address must
             // show here.
             output: format!("{} at {}", instance.health, instance.addr()),
             service_id: id.clone(),
             service_name: service,
             service_tags: tags,
+            r#type: "ttl",
+            definition: Empty {},
+            indexes,
         };
-        Self {
-            node: Node {
-                id: instance.member.base32(),
-                node,
-                address,
-                datacenter: DATACENTER,
-                meta: Empty {},
-            },
-            service: Service { id, service, tags, address, port, meta: Empty {} },
-            checks: [check],
+        let mut tagged_addresses = BTreeMap::from([("lan", address), ("wan", address)]);
+        for ip in instance.addrs.iter().map(SocketAddr::ip) {
+            let keys =
+                if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
+            tagged_addresses.extend(keys.map(|key| (key, ip)));
         }
+        let service = Service { id, service, tags, address, port, defaults: &DEFAULTS, indexes };
+        let (id, meta) = (node_id(instance.member), Empty {});
+        let node = Node { id, node, address, datacenter, tagged_addresses, meta, indexes };
+        Self { node, service, checks: [check] }
     }
 }
 
-async fn agent(agent: Agent) -> Response {
-    let config = json!({ "Datacenter": DATACENTER, "NodeName": agent.node_name, "NodeID": agent.client.id().base32() });
+/// Formats the first half of a member's id as a UUID.
+fn node_id(member: MemberId) -> String {
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&member.0[part])).join("-")
+}
+
+async fn agent(agent: Agent, State(shared): State<Shared>) -> Response {
+    let config = json!({ "Datacenter": *shared.datacenter, "NodeName": agent.node_name, "NodeID": node_id(agent.client.id()) });
     Json(json!({ "Config": config })).into_response()
 }
 
 /// Clients use this as a readiness probe. Every agent answers for itself.
 async fn leader(agent: Agent, lookup: Lookup) -> Result<Response, ApiError> {
-    lookup.respond(None, |_| Json(agent.client.local_addr()).into_response()).await
+    let bound = agent.client.local_addr();
+    let addr = |catalog: &Catalog| catalog.local_ip().map_or(bound, |ip| (ip, bound.port()).into());
+    lookup.respond(None, |catalog, _| Json(addr(catalog)).into_response()).await
 }
 
 async fn services(lookup: Lookup) -> Result<Response, ApiError> {
-    let body = |catalog: &Catalog| {
+    let body = |catalog: &Catalog, _| {
         let tags = |name| catalog.instances(name).flat_map(|instance| &instance.tags).collect();
         let services: BTreeMap<_, BTreeSet<_>> =
             catalog.names().map(|name| (name, tags(name))).collect();
@@ -284,48 +356,46 @@ async fn services(lookup: Lookup) -> Result<Response, ApiError> {
 
 /// Lists only the members that offer a service.
 async fn nodes(lookup: Lookup) -> Result<Response, ApiError> {
-    let body = |catalog: &Catalog| {
-        let nodes: BTreeMap<_, _> =
-            catalog.all().map(|instance| (instance.member, instance)).collect();
-        list(nodes.into_values().map(|instance| Entry::new(instance).node))
+    let body = |found: Vec<Entry<'_>>| {
+        let mut seen = BTreeSet::new();
+        list(found.into_iter().map(|it| it.node).filter(|node| seen.insert(node.id.clone())))
     };
-    lookup.respond(None, body).await
+    lookup.unfiltered().entries(None, body).await
 }
 
 async fn catalog_service(Segment(name): Segment, lookup: Lookup) -> Result<Response, ApiError> {
     let row = |Entry { node, service, .. }: Entry<'_>| {
-        json!({
-            "ID": node.id, "Node": node.node, "Address": node.address, "Datacenter": DATACENTER,
-            "NodeMeta": {}, "ServiceID": service.id, "ServiceName": service.service,
-            "ServiceTags": service.tags, "ServiceAddress": service.address,
-            "ServicePort": service.port, "ServiceMeta": {},
-        })
+        let mut row = json!({
+            "ID": node.id, "Node": node.node, "Address": node.address, "Datacenter": node.datacenter,
+            "TaggedAddresses": node.tagged_addresses, "NodeMeta": {}, "ServiceKind": "",
+            "ServiceID": service.id, "ServiceName": service.service, "ServiceTags": service.tags,
+            "ServiceAddress": service.address, "ServicePort": service.port,
+            "CreateIndex": node.indexes.create_index, "ModifyIndex": node.indexes.modify_index,
+        });
+        for (key, value) in DEFAULTS.as_object().into_iter().flatten() {
+            row[format!("Service{key}")] = value.clone();
+        }
+        row
     };
-    lookup.instances(&name, |found| list(found.into_iter().map(Entry::new).map(row))).await
+    let lookup = Lookup { only_passing: false, ..lookup };
+    lookup.entries(Some(&name), |found| list(found.into_iter().map(row))).await
 }
 
 async fn health_service(Segment(name): Segment, lookup: Lookup) -> Result<Response, ApiError> {
-    lookup.instances(&name, |found| list(found.into_iter().map(Entry::new))).await
+    lookup.entries(Some(&name), |found| list(found)).await
 }
 
 async fn health_checks(Segment(name): Segment, lookup: Lookup) -> Result<Response, ApiError> {
     lookup
-        .instances(&name, |found| {
-            list(found.into_iter().flat_map(|instance| Entry::new(instance).checks))
-        })
+        .unfiltered()
+        .entries(Some(&name), |found| list(found.into_iter().flat_map(|it| it.checks)))
         .await
 }
 
 async fn health_state(Segment(state): Segment, lookup: Lookup) -> Result<Response, ApiError> {
-    if !["any", "passing", "warning", "critical"].contains(&state.as_str()) {
-        return Err(ApiError::bad_request("invalid state: use any, passing, warning or critical"));
-    }
-    let body = |catalog: &Catalog| {
-        if state == "passing" && catalog.completeness() == Completeness::CutOff {
-            return ApiError::unavailable(Completeness::CutOff).into_response();
-        }
-        let checks = catalog.all().flat_map(|instance| Entry::new(instance).checks);
+    let body = |found: Vec<Entry<'_>>| {
+        let checks = found.into_iter().flat_map(|it| it.checks);
         list(checks.filter(|check| state == "any" || state == check.status))
     };
-    lookup.respond(None, body).await
+    lookup.unfiltered().entries(None, body).await
 }

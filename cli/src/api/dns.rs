@@ -2,15 +2,16 @@
 //!
 //! | name | records |
 //! |---|---|
-//! | `NAME.service.ifrit`, `_NAME._tcp.service.ifrit` | A, AAAA and SRV (RFC 2782) |
-//! | `HEX.addr.ifrit` | A or AAAA with that address; the target of SRV records |
+//! | `[TAG.]NAME.service.ifrit`, `_NAME._TAG[.service].ifrit` | A, AAAA and SRV (RFC 2782); `_tcp` means any tag |
+//! | `HEX.addr.ifrit` | A or AAAA with that address; the target of SRV and NS records |
 //!
-//! Nothing may be cached, including negative answers (RFC 2308).
+//! As in Consul, the data centre may precede the domain. Nothing may be cached, including negative answers (RFC 2308).
 
-use super::catalog::{Snapshots, can_answer};
+use super::catalog::Snapshots;
 use crate::{
     http::server::{accept_loop, bind, cannot_listen},
     output::hex,
+    settings::agent::AgentSettings,
 };
 use anyhow::Context;
 use data_encoding::HEXLOWER;
@@ -18,18 +19,20 @@ use domain::{
     base::{
         Message, MessageBuilder, Name, Rtype, Serial, StaticCompressor, Ttl,
         iana::{Class, Opcode, OptRcode, Rcode},
-        name::ParsedName,
     },
-    rdata::{A, Aaaa, AllRecordData, Soa, Srv},
+    rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv},
 };
-use ifrit_tokio::Catalog;
+use ifrit_tokio::{Catalog, Completeness, Instance};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use std::{
     collections::BTreeSet,
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io::{self, IoSliceMut},
-    net::{IpAddr, SocketAddr},
-    sync::atomic::{AtomicUsize, Ordering},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -50,6 +53,21 @@ const OPT_SIZE: usize = 11;
 const CONNECTIONS_MAX: usize = 256;
 /// Timeout for the next query on a TCP connection and for sending its response (RFC 7766).
 const TCP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The domains that the server answers for, and their contents.
+pub(crate) struct Zones {
+    catalog: Snapshots,
+    domains: Vec<String>,
+    datacenter: String,
+}
+
+impl Zones {
+    pub(crate) fn new(catalog: Snapshots, settings: &AgentSettings) -> Arc<Self> {
+        let domains =
+            settings.dns_domain.iter().map(|it| it.0.clone()).chain([ZONE.into()]).collect();
+        Arc::new(Self { catalog, domains, datacenter: settings.datacenter.0.clone() })
+    }
+}
 
 /// The bound sockets.
 pub(crate) struct Dns {
@@ -72,14 +90,14 @@ impl Dns {
     }
 
     /// Serves until dropped.
-    pub(crate) async fn serve(self, catalog: Snapshots) {
-        let tcp = accept_loop(self.tcp, CONNECTIONS_MAX, |stream, permit| {
-            let catalog = catalog.clone();
+    pub(crate) async fn serve(self, zones: Arc<Zones>) {
+        let tcp = accept_loop(self.tcp, CONNECTIONS_MAX, |stream, permit, connection| {
+            let zones = zones.clone();
             async move {
-                if permit.is_some()
-                    && let Err(error) = converse(stream, &catalog).await
-                {
-                    tracing::trace!(%error, "DNS connection ended");
+                let Some(_permit) = permit else { return };
+                tokio::select! {
+                    ended = converse(stream, &zones) => tracing::trace!(?ended, "DNS connection ended"),
+                    () = connection.evicted() => {}
                 }
             }
         });
@@ -88,8 +106,7 @@ impl Dns {
             let mut buffer = vec![0; u16::MAX.into()];
             loop {
                 // Errors concern single datagrams, and the client retries.
-                if let Err(error) =
-                    exchange(&self.udp, &self.udp_state, &mut buffer, &catalog).await
+                if let Err(error) = exchange(&self.udp, &self.udp_state, &mut buffer, &zones).await
                 {
                     tracing::trace!(%error, "DNS datagram failed");
                 }
@@ -105,16 +122,20 @@ async fn exchange(
     socket: &UdpSocket,
     state: &UdpSocketState,
     buffer: &mut [u8],
-    catalog: &Snapshots,
+    zones: &Zones,
 ) -> io::Result<()> {
     let mut metas = [RecvMeta::default()];
     let receive = || state.recv(socket.into(), &mut [IoSliceMut::new(buffer)], &mut metas);
     socket.async_io(Interest::READABLE, receive).await?;
     let [meta] = metas;
+    let local = match meta.dst_ip {
+        Some(ip) => ip,
+        None => socket.local_addr()?.ip(),
+    };
     for query in
         buffer[..meta.len].chunks(meta.stride.max(1)).filter(|query| query.len() <= UDP_MAX.into())
     {
-        let Some(contents) = &respond(query, &catalog.latest(), false) else { continue };
+        let Some(contents) = &respond(query, zones, local, false) else { continue };
         let response = Transmit {
             destination: meta.addr,
             ecn: None,
@@ -127,15 +148,14 @@ async fn exchange(
     Ok(())
 }
 
-async fn converse(mut stream: TcpStream, catalog: &Snapshots) -> io::Result<()> {
-    let mut buffer = [0; UDP_MAX as usize];
+async fn converse(mut stream: TcpStream, zones: &Zones) -> io::Result<()> {
+    let (mut buffer, local) = ([0; UDP_MAX as usize], stream.local_addr()?.ip());
     loop {
         let exchange = async {
             let len = stream.read_u16().await?;
             let query = buffer.get_mut(..len.into()).ok_or(io::ErrorKind::InvalidData)?;
             stream.read_exact(query).await?;
-            let response =
-                respond(query, &catalog.latest(), true).ok_or(io::ErrorKind::InvalidData)?;
+            let response = respond(query, zones, local, true).ok_or(io::ErrorKind::InvalidData)?;
             stream
                 .write_all(&[&(response.len() as u16).to_be_bytes(), &response[..]].concat())
                 .await
@@ -151,20 +171,46 @@ type Data = AllRecordData<Vec<u8>, OwnedName>;
 #[derive(Default)]
 struct Found {
     answers: Vec<Data>,
-    /// For SRV answers, the address of each target.
+    /// For SRV and NS answers, the address of each target.
     targets: Vec<IpAddr>,
 }
 
-/// Returns the response to a message, or `None` if it is not a query.
-fn respond(query: &[u8], catalog: &Catalog, is_tcp: bool) -> Option<Vec<u8>> {
+/// Returns the response to a message sent to `local`, or `None` if it is not a query.
+fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<Vec<u8>> {
     let query = Message::from_octets(query).ok().filter(|query| !query.header().qr())?;
     let (question, opt) = (query.sole_question().ok(), query.opt());
     let is_bad_version = opt.as_ref().is_some_and(|opt| opt.version() != 0);
+    let labels = question
+        .iter()
+        .flat_map(|question| question.qname().iter())
+        .filter(|label| !label.is_root());
+    let labels = Vec::from_iter(
+        labels.map(|label| String::from_utf8_lossy(label.as_slice()).to_ascii_lowercase()),
+    );
+    let labels = Vec::from_iter(labels.iter().map(String::as_str));
+    let (zone, labels) =
+        zones.domains.iter().find_map(|zone| Some((&**zone, strip(&labels, zone)?))).unzip();
+    let (zone, catalog) = (zone.unwrap_or(ZONE), &zones.catalog.latest());
     let found = match &question {
         _ if query.header().opcode() != Opcode::QUERY => Err(Rcode::NOTIMP),
         None => Err(Rcode::FORMERR),
         Some(question) if is_bad_version || question.qclass() != Class::IN => Err(Rcode::REFUSED),
-        Some(question) => find(question.qname(), question.qtype(), catalog),
+        Some(question) => match (labels, question.qtype()) {
+            (None, _) => Err(Rcode::REFUSED),
+            (Some([]), Rtype::SOA) => {
+                Ok(Found { answers: vec![soa(catalog, zone)], targets: Vec::new() })
+            }
+            (Some([]), Rtype::NS) => {
+                let local = local.to_canonical();
+                Ok(Found {
+                    answers: vec![Ns::new(target(local, zone)).into()],
+                    targets: vec![local],
+                })
+            }
+            (Some(labels), rtype) => {
+                find(strip(labels, &zones.datacenter).unwrap_or(labels), rtype, zone, catalog)
+            }
+        },
     };
     let rcode = found.as_ref().err().copied().unwrap_or(Rcode::NOERROR);
     let is_authoritative = [Rcode::NOERROR, Rcode::NXDOMAIN].contains(&rcode);
@@ -180,6 +226,7 @@ fn respond(query: &[u8], catalog: &Catalog, is_tcp: bool) -> Option<Vec<u8>> {
     header.set_qr(true);
     header.set_opcode(query.header().opcode());
     header.set_rd(query.header().rd());
+    header.set_cd(query.header().cd());
     header.set_aa(is_authoritative);
     header.set_rcode(rcode);
     let mut builder = builder.question();
@@ -195,18 +242,19 @@ fn respond(query: &[u8], catalog: &Catalog, is_tcp: bool) -> Option<Vec<u8>> {
     builder.header_mut().set_tc(count < answers.len() && !is_tcp);
     let mut builder = builder.authority();
     if is_authoritative && answers.is_empty() {
-        builder.push((name(ZONE), Ttl::ZERO, soa(catalog))).ok()?;
+        builder.push((name(zone), Ttl::ZERO, soa(catalog, zone))).ok()?;
     }
     let mut builder = builder.additional();
     for ip in BTreeSet::from_iter(targets.into_iter().take(count)) {
-        if builder.push((target(ip), Ttl::ZERO, address(ip))).is_err() {
+        if builder.push((target(ip, zone), Ttl::ZERO, address(ip))).is_err() {
             break;
         }
     }
     builder.clear_push_limit();
-    if opt.is_some() {
+    if let Some(asked) = opt {
         let pushed = builder.opt(|opt| {
             opt.set_udp_payload_size(UDP_MAX);
+            opt.set_dnssec_ok(asked.dnssec_ok());
             if is_bad_version {
                 opt.set_rcode(OptRcode::BADVERS);
             }
@@ -217,56 +265,67 @@ fn respond(query: &[u8], catalog: &Catalog, is_tcp: bool) -> Option<Vec<u8>> {
     Some(builder.finish().into_target())
 }
 
-fn find(qname: &ParsedName<&[u8]>, rtype: Rtype, catalog: &Catalog) -> Result<Found, Rcode> {
-    let labels: Vec<_> = qname
-        .iter()
-        .map(|label| String::from_utf8_lossy(label.as_slice()).to_ascii_lowercase())
-        .collect();
-    let labels: Vec<_> = labels.iter().map(String::as_str).collect();
+/// Returns the labels before `suffix`.
+fn strip<'a>(labels: &'a [&'a str], suffix: &'a str) -> Option<&'a [&'a str]> {
+    suffix.rsplit('.').try_fold(labels, |labels, last| labels.strip_suffix(&[last]))
+}
+
+fn find(labels: &[&str], rtype: Rtype, zone: &str, catalog: &Catalog) -> Result<Found, Rcode> {
     // RFC 8482 allows any subset of the records for ANY.
     let matches = |ip: &IpAddr| {
         rtype == Rtype::ANY || rtype == if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA }
     };
-    let service = match labels[..] {
-        [ZONE, ""] if rtype == Rtype::SOA => {
-            return Ok(Found { answers: vec![soa(catalog)], ..Found::default() });
-        }
+    let (service, tag) = match labels {
         // These exist, because names below them do (RFC 8020).
-        [ZONE, ""] | ["service" | "addr", ZONE, ""] | ["_tcp", "service", ZONE, ""] => {
-            return Ok(Found::default());
-        }
-        [digits, "addr", ZONE, ""] => {
+        [] | ["service" | "addr"] => return Ok(Found::default()),
+        [tag] | [tag, "service"] if tag.starts_with('_') => return Ok(Found::default()),
+        [digits, "addr"] => {
             let ip = parse_target(digits).ok_or(Rcode::NXDOMAIN)?;
             return Ok(Found {
                 answers: Some(ip).filter(matches).map(address).into_iter().collect(),
                 ..Found::default()
             });
         }
-        [service, "service", ZONE, ""] => service,
-        [service, "_tcp", "service", ZONE, ""] => {
-            service.strip_prefix('_').ok_or(Rcode::NXDOMAIN)?
+        [service, tag] | [service, tag, "service"]
+            if service.starts_with('_') && tag.starts_with('_') =>
+        {
+            (&service[1..], if *tag == "_tcp" { "" } else { &tag[1..] }.to_owned())
         }
-        [.., ZONE, ""] => return Err(Rcode::NXDOMAIN),
-        _ => return Err(Rcode::REFUSED),
+        [tag @ .., service, "service"] => (*service, tag.join(".")),
+        _ => return Err(Rcode::NXDOMAIN),
     };
-    if !can_answer(catalog, Some(service), |_| true) {
+    if catalog.completeness() == Completeness::Incomplete {
         return Err(Rcode::SERVFAIL);
     }
-    // As in Consul. HAProxy could not tell an empty answer from SERVFAIL.
-    catalog.passing(service).next().ok_or(Rcode::NXDOMAIN)?;
+    let has_tag =
+        |it: &&Instance| tag.is_empty() || it.tags.iter().any(|own| own.eq_ignore_ascii_case(&tag));
+    let instances = Vec::from_iter(catalog.passing(service).filter(has_tag));
+    if instances.is_empty() {
+        // A resolver may ask for `2.web` before `v1.2.web`. Otherwise NXDOMAIN, as in Consul: HAProxy
+        // could not tell an empty answer from SERVFAIL.
+        let (mut tags, suffix) =
+            (catalog.passing(service).flat_map(|it| &it.tags), format!(".{tag}"));
+        return tags
+            .any(|own| own.to_ascii_lowercase().ends_with(&suffix))
+            .then(Found::default)
+            .ok_or(Rcode::NXDOMAIN);
+    }
     if rtype == Rtype::SRV {
-        let addrs = rotated(catalog.passing(service).map(|instance| instance.addr()));
-        let srv = |addr: &SocketAddr| Srv::new(1, 1, addr.port(), target(addr.ip())).into();
+        let addrs = rotated(instances.iter().map(|instance| instance.addr()));
+        let srv = |addr: &SocketAddr| Srv::new(1, 1, addr.port(), target(addr.ip(), zone)).into();
         return Ok(Found {
             answers: addrs.iter().map(srv).collect(),
             targets: addrs.iter().map(SocketAddr::ip).collect(),
         });
     }
-    // One address per instance, so that more addresses do not attract more traffic.
-    let ips = catalog
-        .passing(service)
-        .filter_map(|instance| instance.addrs.iter().map(SocketAddr::ip).find(matches));
-    Ok(Found { answers: rotated(ips).into_iter().map(address).collect(), ..Found::default() })
+    let of_family = |it: &&Instance| it.addrs.iter().map(SocketAddr::ip).find(matches);
+    let ips = Vec::from_iter(instances.iter().filter_map(of_family));
+    // Clients prefer one family, so a minority in it would get all the traffic. This agent's own family
+    // wins a tie.
+    let is_own = matches(&catalog.local_ip().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+    let is_served = 2 * ips.len() + usize::from(is_own) > instances.len();
+    let ips = rotated(ips.into_iter().filter(|_| is_served));
+    Ok(Found { answers: ips.into_iter().map(address).collect(), ..Found::default() })
 }
 
 /// Removes duplicates and starts at a pseudo-random item, because many clients use only the first.
@@ -285,12 +344,12 @@ fn name(text: &str) -> OwnedName {
     text.parse().expect("the labels are short and alphanumeric")
 }
 
-fn target(ip: IpAddr) -> OwnedName {
+fn target(ip: IpAddr, zone: &str) -> OwnedName {
     let digits = match ip {
         IpAddr::V4(ip) => hex(&ip.octets()),
         IpAddr::V6(ip) => hex(&ip.octets()),
     };
-    name(&format!("{digits}.addr.{ZONE}"))
+    name(&format!("{digits}.addr.{zone}"))
 }
 
 fn parse_target(digits: &str) -> Option<IpAddr> {
@@ -308,7 +367,10 @@ fn address(ip: IpAddr) -> Data {
     }
 }
 
-fn soa(catalog: &Catalog) -> Data {
-    let (serial, zero) = (Serial(catalog.version() as u32), Ttl::ZERO);
-    Soa::new(name(ZONE), name(ZONE), serial, zero, zero, zero, zero).into()
+/// Returns the SOA record, with Consul's names and timers.
+fn soa(catalog: &Catalog, zone: &str) -> Data {
+    let [server, mailbox] = ["ns", "hostmaster"].map(|label| name(&format!("{label}.{zone}")));
+    let [refresh, retry, expire] = [3600, 600, 86_400].map(Ttl::from_secs);
+    Soa::new(server, mailbox, Serial(catalog.version() as u32), refresh, retry, expire, Ttl::ZERO)
+        .into()
 }

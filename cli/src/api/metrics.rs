@@ -12,7 +12,7 @@ use ifrit_node::{
     MetricsSample,
     prometheus_client::{encoding, registry::Registry},
 };
-use ifrit_tokio::{Client, Readiness, Stopped};
+use ifrit_tokio::{Client, Completeness, Readiness, Stopped};
 use std::{fmt, time::Duration};
 use tokio::time::timeout;
 
@@ -22,7 +22,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// `Content-Type` of the `/metrics` response.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Returns the endpoints. Until the member has started, the agent is healthy but not ready.
+/// Returns the endpoints. Until lookups work, the agent is healthy but not ready.
 pub(crate) fn router(shared: Shared) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
@@ -78,6 +78,11 @@ async fn ready(State(shared): State<Shared>) -> Response {
         return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
     };
     match timeout(RESPONSE_TIMEOUT, agent.client.readiness()).await {
+        Ok(Ok(Readiness::Ready))
+            if shared.catalog.latest().completeness() == Completeness::Incomplete =>
+        {
+            text(StatusCode::SERVICE_UNAVAILABLE, Completeness::Incomplete)
+        }
         Ok(Ok(ready @ Readiness::Ready)) => text(StatusCode::OK, ready.to_string()),
         Ok(Ok(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
         _ => unavailable(),

@@ -18,6 +18,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) catalog: Snapshots,
+    pub(crate) datacenter: Arc<str>,
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
 }
 

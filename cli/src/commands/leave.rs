@@ -7,15 +7,15 @@ use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Timeout for the leave request, far longer than an agent needs.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the leave request, far longer than a sensible drain time.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ifrit leave --dir node1
 
-The member rejoins when its agent is restarted.")]
+The agent first withdraws its instances, and waits for its drain time. The member rejoins when its agent is restarted.")]
 pub(crate) struct LeaveArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,

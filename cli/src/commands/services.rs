@@ -25,7 +25,8 @@ Examples:
   ifrit services --dir node1
   ifrit services --dir node1 web --passing --json | jq -r .addr
 
-Health: `passing`; `critical` (its check fails); `maintenance`; `down` (its member is). Only members whose \
+Health: `pending` (not checked yet); `passing`; `critical` (its check fails); `maintenance`; `down` (its member \
+is); `stale` (passing when this agent was cut off). Only members whose \
 certificate has a role with the same name as the service are listed. The result of a check is shown only by its own agent.")]
 pub(crate) struct ServicesArgs {
     #[command(flatten)]
@@ -48,14 +49,18 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
     let api = args.agent.api();
     let mut rows: Vec<InstanceRow> = api.get(&lookup_path(args.service.as_deref(), false))?;
     let total = rows.len();
-    rows.retain(|row| !args.passing || row.health == Health::Passing);
+    rows.retain(|row| !args.passing || row.health.is_passing());
     let (about, own): (AboutRow, Vec<LocalService>) =
         (api.get("/v1/agent")?, api.get("/v1/agent/services")?);
     if about.open {
         warn("this is an open network: any member can offer any service");
     }
     let line = |row: &InstanceRow| {
-        let local = own.iter().find(|local| row.member == about.id && local.name == row.service);
+        let local = own.iter().find(|local| {
+            row.member == about.id
+                && local.name == row.service
+                && local.registration.port == row.addr.port()
+        });
         let cells = [
             row.service.clone(),
             format!("{}{}", node(&row.node), if local.is_some() { " (this agent)" } else { "" }),
@@ -77,7 +82,19 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
         let table =
             table(["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"], rows.iter().map(line));
         let passing = rows.iter().filter(|row| row.health == Health::Passing).count();
-        format!("{table}\n\n{passing} of {total} instances passing")
+        let mut text = format!("{table}\n\n{passing} of {total} instances passing");
+        for LocalService { name, registration, health, output, .. } in &own {
+            let port = registration.port;
+            if rows.iter().any(|row| {
+                row.member == about.id && row.service == *name && row.addr.port() != port
+            }) {
+                text += &format!(
+                    "\nalso on this agent, but not listed: {name}:{port}, {health}: {}",
+                    sanitise(output)
+                );
+            }
+        }
+        text
     })
 }
 

@@ -25,7 +25,7 @@ use std::{
     convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -33,12 +33,14 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
-    sync::{Notify, watch},
+    sync::watch,
     time::{Sleep, sleep, timeout},
 };
 
 /// Delay after a failed accept, for example when out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Time in which an evicted connection may complete its response.
+const EVICTION_GRACE: Duration = Duration::from_millis(100);
 /// Maximum size of a request's headers in bytes.
 const HEAD_MAX: usize = 16 * 1024;
 
@@ -50,26 +52,42 @@ pub(crate) struct Policy {
     /// Time for which a client may neither complete a request's headers nor read its response.
     idle_timeout: Duration,
     keep_alive: bool,
+    /// Whether a request in progress protects its connection from eviction.
+    protects_requests: bool,
 }
 
 impl Policy {
     /// For scrapers, browsers and operators, which send one request at a time.
-    pub(crate) const OCCASIONAL: Self =
-        Self { connections: 32, idle_timeout: Duration::from_secs(10), keep_alive: false };
+    pub(crate) const OCCASIONAL: Self = Self {
+        connections: 32,
+        idle_timeout: Duration::from_secs(10),
+        keep_alive: false,
+        protects_requests: true,
+    };
     /// For programs, which hold one blocking query per service and may be paused by a pager.
-    pub(crate) const PERSISTENT: Self =
-        Self { connections: 2048, idle_timeout: Duration::from_secs(60), keep_alive: true };
+    pub(crate) const PERSISTENT: Self = Self {
+        connections: 2048,
+        idle_timeout: Duration::from_secs(60),
+        keep_alive: true,
+        protects_requests: true,
+    };
+    /// For lookups without a token. A blocking query may be answered early, so it cannot lock others out.
+    pub(crate) const LOOKUPS: Self = Self { protects_requests: false, ..Self::PERSISTENT };
 }
 
 /// A request extension that tracks the request's connection.
 #[derive(Clone)]
-pub(crate) struct Connection(watch::Receiver<()>);
+pub(crate) struct Connection(watch::Receiver<bool>);
 
 impl Connection {
     /// Waits until the connection has closed.
     pub(crate) async fn closed(mut self) {
-        // Nothing is ever sent.
-        _ = self.0.changed().await;
+        _ = self.0.wait_for(|_| false).await;
+    }
+
+    /// Waits until the server needs the connection's slot.
+    pub(crate) async fn evicted(&self) {
+        _ = self.0.clone().wait_for(|is_evicted| *is_evicted).await;
     }
 }
 
@@ -122,11 +140,11 @@ pub(crate) fn cannot_listen(addr: SocketAddr, option: &str) -> String {
 }
 
 /// Runs `converse` for each of at most `limit` connections, until dropped. A connection that finds
-/// no slot is passed without a permit, and must be closed promptly.
+/// no slot is passed without a permit, and must be closed promptly. So must one that is evicted.
 pub(crate) async fn accept_loop<L: Listener, F>(
     listener: L,
     limit: usize,
-    converse: impl Fn(L::Stream, Option<ConnectionPermit>) -> F,
+    converse: impl Fn(L::Stream, Option<ConnectionPermit>, Connection) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -136,15 +154,12 @@ pub(crate) async fn accept_loop<L: Listener, F>(
             sleep(ACCEPT_RETRY).await;
             continue;
         };
-        let evicted = Arc::new(Notify::new());
-        let evict = evicted.clone();
-        let conversation = converse(stream, limiter.admit(from, move || evict.notify_one()));
-        tokio::spawn(async move {
-            tokio::select! {
-                () = conversation => {}
-                () = evicted.notified() => tracing::debug!(%from, "evicted an idle connection"),
-            }
-        });
+        // A local user can connect from any loopback address, and must not get a share for each.
+        let from =
+            if from.to_canonical().is_loopback() { Ipv4Addr::LOCALHOST.into() } else { from };
+        let (evict, evicted) = watch::channel(false);
+        let permit = limiter.admit(from, move || _ = evict.send(true));
+        tokio::spawn(converse(stream, permit, Connection(evicted)));
     }
 }
 
@@ -158,11 +173,13 @@ pub(crate) async fn serve(
 ) {
     let is_local = |ip: IpAddr| ip.to_canonical().is_loopback();
     let hosts = listener.ip().map(|ip| Arc::new(Hosts { is_local: is_local(ip), names }));
-    accept_loop(listener, policy.connections, |stream, permit| {
+    accept_loop(listener, policy.connections, |stream, permit, connection| {
         let (router, hosts) = (router.clone(), hosts.clone());
         async move {
             match permit {
-                Some(permit) => converse(stream, &permit, router, policy, hosts.as_deref()).await,
+                Some(permit) => {
+                    converse(stream, &permit, &connection, router, policy, hosts.as_deref()).await
+                }
                 None => refuse(stream, policy).await,
             }
         }
@@ -184,15 +201,15 @@ async fn refuse(mut stream: impl AsyncWrite + Unpin, policy: Policy) {
 async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     permit: &ConnectionPermit,
+    connection: &Connection,
     router: Router,
     policy: Policy,
     hosts: Option<&Hosts>,
 ) {
     let router = &TowerToHyperService::new(router);
-    let closed = &watch::Sender::new(());
     let service = service_fn(|mut request: Request<Incoming>| async move {
-        let busy = permit.mark_busy();
-        request.extensions_mut().insert(Connection(closed.subscribe()));
+        let busy = policy.protects_requests.then(|| permit.mark_busy());
+        request.extensions_mut().insert(connection.clone());
         let mut response = match hosts.map_or(Ok(()), |hosts| hosts.check(&request)) {
             Ok(()) => router.call(request).await.into_response(),
             Err(error) => error.into_response(),
@@ -208,7 +225,21 @@ async fn converse(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(policy.idle_timeout);
     http.keep_alive(policy.keep_alive).max_buf_size(HEAD_MAX);
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+    let mut serving = pin!(http.serve_connection(TokioIo::new(stream), service));
+    let result = tokio::select! {
+        biased;
+        () = connection.evicted() => {
+            tracing::debug!("evicting a connection");
+            serving.as_mut().graceful_shutdown();
+            // Otherwise it is idle, and must not begin a request that the timeout would cancel.
+            if !policy.protects_requests {
+                _ = timeout(EVICTION_GRACE, serving).await;
+            }
+            return;
+        }
+        result = &mut serving => result,
+    };
+    if let Err(error) = result {
         tracing::debug!(%error, "HTTP connection failed");
     }
 }
@@ -325,5 +356,25 @@ mod tests {
         let mut stream = WriteTimeout { stream, timeout: Duration::from_millis(1), stalled: None };
         let error = stream.write_all(&[0; 9]).await.expect_err("the buffer is full");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn many_loopback_addresses_do_not_lock_a_client_out() -> anyhow::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let addr = listener.local_addr()?;
+        tokio::spawn(accept_loop(listener, 3, |mut stream, permit, connection| async move {
+            _ = stream.write_u8(permit.is_some().into()).await;
+            connection.evicted().await;
+        }));
+        for host in [2, 3, 1, 1] {
+            let socket = tokio::net::TcpSocket::new_v4()?;
+            socket.bind(([127, 0, 0, host], 0).into())?;
+            assert_eq!(
+                tokio::io::AsyncReadExt::read_u8(&mut socket.connect(addr).await?).await?,
+                1
+            );
+        }
+        Ok(())
     }
 }

@@ -5,8 +5,8 @@ use super::{
     service::ServiceSetting,
     tags::{self, Name, Tag},
     values::{
-        Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Size, Span,
-        ip_port,
+        Domain, Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Size,
+        Span, ip_port,
     },
 };
 use crate::output::error::bad_input;
@@ -80,7 +80,7 @@ pub(crate) struct AgentSettings {
     /// Service to offer, with a TCP check, or an HTTP check if there is a path; can be repeated
     ///
     /// The certificate must have a role of the same name. In the config file, a `[[service]]` table
-    /// has `name`, `port`, and optionally `tags` and `check`, such as `{ http = "/health" }`,
+    /// has `name`, `port`, and optionally `address`, `tags` and `check`, such as `{ http = "/health" }`,
     /// `{ tcp = 8080 }` or `{ ttl = "10s" }`.
     #[arg(long, value_name = "NAME:PORT[/PATH]", value_delimiter = ',', help_heading = "Services")]
     pub(crate) service: Vec<ServiceSetting>,
@@ -89,6 +89,17 @@ pub(crate) struct AgentSettings {
     /// There is no authentication.
     #[arg(long, value_name = "[ADDR:]PORT", help_heading = "Services")]
     pub(crate) dns: Option<Endpoint>,
+    /// DNS domain to serve in addition to `ifrit`, such as `consul`
+    #[arg(long, value_name = "DOMAIN", help_heading = "Services")]
+    pub(crate) dns_domain: Option<Domain>,
+    /// Data centre name in Consul's API and in names such as NAME.service.dc1.ifrit
+    #[arg(long, value_name = "NAME", default_value = "dc1", help_heading = "Services")]
+    pub(crate) datacenter: Domain,
+    /// Time between withdrawing the agent's instances and leaving, in which proxies stop using them
+    ///
+    /// An agent without instances leaves at once.
+    #[arg(long, value_name = "TIME", default_value = "5s", help_heading = "Services")]
+    pub(crate) drain_time: Span,
     /// Serve the read-only part of Consul's API that proxies use; a bare port binds to loopback
     ///
     /// On any other address, clients must present the API's read token.
@@ -161,12 +172,12 @@ pub(crate) struct AgentSettings {
 
     /// Leave the network when stopped by Ctrl-C or SIGTERM
     ///
-    /// By default only ephemeral members leave. Others stop without leaving, so a prompt restart
-    /// goes unnoticed by their peers.
-    #[arg(long, value_name = "true|false", help_heading = "Behaviour",
+    /// If false, these signals mean a restart in place, like SIGUSR2, and a host that does not return is
+    /// reported down.
+    #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true)]
-    pub(crate) leave_on_stop: Option<bool>,
+    pub(crate) leave_on_stop: bool,
     /// Notify peers immediately, with the cause, if the agent crashes or is killed
     ///
     /// The agent then runs as the child of a supervisor process, which holds no key, forwards
@@ -218,8 +229,16 @@ impl Default for AgentSettings {
 
 impl Settings for AgentSettings {
     const PREFIX: &'static str = "IFRIT_";
-    const LIVE: &'static [&'static str] =
-        &["advertise", "seed_addr", "name", "tags", "service", "log", "leave_on_stop"];
+    const LIVE: &'static [&'static str] = &[
+        "advertise",
+        "seed_addr",
+        "name",
+        "tags",
+        "service",
+        "log",
+        "leave_on_stop",
+        "drain_time",
+    ];
 
     fn directory(&self) -> Option<&Path> {
         self.dir.as_deref()

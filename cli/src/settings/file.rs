@@ -1,6 +1,9 @@
 //! Config file loading.
 
-use super::flags::{Settings, arguments};
+use super::{
+    flags::{Settings, arguments},
+    service::advise,
+};
 use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
@@ -63,8 +66,14 @@ impl<S: Settings> File<S> {
             |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
         let fail = |at, message: String| bad_input(format!("{}: {message}", location(at)));
         let start = |error: &Error| error.span().map_or(0, |span| span.start);
-        let table = DeTable::parse(text)
-            .map_err(|error| fail(start(&error), error.message().replace('\n', ", ")))?;
+        let table = DeTable::parse(text).map_err(|error| {
+            let is_consul = ["{", "service {"].iter().any(|it| text.trim_start().starts_with(it));
+            let advice = "expected TOML: MIGRATING.md shows how to translate Consul's files";
+            fail(
+                start(&error),
+                if is_consul { advice } else { error.message() }.replace('\n', ", "),
+            )
+        })?;
         let keys: BTreeMap<usize, &str> =
             table.get_ref().keys().map(|key| (key.span().start, &**key.get_ref())).collect();
         for (at, key) in &keys {
@@ -82,7 +91,11 @@ impl<S: Settings> File<S> {
                 at,
                 format!(
                     "{key}: {}",
-                    if is_single_table { "write [[service]]" } else { error.message() }
+                    if is_single_table {
+                        "write [[service]]".into()
+                    } else {
+                        advise(error.message())
+                    }
                 ),
             )
         })?;

@@ -25,12 +25,19 @@ fn with_file(text: &str) -> (tempfile::TempDir, String) {
 fn flags_override_file_and_file_overrides_defaults() {
     let (_dir, path) =
         with_file("# mine\nhistory = 7\nevents = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
-    let loaded =
-        load(&["--dir", &path, "--events=9", "--leave-on-stop", "--tags=a=b,c=d", "--tags", "e=f"]);
+    let loaded = load(&[
+        "--dir",
+        &path,
+        "--events=9",
+        "--leave-on-stop=false",
+        "--tags=a=b,c=d",
+        "--tags",
+        "e=f",
+    ]);
     let loaded = loaded.expect("valid settings");
     let settings = &loaded.settings;
     assert_eq!((settings.history, settings.events, settings.seed_addr.len()), (7, 9, 1));
-    assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, Some(true)));
+    assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, false));
     assert_eq!(settings.handlers, ifrit_node::limits::Limits::default().handlers);
     assert_eq!(settings.web.expect("web is set").0, ([127, 0, 0, 1], 8391).into());
     let origin = |key: &str| loaded.origins[key].as_str();
@@ -116,11 +123,11 @@ fn reload_applies_each_live_setting_change_once() {
         reload.read().map(|(_, keys)| keys)
     };
     assert_eq!(changed(""), Some(vec![]));
-    let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = true\n";
+    let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = false\n";
     assert_eq!(changed(text), Some(vec!["leave_on_stop", "name"]));
     assert_eq!(changed(text), Some(vec![]));
     assert_eq!(
-        changed("leave_on_stop = true\n"),
+        changed("leave_on_stop = false\n"),
         Some(vec!["name"]),
         "removing a key counts as a change"
     );

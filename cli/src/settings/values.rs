@@ -133,6 +133,20 @@ text_value!(
     |name| name.0.clone()
 );
 
+/// A DNS name in lower case, without a trailing dot. It is short enough to have subdomains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Domain(pub(crate) String);
+text_value!(
+    Domain,
+    |text| {
+        let HostName(name) = text.trim_end_matches('.').parse().ok()?;
+        let is_valid = name.len() < 64 && !name.split('.').any(str::is_empty);
+        is_valid.then(|| Domain(name.to_ascii_lowercase()))
+    },
+    "expected a DNS name of up to 63 characters",
+    |name| name.0.clone()
+);
+
 /// Listen address of an HTTP server. A bare port binds to loopback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint(pub(crate) SocketAddr);

@@ -21,6 +21,7 @@ pub(crate) struct Answer {
 
 pub(crate) fn query(name: &str, rtype: Rtype) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec().question();
+    builder.header_mut().set_rd(true);
     builder.push((name.parse::<Name<Vec<u8>>>().unwrap(), rtype)).unwrap();
     builder.finish()
 }

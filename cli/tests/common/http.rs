@@ -105,6 +105,7 @@ pub(crate) fn receive(mut stream: impl Read) -> Option<Response> {
 }
 
 /// An application or backend. It records requests, and responds with their body, or else its port.
+/// `/moved?LOCATION` redirects.
 pub(crate) struct App {
     pub(crate) port: u16,
     state: Arc<Mutex<AppState>>,
@@ -153,11 +154,16 @@ impl App {
         let status = {
             let state = state.upgrade()?;
             let mut state = state.lock().unwrap();
-            state.received.push((head, body));
-            state.status
+            let is_moved = head.starts_with("get /moved?");
+            state.received.push((head.clone(), body));
+            if is_moved {
+                format!("302 X\r\nLocation: {}", head.split(['?', ' ']).nth(2)?)
+            } else {
+                format!("{} X", state.status)
+            }
         };
         let head =
-            format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}", text.len());
+            format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}", text.len());
         stream.write_all(format!("{head}\r\n\r\n{text}").as_bytes()).ok()
     }
 

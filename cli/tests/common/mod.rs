@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test binary uses only some of the helpers")]
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
+pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod http;
 
@@ -196,6 +197,17 @@ impl CommandOutput {
 pub(crate) fn ifrit() -> Command {
     let binary = std::env::var_os("BINARY_UNDER_TEST");
     Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_ifrit").into()))
+}
+
+/// Returns a file of `deploy/discovery`, with each of its `ports` replaced by another.
+pub(crate) fn recipe(name: &str, ports: &[(u16, u16)]) -> String {
+    let mut text = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/discovery").join(name));
+    for (from, to) in ports {
+        for sign in [':', '#', '@'] {
+            text = text.replace(&format!("{sign}{from}"), &format!("{sign}{to}"));
+        }
+    }
+    text
 }
 
 /// Runs the shell's `kill`, because a minimal system has no such program.

@@ -82,9 +82,9 @@ impl Site {
         self.world.agent_with(command, name, &[listen, args].concat())
     }
 
-    /// Stops an agent with SIGTERM, as a service manager would.
+    /// Stops an agent as systemd does for a restart.
     pub(crate) fn stop(&mut self, agent: usize) {
-        self.agents[agent].process.signal("-TERM");
+        self.agents[agent].process.signal("-USR2");
         assert_eq!(self.agents[agent].process.wait(), Some(0));
     }
 

@@ -179,7 +179,10 @@ impl Protocol {
                 notification
                 && let Some(peer) = self.membership.by_id(member).filter(|_| *member != self.me)
             {
-                self.values.on_returned(&peer.note);
+                // A member that was not live gets `Up` first, so nothing is carried over.
+                let is_restart = matches!(notification, Notification::Restarted { .. });
+                let grace = self.membership.params().patience * is_restart.into();
+                self.values.on_returned(&peer.note, self.now.mono + grace);
             } else if let Some((member, false)) = notification.liveness() {
                 self.values.on_gone(&member);
             }

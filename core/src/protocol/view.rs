@@ -272,6 +272,15 @@ impl View<'_> {
         self.0.values.of(id, run, &self.0.me)
     }
 
+    /// Returns the values that [`View::values`] hides, and the time until which they may stand in: the
+    /// patience after the restart of a member that stayed live, and otherwise a past time (R24).
+    pub fn carried_over_values(
+        &self,
+        id: &MemberId,
+    ) -> Option<(Mono, impl Iterator<Item = (&str, &[u8])>)> {
+        self.0.values.carried_over(id).map(|(until, set)| (until, set.iter()))
+    }
+
     /// Returns `true` once the local member has the values that the live members named when it joined,
     /// or has waited for them for a detection bound (R33).
     /// Also returns `true` while no other member is live, even if the cause is a partition.

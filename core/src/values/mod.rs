@@ -76,7 +76,7 @@ pub(crate) struct Values {
     signed_at: Option<Mono>,
     confirmed: BTreeSet<MemberId>,
     /// For members that have returned with newer values, the lowest set that may be shown (R24).
-    required: BTreeMap<MemberId, u64>,
+    required: BTreeMap<MemberId, (u64, Mono)>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
     /// Members that signed two sets with the same sequence number since the last
@@ -504,7 +504,7 @@ impl Values {
         let size = set.update_size(self.store.get(&id));
         let limit = owner_limit(ctx.members);
         self.put(set, VALUES_CHANGE + size, limit, ctx);
-        if self.required.get(&id).is_some_and(|required| number >= *required) {
+        if self.required.get(&id).is_some_and(|(required, _)| number >= *required) {
             self.required.remove(&id);
         }
         self.changed.insert(id);
@@ -621,13 +621,14 @@ impl Values {
 
     /// Hides the stored set of a member that has restarted or is live again, if its `note` shows
     /// that the set is out of date (R24).
-    pub(crate) fn on_returned(&mut self, note: &Note) {
+    /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do not extend.
+    pub(crate) fn on_returned(&mut self, note: &Note, until: Mono) {
         let (id, required) = (note.id(), note.values().max(note.run()));
         self.expect(id, note.values());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
         // Without a stored set, a peer may still supply an outdated one.
         if stored.map_or_else(|| note.values() > 0, |number| number < required) {
-            self.required.insert(id, required);
+            self.required.entry(id).or_insert((0, until)).0 = required;
             self.changed.extend(stored.map(|_| id));
         }
     }
@@ -669,6 +670,10 @@ impl Values {
         let others =
             self.store.get(id).filter(|set| id != me && is_current(set)).map(ValueSet::iter);
         own.into_iter().flatten().chain(others.into_iter().flatten())
+    }
+
+    pub(crate) fn carried_over(&self, id: &MemberId) -> Option<(Mono, &ValueSet)> {
+        Some((self.required.get(id)?.1, self.store.get(id)?))
     }
 
     pub(crate) fn is_complete(&self) -> bool {

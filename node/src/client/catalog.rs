@@ -1,10 +1,11 @@
 //! Snapshots of all services, and their incremental maintenance.
 
-use crate::types::service::Instance;
+use crate::types::service::{Health, Instance};
 use ifrit_core::{MemberId, Mono, Now};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    net::IpAddr,
     sync::Arc,
     time::Duration,
 };
@@ -24,9 +25,9 @@ pub enum Completeness {
     /// [all values](super::Values::complete) yet. Any instance may be missing.
     #[default]
     Incomplete,
-    /// At least two peers, and four fifths of all, went silent within the last 15 minutes (or at
-    /// any time, if no peer is left). The member itself may be isolated, so instances that are
-    /// listed as down may be healthy. Passing instances are still reachable.
+    /// At least two peers, and four fifths of all, went silent together, so this member may be isolated.
+    /// Ephemeral peers count only if no peer is left. A service without a passing instance lists those that
+    /// last passed as [`Health::Stale`]. This ends after 15 minutes, unless no peer is left.
     CutOff,
     /// The catalog is the network's, apart from changes that are still propagating.
     Complete,
@@ -51,12 +52,13 @@ pub struct Catalog {
     version: u64,
     /// The version at which a service last lost its last instance.
     removed: u64,
+    local_ip: Option<IpAddr>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug)]
 struct Entry {
     version: u64,
-    instances: BTreeMap<MemberId, Arc<Instance>>,
+    instances: Vec<Arc<Instance>>,
 }
 
 impl Catalog {
@@ -70,10 +72,11 @@ impl Catalog {
         self.services.keys().map(String::as_str)
     }
 
-    /// Returns the instances of a service, of any health, sorted by member id.
+    /// Returns the instances of a service, of any health, sorted by member id. An instance that is down
+    /// is omitted if another member has taken over its address.
     pub fn instances(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
         let entry = self.services.get(name).into_iter();
-        entry.flat_map(|entry| entry.instances.values()).map(Arc::as_ref)
+        entry.flat_map(|entry| &entry.instances).map(Arc::as_ref)
     }
 
     /// Returns the instances of a service that should receive traffic.
@@ -83,7 +86,12 @@ impl Catalog {
 
     /// Returns the instances of all services, of any health, sorted by service and member id.
     pub fn all(&self) -> impl Iterator<Item = &Instance> {
-        self.services.values().flat_map(|entry| entry.instances.values()).map(Arc::as_ref)
+        self.services.values().flat_map(|entry| &entry.instances).map(Arc::as_ref)
+    }
+
+    /// Returns the local member's first advertised address.
+    pub fn local_ip(&self) -> Option<IpAddr> {
+        self.local_ip
     }
 
     /// Returns a number that increases whenever any instance changes. It is derived from the wall
@@ -103,8 +111,12 @@ impl Catalog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Live,
+    /// Live, but under test.
+    Accused,
     /// Down by accusation, which a partition also causes.
-    Silent,
+    Silent {
+        is_ephemeral: bool,
+    },
     /// Absent by its own or the CA's signature.
     Absent,
     /// Removed from the view, which says nothing about why it went silent.
@@ -119,15 +131,38 @@ pub(super) struct Indexer {
     catalog: Catalog,
     /// The names of each member's services.
     offered: BTreeMap<MemberId, Vec<String>>,
+    /// The instances of each service, with the health that their members last signed.
+    claims: BTreeMap<String, BTreeMap<MemberId, Arc<Instance>>>,
+    /// The services whose entries must be rebuilt.
+    changed: BTreeSet<String>,
     live: BTreeSet<MemberId>,
-    /// Peers that were live and went silent, and when.
-    lost: BTreeMap<MemberId, Mono>,
+    /// The live peers that are accused.
+    accused: BTreeSet<MemberId>,
+    /// Peers that were live and went silent.
+    lost: BTreeMap<MemberId, Lost>,
+    is_cut_off: bool,
+}
+
+#[derive(Debug)]
+struct Lost {
+    since: Mono,
+    is_ephemeral: bool,
+}
+
+/// The facts about the local member on which the catalog depends.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Local {
+    pub(super) has_complete_view: bool,
+    pub(super) ip: Option<IpAddr>,
+    /// The time within which one outage makes all its peers go down. Slower losses are churn.
+    pub(super) outage_window: Duration,
 }
 
 impl Indexer {
     pub(super) fn new(me: MemberId, now: Now) -> Self {
         let catalog = Catalog { version: now.wall.0, removed: now.wall.0, ..Catalog::default() };
-        Self { me, catalog, offered: BTreeMap::new(), live: BTreeSet::new(), lost: BTreeMap::new() }
+        let (offered, claims, changed, live, accused, lost) = Default::default();
+        Self { me, catalog, offered, claims, changed, live, accused, lost, is_cut_off: false }
     }
 
     pub(super) fn me(&self) -> MemberId {
@@ -143,107 +178,144 @@ impl Indexer {
         self.offered.keys().chain(&self.live).chain(self.lost.keys()).copied()
     }
 
-    /// Replaces the state and the instances of a member.
+    /// Replaces the state of a member and the instances that it has signed. Takes effect with
+    /// [`Indexer::commit`].
     pub(super) fn set(
         &mut self,
         id: MemberId,
         presence: Presence,
         instances: Vec<Instance>,
-        now: Now,
+        now: Mono,
     ) {
         if id != self.me {
-            self.set_presence(id, presence, now.mono);
+            self.set_presence(id, presence, now);
         }
-        let version = (self.catalog.version + 1).max(now.wall.0);
-        let names: Vec<_> = instances.iter().map(|instance| instance.service.clone()).collect();
         for name in self.offered.remove(&id).unwrap_or_default() {
-            if !names.contains(&name) {
-                self.set_instance(name, id, None, version);
-            }
+            self.claims.entry(name.clone()).or_default().remove(&id);
+            self.changed.insert(name);
         }
         for instance in instances {
-            self.set_instance(instance.service.clone(), id, Some(instance), version);
-        }
-        if !names.is_empty() {
-            self.offered.insert(id, names);
+            let name = instance.service.clone();
+            self.offered.entry(id).or_default().push(name.clone());
+            self.claims.entry(name.clone()).or_default().insert(id, Arc::new(instance));
+            self.changed.insert(name);
         }
     }
 
     fn set_presence(&mut self, id: MemberId, presence: Presence, now: Mono) {
         let was_live = self.live.remove(&id);
+        _ = if presence == Presence::Accused {
+            self.accused.insert(id)
+        } else {
+            self.accused.remove(&id)
+        };
         match presence {
-            Presence::Silent if was_live => _ = self.lost.insert(id, now),
-            Presence::Silent | Presence::Forgotten => {}
-            Presence::Live | Presence::Absent => _ = self.lost.remove(&id),
+            Presence::Silent { is_ephemeral } if was_live => {
+                _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
+            }
+            Presence::Silent { .. } | Presence::Forgotten => {}
+            Presence::Live | Presence::Accused | Presence::Absent => _ = self.lost.remove(&id),
         }
-        if presence == Presence::Live {
+        if matches!(presence, Presence::Live | Presence::Accused) {
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
-                self.lost.values_mut().for_each(|since| *since = now);
+                self.lost.values_mut().for_each(|lost| lost.since = now);
             }
             self.live.insert(id);
         }
     }
 
-    fn set_instance(&mut self, name: String, id: MemberId, new: Option<Instance>, version: u64) {
-        let catalog = &mut self.catalog;
-        let known = catalog.services.get(&name).and_then(|entry| entry.instances.get(&id));
-        if known.map(Arc::as_ref) == new.as_ref() {
-            return;
-        }
-        catalog.version = version;
-        let services = Arc::make_mut(&mut catalog.services);
-        let entry = Arc::make_mut(services.entry(name.clone()).or_default());
-        entry.version = version;
-        match new {
-            Some(instance) => entry.instances.insert(id, Arc::new(instance)),
-            None => entry.instances.remove(&id),
+    /// Updates the catalog. Returns the time at which it must be updated again, if it can change
+    /// without an event.
+    pub(super) fn commit(&mut self, local: Local, now: Now) -> Option<Mono> {
+        let retention = match self.is_cut_off {
+            true if self.live.is_empty() => Duration::MAX,
+            true => LOST_RETENTION,
+            false => local.outage_window,
         };
-        if entry.instances.is_empty() {
-            services.remove(&name);
-            catalog.removed = version;
+        let before = (self.is_cut_off, self.lost.len());
+        self.lost.retain(|_, lost| now.mono.since(lost.since) < retention);
+        // Peers go down one by one. Counting the accused keeps the first one's services from being empty.
+        let healthy = self.live.len() - self.accused.len();
+        let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
+        self.is_cut_off =
+            lost > 0 && lost + self.accused.len() >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
+            self.changed.extend(self.claims.keys().cloned());
         }
-    }
-
-    /// Updates the catalog's completeness. Returns the time at which it must be updated again, if
-    /// it can change without an event.
-    pub(super) fn assess(&mut self, has_complete_view: bool, now: Mono) -> Option<Mono> {
-        if !self.live.is_empty() {
-            self.lost.retain(|_, since| now.since(*since) < LOST_RETENTION);
+        let version = (self.catalog.version + 1).max(now.wall.0);
+        for name in std::mem::take(&mut self.changed) {
+            self.rebuild(name, version);
         }
-        let is_cut_off = self.lost.len() >= CUT_OFF_MIN.max(CUT_OFF_RATIO * self.live.len());
-        self.catalog.completeness = match (has_complete_view, is_cut_off) {
+        self.catalog.local_ip = local.ip;
+        self.catalog.completeness = match (local.has_complete_view, self.is_cut_off) {
             (false, _) => Completeness::Incomplete,
             (true, true) => Completeness::CutOff,
             (true, false) => Completeness::Complete,
         };
-        let oldest = self.lost.values().min().filter(|_| is_cut_off && !self.live.is_empty());
-        oldest.map(|since| *since + LOST_RETENTION)
+        let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
+        expiry.filter(|_| self.is_cut_off && !self.live.is_empty())
+    }
+
+    /// Derives what a lookup of one service returns.
+    fn rebuild(&mut self, name: String, version: u64) {
+        let claims = self.claims.get(&name).into_iter().flat_map(BTreeMap::values);
+        let is_live = |it: &Arc<Instance>| it.member == self.me || self.live.contains(&it.member);
+        let (mut instances, mut down): (Vec<_>, Vec<_>) = claims.cloned().partition(is_live);
+        let has_fallback = self.is_cut_off && !instances.iter().any(|it| it.is_passing());
+        for instance in down.iter_mut().map(Arc::make_mut) {
+            let is_stale =
+                has_fallback && instance.is_passing() && self.lost.contains_key(&instance.member);
+            instance.health = if is_stale { Health::Stale } else { Health::Down };
+        }
+        down.sort_by_key(|it| !it.is_passing());
+        let mut taken: BTreeSet<_> = instances.iter().flat_map(|it| &it.addrs).copied().collect();
+        instances.extend(down.into_iter().filter(|it| taken.insert(it.addr())));
+        instances.sort_by_key(|it| it.member);
+
+        let catalog = &mut self.catalog;
+        if instances.is_empty() {
+            self.claims.remove(&name);
+        }
+        if catalog.instances(&name).eq(instances.iter().map(Arc::as_ref)) {
+            return;
+        }
+        catalog.version = version;
+        let services = Arc::make_mut(&mut catalog.services);
+        if instances.is_empty() {
+            services.remove(&name);
+            catalog.removed = version;
+        } else {
+            services.insert(name, Arc::new(Entry { version, instances }));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::service::Health;
     use ifrit_core::Wall;
 
     const NOW: Now = Now { mono: Mono(0), wall: Wall(1_000) };
+    const LOCAL: Local =
+        Local { has_complete_view: true, ip: None, outage_window: Duration::from_secs(40) };
+    const SILENT: Presence = Presence::Silent { is_ephemeral: false };
 
     fn id(n: u8) -> MemberId {
         MemberId([n; 32])
     }
 
+    /// Members whose numbers differ by 100 have the same address.
+    fn instance(n: u8, service: &str, health: Health) -> Instance {
+        let (node, tags) = Default::default();
+        let addrs = vec![([192, 0, 2, n % 100], 80).into()];
+        Instance { service: service.into(), member: id(n), node, addrs, tags, health }
+    }
+
     fn offer(indexer: &mut Indexer, n: u8, services: &[&str]) -> Catalog {
-        let instance = |service: &&str| Instance {
-            service: (*service).to_owned(),
-            member: id(n),
-            node: String::new(),
-            addrs: Vec::new(),
-            tags: BTreeSet::new(),
-            health: Health::Passing,
-        };
-        indexer.set(id(n), Presence::Live, services.iter().map(instance).collect(), NOW);
+        let instances = services.iter().map(|service| instance(n, service, Health::Passing));
+        indexer.set(id(n), Presence::Live, instances.collect(), NOW.mono);
+        indexer.commit(LOCAL, NOW);
         indexer.catalog().clone()
     }
 
@@ -271,15 +343,18 @@ mod tests {
             }
             // Members that were never seen live do not count.
             for n in (1..=gone).chain(100..200) {
-                indexer.set(id(n), presence, Vec::new(), NOW);
+                indexer.set(id(n), presence, Vec::new(), NOW.mono);
             }
-            indexer.assess(true, NOW.mono + elapsed);
+            indexer.commit(LOCAL, NOW);
+            indexer.commit(LOCAL, Now { mono: NOW.mono + elapsed, ..NOW });
             indexer.catalog().completeness() == Completeness::CutOff
         };
-        let (silent, soon) = (Presence::Silent, Duration::ZERO);
+        let (silent, soon) = (SILENT, Duration::ZERO);
+        let ephemeral = Presence::Silent { is_ephemeral: true };
+        assert!(!after(10, 9, ephemeral, soon) && after(10, 10, ephemeral, soon));
         assert!(after(10, 8, silent, soon) && after(2, 2, silent, soon));
         assert!(!after(10, 7, silent, soon) && !after(1, 1, silent, soon));
-        assert!(!after(10, 10, Presence::Absent, soon));
+        assert!(!after(10, 10, Presence::Absent, soon) && !after(10, 10, Presence::Accused, soon));
         assert!(!after(10, 9, silent, LOST_RETENTION) && after(10, 10, silent, LOST_RETENTION));
     }
 
@@ -287,17 +362,54 @@ mod tests {
     fn long_isolation_outlasts_leases_and_the_first_returning_peer() {
         let (mut indexer, later) =
             (Indexer::new(id(0), NOW), Now { mono: NOW.mono + LOST_RETENTION * 2, ..NOW });
-        for (presence, now) in
-            [(Presence::Live, NOW), (Presence::Silent, NOW), (Presence::Forgotten, later)]
+        for (presence, now) in [(Presence::Live, NOW), (SILENT, NOW), (Presence::Forgotten, later)]
         {
-            (1..10).for_each(|n| indexer.set(id(n), presence, Vec::new(), now));
+            (1..10).for_each(|n| indexer.set(id(n), presence, Vec::new(), now.mono));
+            indexer.commit(LOCAL, now);
         }
         for returned in 1..=2 {
-            indexer.assess(true, later.mono);
+            indexer.commit(LOCAL, later);
             assert_eq!(indexer.catalog().completeness(), Completeness::CutOff);
-            indexer.set(id(returned), Presence::Live, Vec::new(), later);
+            indexer.set(id(returned), Presence::Live, Vec::new(), later.mono);
         }
-        indexer.assess(true, later.mono);
+        indexer.commit(LOCAL, later);
         assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
+    }
+
+    #[test]
+    fn gradual_churn_does_not_cut_a_member_off() {
+        let (mut indexer, mut now) = (Indexer::new(id(0), NOW), NOW);
+        (1..20).for_each(|n| _ = offer(&mut indexer, n, &[]));
+        for n in 2..20 {
+            now.mono = now.mono + LOCAL.outage_window / 2;
+            indexer.set(id(n), SILENT, Vec::new(), now.mono);
+            indexer.commit(LOCAL, now);
+            assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
+        }
+    }
+
+    #[test]
+    fn cut_off_member_falls_back_per_service_and_respects_signed_facts() {
+        use Health::*;
+        let mut indexer = Indexer::new(id(0), NOW);
+        let cases = [
+            (1, "visible", Presence::Live, Passing, Some(Passing)),
+            (2, "visible", SILENT, Passing, Some(Down)),
+            (101, "visible", SILENT, Passing, None),
+            (6, "accused", Presence::Accused, Passing, Some(Passing)),
+            (3, "lost", SILENT, Passing, Some(Stale)),
+            (4, "lost", SILENT, Maintenance, Some(Down)),
+            (5, "killed", Presence::Absent, Passing, Some(Down)),
+        ];
+        for (n, service, presence, signed, _) in cases {
+            offer(&mut indexer, n, &[]);
+            indexer.set(id(n), presence, vec![instance(n, service, signed)], NOW.mono);
+        }
+        indexer.commit(LOCAL, NOW);
+        for (n, .., expected) in cases {
+            let found = indexer.catalog().all().find(|it| it.member == id(n));
+            assert_eq!(found.map(|it| it.health), expected, "{n}");
+        }
+        assert_eq!(offer(&mut indexer, 2, &[]).passing("lost").count(), 0);
     }
 }

@@ -292,10 +292,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        self.query(|node| {
-            node.view().members().map(Member::new).collect()
-        })
-        .await
+        self.query(|node| node.view().members().map(Member::new).collect()).await
     }
 
     /// Returns the member with the given id, or `None` if it is unknown or has expired.
@@ -303,10 +300,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
-        self.query(move |node| {
-            node.view().member(&id).map(Member::new)
-        })
-        .await
+        self.query(move |node| node.view().member(&id).map(Member::new)).await
     }
 
     /// Explains a member's state, including the signed evidence. Returns `None` if the member has

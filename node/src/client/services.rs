@@ -2,7 +2,7 @@
 
 use super::{
     Client, ClientError, Scheduled, Stopped, WeakClient,
-    catalog::{Catalog, Completeness, Indexer, Presence},
+    catalog::{Catalog, Completeness, Indexer, Local, Presence},
 };
 use crate::{
     clock::Clock,
@@ -13,7 +13,7 @@ use crate::{
         member::Member,
         service::{
             Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, ServiceDefinition,
-            ServiceReader,
+            ServiceReader, own_addrs,
         },
     },
 };
@@ -22,7 +22,11 @@ use ifrit_core::{
     Command, MemberId, Mono, SetValue,
     view::{State, View},
 };
-use std::{collections::BTreeSet, fmt, pin::pin};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    pin::pin,
+};
 
 impl Client {
     /// Returns a handle for offering and finding services.
@@ -53,7 +57,7 @@ impl Client {
 /// that has the role can still lie about its own health and address.
 ///
 /// Services travel as [values](super::Values) with keys under `ifrit/`, and likewise do not survive
-/// a restart. They share the values' budget, except that leaving [`Health::Passing`] is published
+/// a restart, unless the new run [offers](super::Builder::offer) them from its start. They share the values' budget, except that leaving [`Health::Passing`] is published
 /// at once. The application checks its own health.
 #[derive(Clone, Copy, Debug)]
 pub struct Services<'a>(&'a Client);
@@ -71,7 +75,7 @@ pub enum LookupError {
 }
 
 impl Services<'_> {
-    /// Offers a service, replacing this member's instance of the same name. Call it again whenever
+    /// Offers an instance, replacing this member's instance of the same name and port. Call it again whenever
     /// the health changes. Repeating a registration causes no traffic.
     ///
     /// # Errors
@@ -89,16 +93,20 @@ impl Services<'_> {
         self.update(move |view| service.publish(health, view)).await
     }
 
-    /// Removes this member's instance of a service, if any.
+    /// Removes this member's instance of a service at `port`, if any.
     ///
     /// # Errors
     /// Fails if the member has stopped.
     ///
     /// # Cancel safety
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
-    pub async fn deregister(self, name: impl Into<String>) -> Result<Scheduled, ClientError> {
+    pub async fn deregister(
+        self,
+        name: impl Into<String>,
+        port: u16,
+    ) -> Result<Scheduled, ClientError> {
         let name = name.into();
-        self.update(move |view| Ok(ServiceDefinition::unpublish(&name, view))).await
+        self.update(move |_| Ok(ServiceDefinition::unpublish(&name, port))).await
     }
 
     async fn update(
@@ -116,8 +124,8 @@ impl Services<'_> {
     /// Returns the passing instances of a service, including this member's, sorted by member id.
     ///
     /// This scans all members on the event loop. To choose an instance per request, read the
-    /// latest snapshot of a [watch](Services::watch) instead, which also tells whether this member
-    /// is [cut off](Completeness::CutOff).
+    /// latest snapshot of a [watch](Services::watch) instead, which also keeps the last passing instances
+    /// while this member is [cut off](Completeness::CutOff).
     ///
     /// # Errors
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.
@@ -125,9 +133,12 @@ impl Services<'_> {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn lookup(self, name: &str) -> Result<Vec<Instance>, LookupError> {
-        let copy = |node: &Node| Claims::copy(&node.view(), node.view().live_members());
+        let clock = self.0.shared.member.clock.clone();
+        let copy = move |node: &Node| {
+            Claims::copy(&node.view(), node.view().live_members(), clock.now().mono)
+        };
         let claims = self.0.query(copy).await?;
-        if !claims.has_complete_view {
+        if !claims.local.has_complete_view {
             return Err(LookupError::Incomplete);
         }
         let instances = claims.parse().flat_map(|(.., instances)| instances);
@@ -141,7 +152,7 @@ impl Services<'_> {
     /// async fn balance(me: Client) {
     ///     let mut watch = me.services().watch();
     ///     while let Some(catalog) = watch.next().await {
-    ///         if catalog.completeness() == Completeness::Complete {
+    ///         if catalog.completeness() != Completeness::Incomplete {
     ///             let backends: Vec<_> = catalog.passing("web").map(|web| web.addr()).collect();
     ///             println!("{backends:?}");
     ///         }
@@ -157,6 +168,7 @@ impl Services<'_> {
             indexer: Indexer::new(member.id, member.clock.now()),
             stale: Some(Stale::All),
             reassess_at: None,
+            restarting: BTreeMap::new(),
             reported: None,
         }
     }
@@ -169,31 +181,50 @@ fn has_complete_view(view: &View<'_>) -> bool {
 /// Members' service records, copied on the event loop so that they can be parsed elsewhere.
 struct Claims {
     members: Vec<(MemberId, Presence, Option<Records>)>,
+    /// The members whose records are from their previous run, and when those expire.
+    restarting: Vec<(MemberId, Mono)>,
     reader: ServiceReader,
-    has_complete_view: bool,
+    local: Local,
 }
 
 /// A member and its values under the reserved prefix.
 type Records = (Member, Vec<(String, Vec<u8>)>);
 
 impl Claims {
-    fn copy(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>) -> Self {
+    fn copy(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>, now: Mono) -> Self {
+        let mut restarting = Vec::new();
         let copy = |id| {
-            let Some(member) = view.member(&id) else { return (id, Presence::Forgotten, None) };
+            let Some(mut member) = view.member(&id) else { return (id, Presence::Forgotten, None) };
             let presence = match member.state {
+                State::Accused => Presence::Accused,
                 state if state.is_live() => Presence::Live,
-                State::Down if member.cause.is_none() => Presence::Silent,
+                State::Down if member.cause.is_none() => {
+                    Presence::Silent { is_ephemeral: member.grant.ephemeral }
+                }
                 State::Expired => Presence::Forgotten,
                 _ => Presence::Absent,
             };
-            let records = view.values(&id).filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
+            // The indexer needs the health that the member last signed.
+            if member.state == State::Down {
+                member.state = State::Live;
+            }
+            let (until, previous) =
+                view.carried_over_values(&id).filter(|(until, _)| now < *until).unzip();
+            restarting.extend(until.map(|until| (id, until)));
+            let records = view.values(&id).chain(previous.into_iter().flatten());
+            let records = records.filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
             let pairs: Vec<_> = records.map(|(key, value)| (key.into(), value.into())).collect();
             (id, presence, (!pairs.is_empty()).then(|| (Member::new(member), pairs)))
         };
         Self {
             members: ids.into_iter().map(copy).collect(),
             reader: ServiceReader::new(view),
-            has_complete_view: has_complete_view(view),
+            restarting,
+            local: Local {
+                has_complete_view: has_complete_view(view),
+                ip: own_addrs(view).first().map(|addr| addr.ip()),
+                outage_window: view.params().detection * 2,
+            },
         }
     }
 
@@ -221,6 +252,8 @@ pub struct ServiceWatch {
     /// What must be read again. Kept until the read completes, for cancel safety.
     stale: Option<Stale>,
     reassess_at: Option<Mono>,
+    /// The members to read again when the records of their previous run expire.
+    restarting: BTreeMap<MemberId, Mono>,
     /// Version and completeness of the last snapshot.
     reported: Option<(u64, Completeness)>,
 }
@@ -253,7 +286,7 @@ impl ServiceWatch {
         }
     }
 
-    /// Waits for an event, or for a change of completeness that comes without one.
+    /// Waits for an event, or for a change that comes without one.
     async fn wait(&mut self) -> Option<()> {
         let is_incomplete = self.indexer.catalog().completeness() == Completeness::Incomplete;
         let (client, reassess_at) = (self.client.clone(), self.reassess_at);
@@ -296,20 +329,27 @@ impl ServiceWatch {
             Some(Stale::Members(ids)) => (ids, false),
             _ => (self.indexer.members().collect(), true),
         };
+        let (now, clock) = (self.clock.now(), self.clock.clone());
+        ids.extend(
+            self.restarting.iter().filter(|(_, until)| **until <= now.mono).map(|(id, _)| id),
+        );
         let copy = move |node: &Node| {
             let view = node.view();
             // The events for the last missing values may still be queued.
             if is_all || was_incomplete && has_complete_view(&view) {
                 ids.extend(view.members().map(|member| member.id));
             }
-            Claims::copy(&view, ids)
+            Claims::copy(&view, ids, clock.now().mono)
         };
         let claims = self.client.query(copy).await?;
-        let (has_complete_view, now) = (claims.has_complete_view, self.clock.now());
+        let local = claims.local;
+        self.restarting.retain(|_, until| *until > now.mono);
+        self.restarting.extend(claims.restarting.iter().copied());
         for (id, presence, instances) in claims.parse() {
-            self.indexer.set(id, presence, instances, now);
+            self.indexer.set(id, presence, instances, now.mono);
         }
-        self.reassess_at = self.indexer.assess(has_complete_view, now.mono);
+        self.reassess_at =
+            self.restarting.values().copied().chain(self.indexer.commit(local, now)).min();
         self.stale = None;
         Ok(())
     }

@@ -1,14 +1,13 @@
 //! Service records, and the rules by which a reader accepts them.
 //!
-//! A member publishes two values per service:
+//! A member publishes two values per instance:
 //!
 //! ```text
-//! ifrit/service/NAME        {"port":8080,"tags":["v2"],"maintenance":false}
+//! ifrit/service/NAME:PORT   {"port":8080,"ips":[],"tags":["v2"],"order":0,"otherwise":"critical"}
 //! ifrit/passing/NAME/PORT   1 while the instance is healthy; otherwise empty or absent
 //! ```
 //!
-//! The second key is withdrawable (R21), so a failure never waits for the member's budget. It
-//! contains the port, so that a changed port also takes effect as a failure of the old one.
+//! The second key is withdrawable (R21), so a failure never waits for the member's budget.
 
 use super::member::Member;
 use ifrit_core::{
@@ -19,6 +18,7 @@ use ifrit_core::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fmt,
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -29,7 +29,7 @@ pub const RESERVED_KEY_PREFIX: &str = "ifrit/";
 const DEFINITION_PREFIX: &str = "ifrit/service/";
 const PASSING_PREFIX: &str = "ifrit/passing/";
 
-/// Maximum number of services per member. Each needs one withdrawable key.
+/// Maximum number of instances per member. Each needs one withdrawable key.
 pub const SERVICES_MAX: usize = VALUES_WITHDRAWABLE_MAX;
 /// Maximum number of tags per instance, which every reader stores and returns with every lookup.
 const TAGS_MAX: usize = 16;
@@ -39,8 +39,8 @@ const TAG_MAX: usize = 255;
 /// can redirect the traffic of any service.
 const ROUTES_ROLE: &str = "routes";
 
-/// A service that a member offers. A member has at most one instance of each service, so that no
-/// member can attract more than its share of the traffic.
+/// An instance that a member offers, identified by its name and port. Of a member's instances of one service,
+/// readers list only the newest that passes, so that no member attracts more than its share of the traffic.
 ///
 /// ```
 /// let web = ifrit_node::ServiceDefinition::new("web", 8080).with_tag("v2");
@@ -52,25 +52,33 @@ pub struct ServiceDefinition {
     /// Up to 63 characters of `a-z`, `0-9` and single inner hyphens. The member's certificate must
     /// have a role of the same name, or the role `*`.
     pub name: String,
-    /// The port at which the service listens, on the member's advertised addresses.
+    /// The port at which the service listens.
     pub port: u16,
+    /// The addresses at which it listens: at most one per family, each advertised by the member. If
+    /// empty, the member's first advertised address.
+    pub ips: Vec<IpAddr>,
     /// Up to 16 tags of up to 255 printable ASCII characters. A tag with any character other than
     /// letters, digits, `-`, `_` and `.` requires the role `routes`.
     pub tags: BTreeSet<String>,
 }
 
-/// The health of a service instance. Only [`Health::Passing`] instances should receive traffic.
+/// The health of a service instance. [`Health::is_passing`] tells whether it should receive traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     /// The member is live and reports the instance as healthy.
     Passing,
+    /// The instance has not been checked yet.
+    Pending,
     /// The member reports the instance as unhealthy.
     Critical,
     /// The instance was taken out of service on purpose.
     Maintenance,
     /// The member is down. Only readers assign this; if published, it means critical.
     Down,
+    /// The instance was passing when the reader was cut off from its member, and the reader sees no
+    /// passing instance of the service. Only readers assign this.
+    Stale,
 }
 
 /// An instance of a service, as accepted by the local member.
@@ -84,7 +92,7 @@ pub struct Instance {
     /// The name in the member's certificate, or else its id. Never a declared name, under which
     /// a member could displace another's instance in a proxy.
     pub node: String,
-    /// The member's advertised IP addresses, with the service's port. Never empty.
+    /// The instance's address, and possibly a second one of the other family.
     pub addrs: Vec<SocketAddr>,
     /// The tags that the member's roles permit.
     pub tags: BTreeSet<String>,
@@ -104,6 +112,11 @@ pub enum RegistrationError {
     /// The port is 0.
     #[error("invalid port 0: use the port at which the service listens")]
     Port,
+    /// An address is not advertised, or is the second of its family.
+    #[error(
+        "invalid address {0}: use at most one IPv4 and one IPv6 address, each advertised by this member"
+    )]
+    Address(IpAddr),
     /// There are too many tags, or one is invalid.
     #[error(
         "invalid tags: use at most {TAGS_MAX}, each of 1 to {TAG_MAX} printable ASCII characters"
@@ -116,28 +129,40 @@ pub enum RegistrationError {
     MissingRole(String),
     /// The member's certificate lacks the role for this tag.
     #[error(
-        "the tag {0:?} could reconfigure a proxy: use only letters, digits, `-`, `_` and `.`, or enrol a new member with an invite from `ifrit ca invite --role {ROUTES_ROLE}`"
+        "the tag {0:?} could reconfigure a proxy: use only letters, digits, `-`, `_` and `.`. With the shipped Traefik file, the tag `public` exposes a service. Other tags need `ifrit ca invite --role {ROUTES_ROLE}`, which lets a member redirect every service"
     )]
     RoutingTag(String),
-    /// The member already has [`SERVICES_MAX`] other services.
-    #[error("a member can offer at most {SERVICES_MAX} services: deregister one")]
+    /// The member already has [`SERVICES_MAX`] other instances.
+    #[error("a member can offer at most {SERVICES_MAX} instances: deregister one")]
     TooMany,
 }
 
 /// The value of a definition key. Unknown fields are ignored, so that later versions can add some.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Record {
     port: u16,
-    #[serde(default)]
+    ips: Vec<IpAddr>,
     tags: BTreeSet<String>,
-    #[serde(default)]
-    maintenance: bool,
+    /// Higher for the member's later instances of the same service.
+    order: u64,
+    /// The health while the instance is not passing.
+    otherwise: Option<Health>,
+}
+
+/// Returns the name and the encoded record of each instance in `values`.
+fn records<'a>(
+    values: impl Iterator<Item = (&'a str, &'a [u8])>,
+) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    values.filter_map(|(key, value)| {
+        Some((key.strip_prefix(DEFINITION_PREFIX)?.split(':').next()?, value))
+    })
 }
 
 impl ServiceDefinition {
     /// Creates a definition without tags.
     pub fn new(name: impl Into<String>, port: u16) -> Self {
-        Self { name: name.into(), port, tags: BTreeSet::new() }
+        Self { name: name.into(), port, ips: Vec::new(), tags: BTreeSet::new() }
     }
 
     /// Adds a tag.
@@ -147,7 +172,7 @@ impl ServiceDefinition {
         self
     }
 
-    /// Checks the form of the name, port and tags, but not the roles that they require.
+    /// Checks the form of the name, port, addresses and tags, but not the roles that they require.
     ///
     /// # Errors
     /// Returns the first invalid field.
@@ -159,6 +184,10 @@ impl ServiceDefinition {
             Err(RegistrationError::Name(self.name.clone()))
         } else if self.port == 0 {
             Err(RegistrationError::Port)
+        } else if let [first, second, rest @ ..] = &self.ips[..]
+            && (first.is_ipv4() == second.is_ipv4() || !rest.is_empty())
+        {
+            Err(RegistrationError::Address(*second))
         } else if self.tags.len() > TAGS_MAX || !self.tags.iter().all(is_tag) {
             Err(RegistrationError::Tags)
         } else {
@@ -166,8 +195,16 @@ impl ServiceDefinition {
         }
     }
 
+    /// Returns the addresses at which the instance is listed, given those that its member advertises.
+    pub fn addrs(&self, advertised: &[SocketAddr]) -> Vec<SocketAddr> {
+        let advertised = advertised.iter().map(|addr| addr.ip().to_canonical());
+        let chosen = self.ips.iter().copied().filter(|ip| advertised.clone().any(|own| own == *ip));
+        let default = advertised.clone().next().filter(|_| self.ips.is_empty());
+        chosen.chain(default).map(|ip| SocketAddr::new(ip, self.port)).collect()
+    }
+
     /// Returns the changes for [`Command::SetValues`](ifrit_core::Command::SetValues) that publish
-    /// this service, replacing any of the same name. For custom event loops; a client has
+    /// this instance, replacing any of the same name and port. For custom event loops; a client has
     /// `Services::register`.
     ///
     /// # Errors
@@ -187,37 +224,52 @@ impl ServiceDefinition {
             return Err(RegistrationError::RoutingTag(tag.clone()));
         }
         let me = view.me();
-        let names = view.values(&me).filter_map(|(key, _)| key.strip_prefix(DEFINITION_PREFIX));
-        if names.filter(|name| *name != self.name).count() >= SERVICES_MAX {
+        let (mut others, mut order, mut known) = (0, 0, None);
+        for (name, value) in records(view.values(&me)) {
+            match serde_json::from_slice::<Record>(value).ok().filter(|_| name == self.name) {
+                Some(record) if record.port == self.port => known = Some(record),
+                sibling => {
+                    others += 1;
+                    order = order.max(sibling.map_or(0, |record| record.order.saturating_add(1)));
+                }
+            }
+        }
+        if others >= SERVICES_MAX {
             return Err(RegistrationError::TooMany);
         }
-        let maintenance = health == Health::Maintenance;
-        let record = Record { port: self.port, tags: self.tags.clone(), maintenance };
-        let record = serde_json::to_vec(&record).expect("a record is plain data");
-        let mut changes = Self::unpublish(&self.name, view);
-        changes.push(change(format!("{DEFINITION_PREFIX}{}", self.name), Some(record)));
-        if health == Health::Passing {
-            let passing = change(passing_key(&self.name, self.port), Some(b"1".to_vec()));
-            changes.push(SetValue { is_withdrawable: true, ..passing });
+        // A change of health must succeed even if an address is no longer advertised.
+        let is_accepted = |ip: &&IpAddr| {
+            known.as_ref().is_some_and(|known| known.ips.contains(ip))
+                || own_addrs(view).iter().any(|addr| addr.ip() == **ip)
+        };
+        if let Some(ip) = self.ips.iter().find(|ip| !is_accepted(ip)) {
+            return Err(RegistrationError::Address(*ip));
         }
-        Ok(changes)
+        let Self { name, port, ips, tags } = self.clone();
+        let otherwise = Some(if health == Health::Passing { Health::Critical } else { health });
+        let record =
+            Record { port, ips, tags, order: known.map_or(order, |known| known.order), otherwise };
+        let record = serde_json::to_vec(&record).expect("a record is plain data");
+        Ok(changes(&name, port, Some(record), health == Health::Passing))
     }
 
-    /// Returns the changes that remove the local member's service `name`, which are none if it has
-    /// no such service.
-    pub fn unpublish(name: &str, view: &View<'_>) -> Vec<SetValue> {
-        let is_of_service = |key: &&str| {
-            let passing = key.strip_prefix(PASSING_PREFIX).and_then(|rest| rest.split('/').next());
-            key.strip_prefix(DEFINITION_PREFIX).or(passing) == Some(name)
-        };
-        let me = view.me();
-        let keys = view.values(&me).map(|(key, _)| key);
-        keys.filter(is_of_service).map(|key| change(key.to_owned(), None)).collect()
+    /// Returns the changes that remove the local member's instance of `name` at `port`.
+    pub fn unpublish(name: &str, port: u16) -> Vec<SetValue> {
+        changes(name, port, None, false)
     }
 }
 
-fn change(key: String, value: Option<Vec<u8>>) -> SetValue {
-    SetValue { key, value, lifetime: None, is_withdrawable: false }
+fn changes(name: &str, port: u16, record: Option<Vec<u8>>, is_passing: bool) -> Vec<SetValue> {
+    let change =
+        |key, value, is_withdrawable| SetValue { key, value, lifetime: None, is_withdrawable };
+    vec![
+        change(format!("{DEFINITION_PREFIX}{name}:{port}"), record, false),
+        change(passing_key(name, port), is_passing.then(|| b"1".to_vec()), true),
+    ]
+}
+
+pub(crate) fn own_addrs(view: &View<'_>) -> Vec<SocketAddr> {
+    view.member(&view.me()).map(|me| me.addrs).unwrap_or_default()
 }
 
 fn passing_key(name: &str, port: u16) -> String {
@@ -252,7 +304,7 @@ pub struct ServiceReader {
 impl ServiceReader {
     /// Describes the owner of `view`.
     pub fn new(view: &View<'_>) -> Self {
-        let addrs = view.member(&view.me()).map(|me| me.addrs).unwrap_or_default();
+        let addrs = own_addrs(view);
         let ips = || addrs.iter().map(|addr| addr.ip().to_canonical());
         Self {
             is_open: view.root().is_open(),
@@ -279,7 +331,7 @@ fn is_link_local(ip: IpAddr) -> bool {
 }
 
 impl Instance {
-    /// Returns the instances in a member's `values` that its roles permit, sorted by service.
+    /// Returns the instances in a member's `values` that its roles permit: one per service, sorted.
     ///
     /// The values are untrusted: invalid records are skipped, tags that the roles do not permit are
     /// dropped, and at most [`SERVICES_MAX`] records are parsed. A member that has left, has
@@ -289,49 +341,41 @@ impl Instance {
         values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
         reader: ServiceReader,
     ) -> Vec<Self> {
-        let is_listed = member.state.is_live() || member.state == State::Down;
-        let ips: Vec<_> = member
-            .addrs
-            .iter()
-            .map(|addr| addr.ip().to_canonical())
-            .filter(|ip| reader.accepts(*ip))
-            .collect();
-        if !is_listed || ips.is_empty() {
+        if !member.state.is_live() && member.state != State::Down {
             return Vec::new();
         }
         let values: BTreeMap<_, _> = values.into_iter().collect();
         let authority = Authority { roles: &member.roles, is_open: reader.is_open };
         let node = member.name.clone().unwrap_or_else(|| member.id.to_string());
         let parse = |(name, value): (&str, &[u8])| {
-            let Record { port, tags, maintenance } = serde_json::from_slice(value).ok()?;
-            let mut definition = ServiceDefinition { name: name.to_owned(), port, tags };
+            let Record { port, ips, tags, order, otherwise } =
+                serde_json::from_slice(value).ok()?;
+            let definition = ServiceDefinition { name: name.to_owned(), port, ips, tags };
             definition.validate().ok()?;
-            definition.tags.retain(|tag| authority.permits_tag(tag));
-            let health = match (member.state.is_live(), maintenance) {
-                (false, _) => Health::Down,
-                (true, true) => Health::Maintenance,
-                _ if values
-                    .get(&*passing_key(name, port))
-                    .is_some_and(|value| !value.is_empty()) =>
-                {
-                    Health::Passing
-                }
+            let mut addrs = definition.addrs(&member.addrs);
+            addrs.retain(|addr| reader.accepts(addr.ip()));
+            addrs.first()?;
+            let ServiceDefinition { name: service, mut tags, .. } = definition;
+            tags.retain(|tag| authority.permits_tag(tag));
+            let is_passing =
+                values.get(&*passing_key(name, port)).is_some_and(|value| !value.is_empty());
+            let health = match otherwise {
+                _ if !member.state.is_live() => Health::Down,
+                Some(health @ (Health::Maintenance | Health::Pending)) => health,
+                _ if is_passing => Health::Passing,
                 _ => Health::Critical,
             };
-            Some(Self {
-                service: definition.name,
-                member: member.id,
-                node: node.clone(),
-                addrs: ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect(),
-                tags: definition.tags,
-                health,
-            })
+            Some((
+                Reverse((is_passing, order)),
+                Self { service, member: member.id, node: node.clone(), addrs, tags, health },
+            ))
         };
-        let records = values.iter();
-        let records =
-            records.filter_map(|(key, value)| Some((key.strip_prefix(DEFINITION_PREFIX)?, *value)));
+        let records = records(values.iter().map(|(key, value)| (*key, *value)));
         let permitted = records.filter(|(name, _)| authority.permits_service(name));
-        permitted.take(SERVICES_MAX).filter_map(parse).collect()
+        let mut found: Vec<_> = permitted.take(SERVICES_MAX).filter_map(parse).collect();
+        found.sort_by(|(a, first), (b, second)| (&first.service, a).cmp(&(&second.service, b)));
+        found.dedup_by(|(_, a), (_, b)| a.service == b.service);
+        found.into_iter().map(|(_, instance)| instance).collect()
     }
 
     /// Returns the address to connect to: the first of [`Instance::addrs`].
@@ -344,11 +388,16 @@ impl Instance {
 
     /// Returns `true` if the instance should receive traffic.
     pub fn is_passing(&self) -> bool {
-        self.health == Health::Passing
+        self.health.is_passing()
     }
 }
 
 impl Health {
+    /// Returns `true` for [`Health::Passing`] and [`Health::Stale`], which should receive traffic.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Self::Passing | Self::Stale)
+    }
+
     /// Returns the lower-case name.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -356,6 +405,8 @@ impl Health {
             Self::Critical => "critical",
             Self::Maintenance => "maintenance",
             Self::Down => "down",
+            Self::Pending => "pending",
+            Self::Stale => "stale",
         }
     }
 }
@@ -418,7 +469,7 @@ mod tests {
         {
             let mut member = member(&["web"]);
             member.addrs.insert(0, format!("{ip}:1").parse().expect("address is valid"));
-            assert_eq!(claim(&member, "web", PLAIN, false)[0].addrs, [([192, 0, 2, 1], 80).into()]);
+            assert_eq!(claim(&member, "web", PLAIN, false), []);
         }
     }
 
@@ -448,12 +499,32 @@ mod tests {
         assert_eq!(health(State::Accused, PLAIN), Some(Health::Passing));
         assert_eq!(health(State::Live, r#"{"port":81}"#), Some(Health::Critical));
         assert_eq!(
-            health(State::Live, r#"{"port":80,"maintenance":true}"#),
+            health(State::Live, r#"{"port":80,"otherwise":"maintenance"}"#),
             Some(Health::Maintenance)
         );
         assert_eq!(health(State::Down, PLAIN), Some(Health::Down));
         for state in [State::Left, State::Revoked, State::Expired, State::Remembered] {
             assert_eq!(health(state, PLAIN), None);
+        }
+    }
+
+    #[test]
+    fn only_advertised_addresses_that_the_record_names_are_listed() {
+        let mut member = member(&["web"]);
+        member
+            .addrs
+            .extend(["[fd00::1]:1", "192.0.2.2:1"].into_iter().flat_map(str::parse::<SocketAddr>));
+        for (ips, expected) in [
+            ("", "[192.0.2.1:80]"),
+            (r#""fd00::1","192.0.2.2""#, "[[fd00::1]:80, 192.0.2.2:80]"),
+            (r#""192.0.2.1","192.0.2.2""#, "[]"),
+            (r#""192.0.2.9""#, "[]"),
+        ] {
+            let found = claim(&member, "web", &format!(r#"{{"port":80,"ips":[{ips}]}}"#), false);
+            assert_eq!(
+                format!("{:?}", Vec::from_iter(found.iter().flat_map(|it| &it.addrs))),
+                expected
+            );
         }
     }
 }

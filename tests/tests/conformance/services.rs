@@ -47,7 +47,7 @@ pub(crate) async fn services_are_registered_looked_up_and_watched<D: Driver>() {
         server.services().register(&web, health).await.expect("role permits it");
         until::<D>(&mut watch, |catalog| catalog.all().map(|web| web.health).eq([health])).await;
     }
-    server.services().deregister("web").await.expect("member is running");
+    server.services().deregister("web", 80).await.expect("member is running");
     until::<D>(&mut watch, |catalog| catalog.names().count() == 0).await;
 
     for n in 0..=ifrit_node::SERVICES_MAX {

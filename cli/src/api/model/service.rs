@@ -19,11 +19,12 @@ pub(crate) struct InstanceRow {
     /// The address to connect to, as `IP:PORT`.
     #[schema(value_type = String)]
     pub(crate) addr: SocketAddr,
-    /// The same port on all of the member's addresses.
+    /// That address, and possibly a second one of the other family.
     #[schema(value_type = Vec<String>)]
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) tags: BTreeSet<String>,
-    /// `passing`, `critical`, `maintenance`, or `down` if the member is.
+    /// `pending`, `passing`, `critical`, `maintenance`, `down` if the member is, or `stale` if it was passing
+    /// when this agent was cut off. Stale instances count as passing.
     #[schema(value_type = String)]
     pub(crate) health: Health,
 }

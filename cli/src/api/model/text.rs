@@ -63,8 +63,8 @@ pub(crate) fn style_of(state: &str) -> Style {
     match state {
         "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
         "left" | "updated" | "timing-changed" | "values-changed" | "watching" => DIM,
-        "maintenance" | "accused" | "expired" | "slow" | "note-flood" | "lagged"
-        | "seeds-unreachable" => WARN,
+        "pending" | "stale" | "maintenance" | "accused" | "expired" | "slow" | "note-flood"
+        | "lagged" | "seeds-unreachable" => WARN,
         _ => BAD,
     }
 }

@@ -9,10 +9,14 @@ use crate::{
     http::{
         ApiError,
         extract::{JsonBody, NoParams, Params, Segment},
+        server::Connection,
     },
-    settings::{service::Registration, values::Span},
+    settings::{
+        service::{Registration, advise},
+        values::Span,
+    },
 };
-use axum::{Json, extract::State, http::StatusCode, response::IntoResponse};
+use axum::{Extension, Json, extract::State, http::StatusCode, response::IntoResponse};
 use ifrit_tokio::{Instance, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -47,15 +51,12 @@ impl Lookup {
     async fn respond(
         self,
         shared: &Shared,
+        connection: &Connection,
         service: Option<&str>,
     ) -> Result<impl IntoResponse + use<>, ApiError> {
         let has_tags = |instance: &Instance| self.tag.iter().all(|tag| instance.tags.contains(tag));
-        // A cut-off agent cannot list the passing instances of all services without omitting some.
-        let is_evidence =
-            |instance: &Instance| (service.is_some() || self.all) && has_tags(instance);
         let wait = self.wait.map(|span| span.0);
-        let (catalog, index) =
-            shared.catalog.lookup(service, is_evidence, self.index, wait).await?;
+        let (catalog, index) = shared.catalog.lookup(service, self.index, wait, connection).await?;
         let is_wanted =
             |instance: &&Instance| (self.all || instance.is_passing()) && has_tags(instance);
         let rows: Vec<_> = match service {
@@ -77,9 +78,10 @@ fn check_name(name: &str) -> Result<(), ApiError> {
     responses((status = 200, body = Vec<InstanceRow>, headers(("Ifrit-Index" = u64)))))]
 pub(super) async fn list(
     State(shared): State<Shared>,
+    Extension(connection): Extension<Connection>,
     Params(lookup): Params<Lookup>,
 ) -> Result<impl IntoResponse, ApiError> {
-    lookup.respond(&shared, None).await
+    lookup.respond(&shared, &connection, None).await
 }
 
 struct ServiceName;
@@ -105,16 +107,17 @@ struct Service {
 /// List the passing instances of a service.
 ///
 /// Only members whose certificate has a role with the same name, or `*`, are listed. The response is
-/// 503 rather than a list that may be incomplete.
+/// 503 until the agent has a complete view.
 #[utoipa::path(get, path = "/v1/services/{name}", params(Service, Lookup),
     responses((status = 200, body = Vec<InstanceRow>, headers(("Ifrit-Index" = u64)))))]
 pub(super) async fn lookup(
     State(shared): State<Shared>,
+    Extension(connection): Extension<Connection>,
     Segment(name): Segment,
     Params(lookup): Params<Lookup>,
 ) -> Result<impl IntoResponse, ApiError> {
     check_name(&name)?;
-    lookup.respond(&shared, Some(&name)).await
+    lookup.respond(&shared, &connection, Some(&name)).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -139,13 +142,14 @@ pub(super) struct TargetGroup {
     responses((status = 200, body = Vec<TargetGroup>)))]
 pub(super) async fn targets(
     State(shared): State<Shared>,
+    Extension(connection): Extension<Connection>,
     Params(filter): Params<TargetFilter>,
 ) -> Result<Json<Vec<TargetGroup>>, ApiError> {
     filter.service.iter().try_for_each(|name| check_name(name))?;
     let is_wanted = |instance: &Instance| {
         filter.service.is_empty() || filter.service.contains(&instance.service)
     };
-    let (catalog, _) = shared.catalog.lookup(None, is_wanted, None, None).await?;
+    let (catalog, _) = shared.catalog.lookup(None, None, None, &connection).await?;
     let group = |instance: &Instance| {
         // Enclosed in commas, as Prometheus does for Consul, so that one pattern matches any position.
         let tags: String = instance.tags.iter().map(|tag| format!("{tag},")).collect();
@@ -176,10 +180,11 @@ async fn detached<T: Send + 'static>(
     tokio::spawn(change).await.map_err(anyhow::Error::from)?
 }
 
-/// Register a service, or replace its registration.
+/// Register an instance, or replace the one with the same name and port.
 ///
 /// The member's certificate must have a role with the same name, or `*`. The registration survives
-/// restarts. A service with a check is critical until the check first passes.
+/// restarts. An instance with a check is pending until its first result. Of this agent's instances of one
+/// service, lookups list the newest that passes.
 #[utoipa::path(put, path = "/v1/agent/services/{name}", params(Service),
     request_body(content = Registration, example = json!({"port": 8080, "check": {"ttl": "10s"}})),
     responses((status = 200, body = Applied)))]
@@ -187,13 +192,25 @@ pub(super) async fn register(
     agent: Agent,
     _: NoParams,
     Segment(name): Segment,
-    JsonBody(registration): JsonBody<Registration>,
+    body: Result<JsonBody<Box<Registration>>, ApiError>,
 ) -> Result<Json<Applied>, ApiError> {
+    let JsonBody(registration) =
+        body.map_err(|error| ApiError::new(error.status, advise(&error.to_string())))?;
     detached(agent.registry.clone().apply(name, Change::Register(registration))).await.map(Json)
 }
 
-/// Deregister a service.
-#[utoipa::path(delete, path = "/v1/agent/services/{name}", params(Service), responses((status = 200, body = Applied)))]
+/// An instance of this agent.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[expect(dead_code, reason = "describes a path parameter")]
+struct OwnInstance {
+    /// `NAME:PORT`. The name suffices while the service has only one instance on this agent.
+    #[param(example = "web:8080")]
+    name: String,
+}
+
+/// Deregister an instance.
+#[utoipa::path(delete, path = "/v1/agent/services/{name}", params(OwnInstance), responses((status = 200, body = Applied)))]
 pub(super) async fn deregister(
     agent: Agent,
     _: NoParams,
@@ -229,8 +246,8 @@ pub(super) struct Report {
     output: String,
 }
 
-/// Report the health of a service that has a TTL check. An unchanged report causes no traffic.
-#[utoipa::path(put, path = "/v1/agent/services/{name}/check", params(Service), request_body = Report,
+/// Report the health of an instance that has a TTL check. An unchanged report causes no traffic.
+#[utoipa::path(put, path = "/v1/agent/services/{name}/check", params(OwnInstance), request_body = Report,
     responses((status = 204)))]
 pub(super) async fn report(
     agent: Agent,

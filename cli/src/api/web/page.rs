@@ -141,6 +141,7 @@ fn services(catalog: &Catalog) -> Markup {
     // The member states with the same colour and symbol.
     let state = |health| match health {
         Health::Passing => "live",
+        Health::Pending | Health::Stale => "accused",
         Health::Maintenance => "left",
         Health::Critical | Health::Down => "down",
     };

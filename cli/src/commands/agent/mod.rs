@@ -9,7 +9,8 @@ use crate::{
         app,
         logging::Logging,
         registry::Registry,
-        signals::{Hangups, Signals},
+        saved::Saved,
+        signals::{self, Hangups, Signals},
         supervisor, systemd,
     },
     api::{
@@ -29,7 +30,7 @@ use ifrit_tokio::ShutdownError;
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId};
 use serde_json::json;
 use servers::Servers;
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},
@@ -46,9 +47,9 @@ Examples:
   ifrit agent --dir node1 --service web:8080/health      offer a service, with a health check
   ifrit agent --dir node1 --dns 8600 --consul-api 8500   let other programs find services
 
-Ctrl-C and SIGTERM stop the agent without leaving the network. Unless it restarts within about two \
-seconds, its peers report it down until it returns. Use `ifrit leave` to leave gracefully. Ephemeral \
-members always leave, unless --leave-on-stop=false is set.
+Ctrl-C and SIGTERM mean that the host is going away: the agent withdraws its instances, waits for \
+--drain-time if it has any, and leaves. SIGUSR2 stops it for a restart in place: if it is started again \
+within about two seconds, it and its instances stay listed.
 
 Settings are also read from ifrit.toml in the agent's directory; --write-config prints a template. Flags \
 override environment variables, which override the file. SIGHUP reloads the file and logs which settings \
@@ -115,28 +116,40 @@ async fn run_agent(
 ) -> anyhow::Result<()> {
     let (mut signals, hangups, mut supervisor) =
         (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
+    let mut restarts = signals::restarts()?;
     // Check the lock first; otherwise a second agent would only report that the port is in use.
     check_unused(settings.dir())
         .map_err(|error| failure::explain_start(error.into(), &settings))?;
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
     settings.read_invite(is_enrolled)?;
-    let starting = start(&settings);
+    let mut saved = Saved::load(settings.dir());
+    let starting = start(&settings, &saved);
+    let interrupted = async {
+        // The previous run's instances are still listed, and only a running member can withdraw them.
+        if saved.offers().any(|(_, health)| health.is_passing()) {
+            sleep(START_RETRY).await;
+        }
+        signals.next().await;
+    };
     let client = tokio::select! {
         client = starting => client?,
-        () = signals.next() => bail!("interrupted during startup"),
+        () = interrupted => bail!("interrupted during startup"),
+        _ = restarts.recv() => bail!("interrupted during startup"),
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
     // Subscribe before anything else can: only the first subscription receives all past events.
     let events = client.events();
     let grant = client.query(|node| node.view().own_certificate().grant()).await?;
-    let registry = match Registry::start(client.clone(), settings.dir(), &settings.service).await {
-        Ok(registry) => registry,
-        Err(error) => {
-            client.stop().await.ok();
-            return Err(bad_input(error.to_string()));
-        }
-    };
+    let providers = std::mem::take(&mut saved.providers);
+    let registry =
+        match Registry::start(client.clone(), settings.dir(), saved, &settings.service).await {
+            Ok(registry) => registry,
+            Err(error) => {
+                client.stop().await.ok();
+                return Err(bad_input(error.to_string()));
+            }
+        };
     if client.query(|node| node.view().root().is_open()).await? {
         tracing::warn!(
             "this is an open network, so any member can offer any service, with any tags"
@@ -155,35 +168,57 @@ async fn run_agent(
         page: page.clone(),
         scan: Default::default(),
     };
-    servers.member_started(running, &settings);
+    servers.member_started(running, &settings, providers);
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
-    tokio::spawn(systemd::report_status(client.clone()));
-    let live = reload::Live { client: client.clone(), registry, logging, settings: updates };
+    tokio::spawn(systemd::report_status(client.clone(), servers.catalog().subscribe()));
+    let live = reload::Live {
+        client: client.clone(),
+        registry: registry.clone(),
+        logging,
+        settings: updates,
+    };
     let reloading = tokio::spawn(reload::reload_on_sighup(hangups, reload, live));
-    let end = tokio::select! {
-        () = signals.next() => StopReason::Signal,
+    let mut logging = pin!(log_events(events, &log, client.id()));
+    let mut end = tokio::select! {
+        () = signals.next() => match current.borrow().leave_on_stop {
+            true => StopReason::Signal,
+            false => StopReason::Restart,
+        },
+        _ = restarts.recv() => StopReason::Restart,
         Some(request) = leaves.recv() => StopReason::Leave(request),
-        end = log_events(events, &log, client.id()) => end,
+        end = &mut logging => end,
         () = supervisor.killed() => StopReason::SupervisorKilled,
     };
     systemd::stopping();
+    reloading.abort();
+    let (drain_time, dir) = (current.borrow().drain_time, settings.dir());
+    if matches!(end, StopReason::Signal | StopReason::Leave(_)) && registry.withdraw().await {
+        tracing::info!("withdrew all instances; leaving in {drain_time}, or on another signal");
+        tokio::select! {
+            () = sleep(drain_time.0) => {}
+            () = signals.next() => {}
+            reason = logging => end = reason,
+            () = supervisor.killed() => end = StopReason::SupervisorKilled,
+        }
+    }
+    let catalog = servers.catalog().latest();
     // Remove the socket while the directory is still locked, before another agent can create its
     // own.
     drop(servers);
-    reloading.abort();
-    let (leaves, dir) = {
-        let settings = current.borrow();
-        (settings.leave_on_stop.unwrap_or(grant.ephemeral), settings.dir().to_owned())
-    };
+    let providers =
+        catalog.all().filter(|it| it.is_passing() && it.member != client.id()).map(|it| it.member);
+    if !matches!(end, StopReason::SupervisorKilled | StopReason::Died) {
+        registry.close(matches!(end, StopReason::Restart).then(|| providers.collect())).await;
+    }
     match end {
-        StopReason::Signal if leaves => leave_network(&client, &mut signals, out).await,
-        StopReason::Signal => {
+        StopReason::Signal => leave_network(&client, &mut signals, out).await,
+        StopReason::Restart => {
             client.stop().await.ok();
             print_end(
                 out,
                 "stopped",
-                "stopped without leaving the network: a prompt restart goes unnoticed by peers",
+                "stopped without leaving the network: peers report this member down unless it restarts within the patience",
             )
         }
         StopReason::Leave(request) => leave_on_request(&client, request, out).await,
@@ -195,7 +230,7 @@ async fn run_agent(
         }
         StopReason::SupervisorKilled => {
             client.abort().await.ok();
-            supervisor::report_supervisor_killed(&dir);
+            supervisor::report_supervisor_killed(dir);
             bail!("the agent's parent process was killed")
         }
         StopReason::Died => {
@@ -206,6 +241,7 @@ async fn run_agent(
 
 enum StopReason {
     Signal,
+    Restart,
     Leave(LeaveRequest),
     Revoked,
     SupervisorKilled,
@@ -224,10 +260,13 @@ async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopRea
 }
 
 /// Starts the member, retrying after transient errors such as an incorrect clock.
-async fn start(settings: &AgentSettings) -> anyhow::Result<Client> {
+async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client> {
     let mut is_logged = false;
     loop {
-        let error = match builder(settings)?.start().await {
+        let builder = saved
+            .offers()
+            .fold(builder(settings)?, |it, (service, health)| it.offer(service, health));
+        let error = match builder.start().await {
             Ok(client) => return Ok(client),
             Err(error) => error,
         };

@@ -4,7 +4,7 @@ use crate::{
     api::{
         catalog::{Feed, Snapshots},
         consul,
-        dns::Dns,
+        dns::{Dns, Zones},
         metrics,
         state::{Running, Shared},
         v1::{self, Tokens},
@@ -27,9 +27,10 @@ use crate::{
 };
 use anyhow::Context;
 use axum::Router;
+use ifrit_core::{MemberId, params::Params};
 use ifrit_node::store::{check_trusted, create_private_dir};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 use tokio::task::JoinSet;
 
 /// The running servers. Dropping this value stops them from accepting connections.
@@ -50,7 +51,11 @@ impl Servers {
         raise_file_limit();
         settings.control_socket.as_deref().map(check_socket_path).transpose()?;
         let (feed, catalog) = Snapshots::new();
-        let shared = Shared { catalog, running: Arc::default() };
+        let shared = Shared {
+            catalog,
+            running: Arc::default(),
+            datacenter: settings.datacenter.0.as_str().into(),
+        };
         let mode = settings.control_socket_mode.map(|mode| mode.0);
         let mut servers = Self {
             tasks: JoinSet::new(),
@@ -94,17 +99,21 @@ impl Servers {
             let listener = bind(addr, "--consul-api").await?;
             let token = (!addr.ip().is_loopback()).then(read_token).transpose()?;
             tracing::info!("serving Consul's API at http://{}/v1/", listener.local_addr()?);
-            servers.spawn(listener, consul::router(shared.clone(), token), Policy::PERSISTENT);
+            servers.spawn(listener, consul::router(shared.clone(), token), Policy::LOOKUPS);
         }
         if let Some(Endpoint(addr)) = settings.dns {
             let dns = Dns::bind(addr).await?;
             tracing::info!("serving DNS at {}", dns.local_addr()?);
-            servers.tasks.spawn(dns.serve(shared.catalog));
+            servers.tasks.spawn(dns.serve(Zones::new(shared.catalog, settings)));
         }
         if let Some(Endpoint(addr)) = settings.web {
             servers.web = Some(Web::bind(addr).await?);
         }
         Ok(servers)
+    }
+
+    pub(super) fn catalog(&self) -> &Snapshots {
+        &self.shared.catalog
     }
 
     /// Returns the URL of the web page, if it is enabled.
@@ -114,11 +123,17 @@ impl Servers {
 
     /// Hands the running member to the servers, and creates the control socket, for which the
     /// member must hold the directory's lock.
-    pub(super) fn member_started(&mut self, running: Running, settings: &AgentSettings) {
+    pub(super) fn member_started(
+        &mut self,
+        running: Running,
+        settings: &AgentSettings,
+        providers: BTreeSet<MemberId>,
+    ) {
         let client = running.client.clone();
         self.shared.running.get_or_init(|| Arc::new(running));
         if let Some(feed) = self.feed.take() {
-            self.tasks.spawn(feed.run(client.services().watch()));
+            let patience = Params::derive(client.network()).patience;
+            self.tasks.spawn(feed.run(client.services().watch(), providers, patience));
         }
         if let Some(web) = self.web.take() {
             self.tasks.spawn(web.serve(client, self.shared.catalog.clone()));

@@ -8,7 +8,14 @@ use super::{
     error::StartError,
 };
 use crate::{
-    driver::Runtime, limits::Limits, pki::identity::Identity, proto::Failure, types::tags::Tags,
+    driver::Runtime,
+    limits::Limits,
+    pki::identity::Identity,
+    proto::Failure,
+    types::{
+        service::{Health, ServiceDefinition},
+        tags::Tags,
+    },
 };
 use ifrit_core::RecoveryPolicy;
 use std::{fmt, future::Future, net::SocketAddr, path::PathBuf, time::Duration};
@@ -30,6 +37,7 @@ pub struct Builder<R> {
     seeds: Vec<String>,
     tags: Tags,
     values: ValueUpdate,
+    instances: Vec<(ServiceDefinition, Health)>,
     handlers: Vec<Handlers>,
     gossip_interval: Option<Duration>,
     broadcast_history: bool,
@@ -55,6 +63,7 @@ impl<R: Runtime> Builder<R> {
             seeds: Vec::new(),
             tags: Tags::new(),
             values: ValueUpdate::default(),
+            instances: Vec::new(),
             handlers: Vec::new(),
             gossip_interval: None,
             broadcast_history: false,
@@ -203,6 +212,16 @@ impl<R: Runtime> Builder<R> {
     /// ```
     pub fn values(mut self, change: impl FnOnce(&mut ValueUpdate)) -> Self {
         change(&mut self.values);
+        self
+    }
+
+    /// Offers a service instance with the member's first values. If the member restarts within the patience, the
+    /// instance then stays listed throughout.
+    ///
+    /// An instance that [`Services::register`](super::Services::register) would reject is skipped with a
+    /// warning. Call that method after the start to get the error.
+    pub fn offer(mut self, service: ServiceDefinition, health: Health) -> Self {
+        self.instances.push((service, health));
         self
     }
 

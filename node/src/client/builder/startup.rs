@@ -141,6 +141,16 @@ impl<R: Runtime> Builder<R> {
             node.handle(clock.now(), Input::Command(Command::SetValues(self.values.0)))
                 .map_err(StartError::Values)?;
         }
+        for (service, health) in self.instances {
+            match service.publish(health, &node.view()).map(Command::SetValues) {
+                Ok(set) => {
+                    node.handle(clock.now(), Input::Command(set)).map_err(StartError::Values)?
+                }
+                Err(error) => {
+                    tracing::warn!(service = service.name, %error, "not offering a service")
+                }
+            }
+        }
 
         events.start_backlog();
         broadcasts.start_backlog();

@@ -1,0 +1,117 @@
+//! `services.json`: the agent's instances and their results, for its next run.
+
+use super::check::Outcome;
+use crate::settings::service::{Plan, Registration};
+use ifrit_node::store;
+use ifrit_tokio::{Health, MemberId, ServiceDefinition};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, ErrorKind},
+    path::Path,
+    time::SystemTime,
+};
+
+const FILE: &str = "services.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Saved {
+    /// Oldest first.
+    pub(super) instances: Vec<Own>,
+    /// The names of the services in maintenance.
+    pub(super) maintenance: BTreeSet<String>,
+    /// The members that had passing instances when the agent stopped for a restart in place.
+    pub(crate) providers: BTreeSet<MemberId>,
+    /// The kernel's boot id. A reboot stops the services, so it invalidates all results.
+    pub(super) boot: Option<String>,
+    /// The registrations in a file of version 0.1.0.
+    #[serde(skip_serializing)]
+    pub(super) services: BTreeMap<String, Registration>,
+}
+
+/// An instance of this agent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Own {
+    pub(super) name: String,
+    pub(super) registration: Registration,
+    pub(super) is_configured: bool,
+    /// `None` until there is a result.
+    pub(super) outcome: Option<Outcome>,
+    /// The time until which another run may use the outcome.
+    pub(super) valid_until: Option<SystemTime>,
+}
+
+impl Own {
+    pub(super) fn new(name: String, registration: Registration, is_configured: bool) -> Self {
+        Self { name, registration, is_configured, outcome: None, valid_until: None }
+    }
+
+    pub(super) fn key(&self) -> (&str, u16) {
+        (&self.name, self.registration.port)
+    }
+
+    pub(super) fn definition(&self) -> ServiceDefinition {
+        self.registration.definition(&self.name)
+    }
+
+    pub(super) fn is_passing(&self) -> Option<bool> {
+        self.outcome.as_ref().map(|it| it.is_passing)
+    }
+
+    pub(super) fn health(&self, is_in_maintenance: bool) -> Health {
+        match self.is_passing() {
+            _ if is_in_maintenance => Health::Maintenance,
+            Some(true) => Health::Passing,
+            Some(false) => Health::Critical,
+            None => Health::Pending,
+        }
+    }
+}
+
+impl Saved {
+    /// Reads the file in `dir`, and discards the results that are no longer valid.
+    pub(crate) fn load(dir: &Path) -> Self {
+        let file = dir.join(FILE);
+        let read = store::read_regular(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let mut saved = read.unwrap_or_else(|error| {
+            if error.kind() != ErrorKind::NotFound && file.exists() {
+                let kept = store::set_aside(&file).unwrap_or(file);
+                tracing::error!(
+                    "failed to restore services from {}: {error}; register them again",
+                    kept.display()
+                );
+            }
+            Self::default()
+        });
+        let old = std::mem::take(&mut saved.services).into_iter();
+        saved.instances.extend(old.map(|(name, registration)| Own::new(name, registration, false)));
+        let has_rebooted = saved.boot != boot_id();
+        for own in &mut saved.instances {
+            let is_expired = own.valid_until < Some(SystemTime::now());
+            // A failed TTL check stays failed until the next report.
+            let is_final = own.is_passing() == Some(false)
+                && matches!(own.registration.plan(), Ok(Some(Plan::Ttl(_))));
+            if has_rebooted || is_expired && !is_final {
+                (own.outcome, own.valid_until) = (None, None);
+            }
+        }
+        saved
+    }
+
+    /// Returns the instances that must stay listed across the restart.
+    pub(crate) fn offers(&self) -> impl Iterator<Item = (ServiceDefinition, Health)> {
+        self.instances
+            .iter()
+            .map(|own| (own.definition(), own.health(self.maintenance.contains(&own.name))))
+    }
+
+    pub(super) fn write(mut self, dir: &Path) -> io::Result<()> {
+        self.boot = boot_id();
+        store::write_atomic(&dir.join(FILE), &serde_json::to_vec_pretty(&self)?)
+    }
+}
+
+fn boot_id() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}

@@ -1,0 +1,80 @@
+//! The TLS client of HTTPS checks.
+
+use anyhow::Context;
+use std::sync::{Arc, LazyLock};
+use tokio::net::TcpStream;
+use tokio_rustls::{
+    TlsConnector,
+    client::TlsStream,
+    rustls::{
+        ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        crypto::ring::default_provider,
+        pki_types::{CertificateDer, ServerName, UnixTime},
+    },
+};
+
+/// This host's trusted certificates, or those in `SSL_CERT_FILE`.
+static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+    let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
+    for error in found.errors {
+        tracing::warn!("failed to load trusted certificates: {error}");
+    }
+    roots.add_parsable_certificates(found.certs);
+    Arc::new(roots)
+});
+
+pub(super) async fn connect(
+    stream: TcpStream,
+    name: &str,
+    skip_verify: bool,
+) -> anyhow::Result<TlsStream<TcpStream>> {
+    let config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?;
+    let config = match skip_verify {
+        true => config.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)),
+        false => config.with_root_certificates(ROOTS.clone()),
+    };
+    let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
+    let connected = connector.connect(name.to_owned().try_into()?, stream).await;
+    connected.context("TLS failed (see tls_server_name and tls_skip_verify)")
+}
+
+/// Implements `tls_skip_verify`. A signature by an arbitrary key proves nothing, so none is checked.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,155 @@
+//! Instances during restarts, shutdowns, reloads and deploys. `benches/transitions.rs` adds proxies.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
+
+use crate::{
+    common::{Agent, Ca, World, free_port, http::App, wait_for},
+    services::Site,
+};
+use serde_json::{Value, json};
+use std::{fs, net::TcpListener};
+
+fn own_health(agent: &Agent) -> Value {
+    agent.api("GET agent/services", "").json()[0]["health"].clone()
+}
+
+fn index(site: &Site) -> String {
+    site.consul("health/service/web").header("x-consul-index").unwrap().to_owned()
+}
+
+fn restart(world: &World, agent: &mut Agent, signal: &str) {
+    agent.process.signal(signal);
+    agent.process.wait();
+    let name = agent.dir.file_name().unwrap().to_str().unwrap();
+    *agent = world.agent(name, &["--listen", &agent.addr]).started();
+}
+
+#[test]
+fn restart_and_reload_keep_an_instance_listed_until_there_is_a_result() {
+    let world = World::new();
+    let dir = world.path("ca").to_str().unwrap().to_owned();
+    world.ok(&["ca", "init", "--dir", &dir, "--members", "8", "--patience", "30s"]);
+    let site = Site::with_ca(Ca { dir, port: free_port(), process: None }.serve(&world), world, 0);
+    let mut agent = site.ca.admit_with(&site.world, "node", &["--role", "*"], &["--supervisor"]);
+    // A check of this listener has no result.
+    let (app, mute) = (App::start(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let mute = mute.local_addr().unwrap().port();
+    // The second service shows when the reader has the change.
+    let configure = |port: u16, checked: u16, marker: u16| {
+        let check = format!("{{ http = 'http://localhost:{checked}', timeout = '1h' }}");
+        let text = format!(
+            "service = [{{ name = 'web', port = {port}, check = {check} }}, {{ name = 'marker', port = {marker} }}]"
+        );
+        fs::write(site.world.path("node/ifrit.toml"), text).unwrap();
+    };
+    configure(80, app.port, 1);
+    agent.process.signal("-HUP");
+    site.front.wait_for_ports("web", &[80]);
+    let before = index(&site);
+    for (marker, port, is_restart) in
+        [(2, 80, false), (3, 80, true), (4, 81, false), (5, 82, false), (7, 81, true)]
+    {
+        configure(port, mute, marker);
+        if is_restart {
+            restart(&site.world, &mut agent, "-USR2")
+        } else {
+            agent.process.signal("-HUP")
+        }
+        site.front.wait_for_ports("marker", &[marker]);
+        assert_eq!(index(&site), before, "step {marker}");
+        assert!(agent.api("GET agent/services", "").body.matches("pending").count() <= 1);
+    }
+    // The new port fails. Obsolete ports are removed oldest first, so the marker's goes last.
+    configure(81, free_port(), 6);
+    agent.process.signal("-HUP");
+    let own = || agent.api("GET agent/services", "");
+    wait_for("the new port has failed", || {
+        (own().body.contains("critical") && own().json()[3].is_null()).then_some(())
+    });
+    assert!(own().body.contains(r#""port":80"#) && index(&site) == before);
+    configure(81, app.port, 6);
+    agent.process.signal("-HUP");
+    site.front.wait_for_ports("web", &[81]);
+    wait_for("the old ports are removed", || {
+        agent.api("GET agent/services", "").json()[2].is_null().then_some(())
+    });
+}
+
+#[test]
+fn ttl_results_survive_a_crash_but_not_a_reboot() {
+    let site = Site::new(0);
+    let mut agent = site.ca.admit(&site.world, "node", &["--role", "web"]);
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1h"}}"#).expect(200);
+    assert_eq!(own_health(&agent), "pending");
+    for (is_passing, health) in [(true, "passing"), (false, "critical"), (true, "passing")] {
+        agent
+            .api("PUT agent/services/web:80/check", &json!({ "passing": is_passing }).to_string())
+            .expect(204);
+        restart(&site.world, &mut agent, "-KILL");
+        assert_eq!(own_health(&agent), health);
+    }
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1s"}}"#).expect(200);
+    wait_for("the TTL expires", || (own_health(&agent) == "critical").then_some(()));
+    agent.api("PUT agent/services/web", r#"{"port":80,"check":{"ttl":"1h"}}"#).expect(200);
+    restart(&site.world, &mut agent, "-USR2");
+    assert_eq!(own_health(&agent), "critical");
+    agent.process.kill();
+    let file = agent.dir.join("services.json");
+    let mut saved: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    saved["boot"] = "another".into();
+    fs::write(file, saved.to_string()).unwrap();
+    assert_eq!(own_health(&site.world.agent("node", &[]).started()), "pending");
+}
+
+#[test]
+fn sigterm_withdraws_instances_and_drains_before_leaving() {
+    let site = Site::new(0);
+    let mut agent =
+        site.ca.admit_with(&site.world, "node", &["--role", "web"], &["--drain-time=1h"]);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    site.front.wait_for_ports("web", &[80]);
+    agent.process.signal("-TERM");
+    site.front.wait_for_ports("web", &[]);
+    agent.api("PUT agent/services/web", r#"{"port":81}"#).expect(200);
+    agent.wait_for_ports("web", &[]);
+    // An earlier signal would count as a duplicate.
+    crate::common::pause(std::time::Duration::from_millis(400));
+    agent.process.signal("-TERM");
+    assert_eq!(agent.process.wait(), Some(0));
+    site.front.wait_for_state(&site.world, &agent.id, "left");
+    let _agent = site.world.agent("node", &[]).started();
+    site.front.wait_for_ports("web", &[81]);
+}
+
+#[test]
+fn reports_and_deregistrations_affect_only_their_own_instance() {
+    let site = Site::new(0);
+    let agent = site.ca.admit(&site.world, "node", &["--role", "web"]);
+    let report = |port: u16, is_passing: bool| {
+        agent
+            .api(
+                "PUT agent/services/web",
+                &json!({ "port": port, "check": { "ttl": "1h" } }).to_string(),
+            )
+            .expect(200);
+        agent
+            .api(
+                &format!("PUT agent/services/web:{port}/check"),
+                &json!({ "passing": is_passing }).to_string(),
+            )
+            .expect(204);
+    };
+    for (port, is_passing, listed) in
+        [(82, true, 82), (81, true, 81), (81, false, 82), (81, true, 81)]
+    {
+        report(port, is_passing);
+        site.front.wait_for_ports("web", &[listed]);
+    }
+    agent.wait_for_ports("web", &[81]);
+    assert!(site.world.ok(&["services", "--dir", agent.dir()]).contains("not listed: web:82"));
+    agent.api("DELETE agent/services/web", "").expect_error(409, "web:82");
+    agent.api("DELETE agent/services/web:82", "").expect(200);
+    // Failed processes that never deregister do not use up the agent's slots.
+    (100..120).for_each(|port| report(port, false));
+    assert_eq!(agent.api("GET agent/services", "").json()[0]["registration"]["port"], 81);
+    agent.wait_for_ports("web", &[81]);
+}
