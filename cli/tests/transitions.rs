@@ -153,3 +153,19 @@ fn reports_and_deregistrations_affect_only_their_own_instance() {
     assert_eq!(agent.api("GET agent/services", "").json()[0]["registration"]["port"], 81);
     agent.wait_for_ports("web", &[81]);
 }
+
+#[test]
+fn reload_with_a_check_of_another_host_keeps_the_previous_registration() {
+    let site = Site::new(0);
+    let agent = site.ca.admit(&site.world, "node", &["--role", "*"]);
+    for (check, marker) in [("", 1), (", check = { tcp = '203.0.113.1:80' }", 2)] {
+        let text = format!(
+            "service = [{{ name = 'web', port = 80{check} }}, {{ name = 'marker', port = {marker} }}]"
+        );
+        fs::write(agent.dir.join("ifrit.toml"), text).unwrap();
+        agent.process.signal("-HUP");
+        agent.wait_for_ports("marker", &[marker]);
+    }
+    assert!(!agent.api("GET agent/services", "").body.contains("203.0.113.1"));
+    agent.wait_for_log("service web: check.tcp: 203.0.113.1 is not on loopback");
+}

@@ -25,7 +25,7 @@ use ifrit_node::{
 use ifrit_tokio::{Client, ClientError, Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime},
@@ -162,16 +162,36 @@ impl Registry {
                 tracing::error!("failed to restore the service {name}: {error}");
             }
         }
-        registry.configure(configured).await?;
+        // Targets are not validated, because names may not resolve yet. The checks report such errors.
+        registry.configure(configured, BTreeMap::new()).await?;
         tokio::spawn(registry.clone().maintain());
         Ok(registry)
     }
 
     /// Replaces the instances that come from the settings. A service that fails keeps its previous
     /// registration, and does not affect the others.
-    pub(crate) async fn configure(
+    pub(crate) async fn reload(
         self: &Arc<Self>,
         configured: &[ServiceSetting],
+    ) -> Result<(), ApiError> {
+        let mut invalid = BTreeMap::new();
+        for ServiceSetting { name, registration } in configured {
+            invalid.extend(self.validate(registration).await.err().map(|error| (name, error)));
+        }
+        self.configure(configured, invalid).await
+    }
+
+    /// Fails if the check targets another host. May wait for DNS, so the state must not be locked.
+    async fn validate(&self, registration: &Registration) -> Result<(), ApiError> {
+        let Ok(Some(Plan::Probe(probe))) = registration.plan() else { return Ok(()) };
+        let valid = check::validate(&probe, &self.client).await;
+        valid.map_err(|error| ApiError::bad_request(format!("{error:#}")))
+    }
+
+    async fn configure(
+        self: &Arc<Self>,
+        configured: &[ServiceSetting],
+        mut invalid: BTreeMap<&String, ApiError>,
     ) -> Result<(), ApiError> {
         let mut names = BTreeSet::new();
         if let Some(twice) = configured.iter().find(|service| !names.insert(&service.name)) {
@@ -190,9 +210,12 @@ impl Registry {
             if state.position(|own| own.key() == key && !own.is_configured).is_some() {
                 tracing::warn!("the settings replace the API's registration of the service {name}");
             }
-            if let Err(error) =
-                self.insert(&mut state, Own::new(name.clone(), registration.clone(), true)).await
-            {
+            let own = Own::new(name.clone(), registration.clone(), true);
+            let inserted = match invalid.remove(name) {
+                Some(error) => Err(error),
+                None => self.insert(&mut state, own).await,
+            };
+            if let Err(error) = inserted {
                 result = Err(ApiError::new(error.status, format!("service {name}: {error}")));
                 continue;
             }
@@ -208,6 +231,8 @@ impl Registry {
         {
             self.remove(&mut state, at).await?;
         }
+        let State { maintenance, entries, .. } = &mut *state;
+        maintenance.retain(|name| entries.iter().any(|it| it.own.name == *name));
         self.changed.notify_one();
         result
     }
@@ -230,11 +255,8 @@ impl Registry {
         id: String,
         change: Change,
     ) -> Result<Applied, ApiError> {
-        if let Change::Register(registration) = &change
-            && let Ok(Some(Plan::Probe(probe))) = registration.plan()
-        {
-            let valid = check::validate(&probe, &self.client).await;
-            valid.map_err(|error| ApiError::bad_request(format!("{error:#}")))?;
+        if let Change::Register(registration) = &change {
+            self.validate(registration).await?;
         }
         let mut state = self.state.lock().await;
         let delay = match change {

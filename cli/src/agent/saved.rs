@@ -96,6 +96,8 @@ impl Saved {
                 (own.outcome, own.valid_until) = (None, None);
             }
         }
+        // The settings may have changed, so only an instance that is still listed precedes them.
+        saved.instances.retain(|own| !own.is_configured || own.valid_until.is_some());
         saved
     }
 
@@ -114,4 +116,27 @@ impl Saved {
 
 fn boot_id() -> Option<String> {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn configured_instance_is_resumed_only_with_a_valid_result() -> anyhow::Result<()> {
+        let (dir, registration) = (tempfile::tempdir()?, serde_json::from_str(r#"{"port":80}"#)?);
+        let removed = Own::new("removed".into(), registration, true);
+        let registered = Own { name: "registered".into(), is_configured: false, ..removed.clone() };
+        let listed = Own {
+            name: "listed".into(),
+            outcome: Some(Outcome { is_passing: true, output: String::new() }),
+            valid_until: Some(SystemTime::now() + Duration::from_secs(3600)),
+            ..removed.clone()
+        };
+        let instances = vec![removed, registered, listed];
+        Saved { instances: instances.clone(), ..Saved::default() }.write(dir.path())?;
+        assert_eq!(Saved::load(dir.path()).instances, instances[1..]);
+        Ok(())
+    }
 }

@@ -100,7 +100,7 @@ pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<C
             send(&notifications(&mut stage, is_ready, &status, status != last));
         }
         last = status;
-        if has_catalog && snapshot.readiness != Readiness::Joining {
+        if has_catalog {
             sleep(interval).await;
         } else {
             tokio::select! {

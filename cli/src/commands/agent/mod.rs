@@ -194,7 +194,7 @@ async fn run_agent(
     reloading.abort();
     let (drain_time, dir) = (current.borrow().drain_time, settings.dir());
     if matches!(end, StopReason::Signal | StopReason::Leave(_)) && registry.withdraw().await {
-        tracing::info!("withdrew all instances; leaving in {drain_time}, or on another signal");
+        tracing::info!("withdrawing all instances; leaving in {drain_time}, or on another signal");
         tokio::select! {
             () = sleep(drain_time.0) => {}
             () = signals.next() => {}

@@ -51,7 +51,7 @@ impl Live {
             "advertise" => self.client.set_addrs(settings.advertise.clone()).await?,
             "name" | "tags" => self.client.set_tags(settings.name_and_tags()).await?,
             "service" => {
-                self.registry.configure(&settings.service).await.map_err(anyhow::Error::msg)?
+                self.registry.reload(&settings.service).await.map_err(anyhow::Error::msg)?
             }
             _ => {}
         }
