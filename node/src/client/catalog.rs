@@ -26,7 +26,7 @@ pub enum Completeness {
     #[default]
     Incomplete,
     /// At least two peers, and four fifths of all, went silent together, so this member may be isolated.
-    /// Ephemeral peers count only if no peer is left. A service without a passing instance lists those that
+    /// Accused peers count once one is down, and ephemeral ones only if no peer is left. A service without a passing instance lists those that
     /// last passed as [`Health::Stale`]. This ends after 15 minutes, unless no peer is left.
     CutOff,
     /// The catalog is the network's, apart from changes that are still propagating.
@@ -187,8 +187,15 @@ impl Indexer {
         instances: Vec<Instance>,
         now: Mono,
     ) {
+        let was_live = self.live.contains(&id);
         if id != self.me {
             self.set_presence(id, presence, now);
+        }
+        // Most events of a live member, such as an accusation, change none of its instances.
+        let known = self.offered.get(&id).into_iter().flatten();
+        let known = known.filter_map(|name| self.claims.get(name)?.get(&id)).map(Arc::as_ref);
+        if was_live && self.live.contains(&id) && known.eq(&instances) {
+            return;
         }
         for name in self.offered.remove(&id).unwrap_or_default() {
             self.claims.entry(name.clone()).or_default().remove(&id);

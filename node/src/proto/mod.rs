@@ -599,8 +599,11 @@ impl Node {
     fn count_peers(&self, limit: usize) -> usize {
         let view = self.view();
         let live = if view.joined() { view.live().saturating_sub(1).min(limit) } else { limit };
-        let down = view.members().filter(|it| it.state == ifrit_core::view::State::Down);
-        live + down.take(limit - live).count()
+        if live == limit {
+            live
+        } else {
+            limit.min(live + view.tally()[ifrit_core::view::State::Down as usize])
+        }
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been
