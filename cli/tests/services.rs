@@ -137,10 +137,24 @@ fn no_listener_reveals_a_hijacked_record() {
     assert_eq!(dns::udp(site.dns, "web.service.ifrit", Rtype::SRV).records.len(), 2);
     // An honest agent refuses to publish what nobody would list.
     let refused = site.front.api("PUT agent/services/web", r#"{"port":80}"#);
-    refused.expect_error(403, "`ifrit ca invite --role web`");
-    let invite = site.ca.invite(&site.world, &[]);
-    let mut agent = site.world.agent("no-role", &["--join", &invite, "--service", "web:80"]);
-    agent.process.expect_failure(2, &["ifrit ca invite --role web"]);
+    refused.expect_error(403, "`ifrit ca roles MEMBER --add web`");
+}
+
+#[test]
+fn roles_change_on_a_running_agent() {
+    let site = Site::new(0);
+    let agent = site.ca.admit(&site.world, "node", &["--name", "node"]);
+    fs::write(agent.dir.join("ifrit.toml"), "service = [{ name = 'web', port = 80 }]").unwrap();
+    agent.process.signal("-HUP");
+    agent.wait_for_log("ifrit ca roles MEMBER --add web");
+    let list = site.world.path("list.pem").to_str().unwrap().to_owned();
+    for (flag, ports) in [("--add", &[80][..]), ("--remove", &[]), ("--add", &[80])] {
+        site.world.ok(&["ca", "roles", "--dir", &site.ca.dir, "node", flag, "web"]);
+        site.world.ok(&["ca", "revocations", "--dir", &site.ca.dir, "--out", &list]);
+        site.world.ok(&["revocations", "--dir", site.front.dir(), "--import", &list]);
+        site.front.wait_for_ports("web", ports);
+    }
+    assert_eq!(site.front.query(&site.world, "members", &[]).len(), 2);
 }
 
 #[test]

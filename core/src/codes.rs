@@ -122,5 +122,7 @@ pub const HASH_ANSWER_NODE: &[u8] = b"ifrit answer node 1";
 pub const HASH_FAILED: &[u8] = b"ifrit failed 1";
 /// Hash domain for the root key of an [open network](crate::certificate::open_signer).
 pub const HASH_OPEN: &[u8] = b"ifrit open 1";
+/// Hash of a role in a revocation list.
+pub const HASH_ROLE: &[u8] = b"ifrit role 1";
 /// Hash domain for the checksums of [trace](crate::recorder) records.
 pub const HASH_TRACE: &[u8] = b"ifrit trace 1";

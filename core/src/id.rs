@@ -41,7 +41,8 @@ impl PartialOrd for MemberId {
 pub(crate) type IdPrefix = [u8; 8];
 
 impl MemberId {
-    pub(crate) fn prefix(&self) -> IdPrefix {
+    /// Returns the first 8 bytes, which identify a member in frames and role changes.
+    pub fn prefix(&self) -> IdPrefix {
         let [a, b, c, d, e, f, g, h, ..] = self.0;
         [a, b, c, d, e, f, g, h]
     }

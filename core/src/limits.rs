@@ -367,7 +367,7 @@ pub(crate) const OVERLOAD_DELAY: Duration = Duration::from_secs(5);
 /// Interval between those warnings.
 pub(crate) const OVERLOAD_REPEAT: Duration = Duration::from_secs(60);
 
-/// Maximum size of an encoded [`Grant`](crate::certificate::Grant) in bytes. Every member stores
+/// Maximum size of the name and roles in a [`Grant`](crate::certificate::Grant). Every member stores
 /// every certificate.
 pub const GRANT_MAX: usize = 256;
 

@@ -215,9 +215,17 @@ impl Registry {
                 Some(error) => Err(error),
                 None => self.insert(&mut state, own).await,
             };
-            if let Err(error) = inserted {
-                result = Err(ApiError::new(error.status, format!("service {name}: {error}")));
-                continue;
+            match inserted {
+                Ok(_) => {}
+                // The CA can grant the role at any time, and withdrawing one must not stop the agent.
+                Err(error) if error.status == StatusCode::FORBIDDEN => {
+                    tracing::error!("not offering the service {name} yet: {error}");
+                    continue;
+                }
+                Err(error) => {
+                    result = Err(ApiError::new(error.status, format!("service {name}: {error}")));
+                    continue;
+                }
             }
             for entry in
                 state.entries.iter_mut().filter(|it| it.own.is_configured && it.own.name == *name)

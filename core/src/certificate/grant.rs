@@ -31,6 +31,12 @@ pub struct Grant {
     /// Whether the member is not expected to restart. Its certificates are short-lived, and the CA
     /// forgets it soon after its end.
     pub ephemeral: bool,
+    /// Identifies the last change of the roles, or 0 if there was none. Only the CA sets it; see
+    /// [`RoleChange`](crate::records::RoleChange).
+    pub revision: u64,
+    /// For a member that enrolled with a platform's token: a hash of the issuer, rule and namespace.
+    /// Only the CA sets it.
+    pub scope: Option<u64>,
 }
 
 /// Error returned for an invalid [`Grant`].
@@ -94,18 +100,26 @@ impl Grant {
         let roles = self.roles.iter().map(|role| format!("role={role}\n"));
         let ephemeral = self.ephemeral.then(|| "ephemeral=true\n".into());
         let text: String = name.chain(roles).chain(ephemeral).collect();
-        if text.len() > GRANT_MAX { Err(GrantError::TooLong(text.len())) } else { Ok(text.into()) }
+        if text.len() > GRANT_MAX {
+            return Err(GrantError::TooLong(text.len()));
+        }
+        // These lines do not count, so that a role can always be withdrawn.
+        let revision = (self.revision > 0).then(|| format!("revision={}\n", self.revision));
+        let scope = self.scope.map(|scope| format!("scope={scope}\n"));
+        Ok(String::from_iter([text].into_iter().chain(revision).chain(scope)).into())
     }
 
     /// Decodes a grant, skipping unknown keys. Returns `None` if it is malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let text = core::str::from_utf8(bytes).ok().filter(|text| text.len() <= GRANT_MAX)?;
+        let text = core::str::from_utf8(bytes).ok()?;
         text.lines().try_fold(Self::default(), |grant, line| match line.split_once('=')? {
             ("name", name) => {
                 (grant.name.is_none() && is_member_name(name)).then(|| grant.with_name(name))
             }
             ("role", role) => is_role(role).then(|| grant.with_role(role)),
             ("ephemeral", "true") => Some(grant.ephemeral()),
+            ("revision", number) => Some(Self { revision: number.parse().ok()?, ..grant }),
+            ("scope", number) => Some(Self { scope: Some(number.parse().ok()?), ..grant }),
             _ => Some(grant),
         })
     }

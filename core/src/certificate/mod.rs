@@ -244,6 +244,8 @@ impl Certificate {
 
     /// Returns the name and roles that the CA attests. A malformed grant is treated as empty, so
     /// that members of different versions still agree that the certificate is valid.
+    ///
+    /// To authorise a member, use [`View::grant`](crate::view::View::grant), which omits withdrawn roles.
     pub fn grant(&self) -> Grant {
         let (at, len) = self.grant_at;
         Grant::decode(&self.der[at.into()..][..len.into()]).unwrap_or_default()

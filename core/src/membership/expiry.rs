@@ -1,6 +1,7 @@
 //! Removes members whose lease or certificate has expired, or that were revoked (R9, R14).
 
 use super::*;
+use crate::records::RoleChange;
 
 impl Membership {
     /// Returns `true` if a revocation list adds to the stored ones (R14).
@@ -86,6 +87,13 @@ impl Membership {
     /// its peers.
     pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Now) {
         self.remove_revoked(list.entries().map(|entry| entry.id), me, now.mono);
+        let new = list.entries().filter(|entry| !self.revoked.contains(&entry.id));
+        let changed =
+            new.filter_map(|entry| self.roster.by_prefix(&RoleChange::from_key(&entry.id)?.member));
+        for note in BTreeSet::from_iter(changed).into_iter().map(|ix| &self.roster[ix].note) {
+            self.notifications
+                .push(Notification::Updated { member: note.id(), epoch: note.epoch() });
+        }
         self.revoked.insert(list, now.wall, self.params.max_clock_skew);
         self.revoked_since.retain(|id, _| self.revoked.contains(id));
     }

@@ -83,7 +83,7 @@ impl Protocol {
                 self.liveness.remove(member);
             }
         }
-        let is_listed = |id: &MemberId| *id != me && !self.liveness.unlisted().contains(id);
+        let is_listed = |id: &MemberId| *id == me || !self.liveness.unlisted().contains(id);
         notifications
             .retain(|it| !matches!(it, Notification::Updated { member, .. } if !is_listed(member)));
         self.publish(notifications);

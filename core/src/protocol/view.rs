@@ -112,7 +112,7 @@ pub struct MemberView {
     pub addrs: Vec<SocketAddr>,
     /// The member's advertised tags.
     pub tags: Vec<u8>,
-    /// The name and roles in the member's certificate.
+    /// The name and roles in the member's certificate, except withdrawn roles.
     pub grant: Grant,
 }
 
@@ -337,7 +337,8 @@ impl View<'_> {
     /// Returns the name and roles in a member's certificate, or an empty grant if the member is
     /// unknown. O(log N).
     pub fn grant(&self, id: &MemberId) -> Grant {
-        self.0.membership.by_id(id).map(|peer| peer.certificate.grant()).unwrap_or_default()
+        let peer = self.0.membership.by_id(id);
+        peer.map(|peer| self.revocations().grant(&peer.certificate)).unwrap_or_default()
     }
 
     /// Returns the expiry time of a member's certificate. O(log N).
@@ -514,7 +515,7 @@ impl View<'_> {
             run: peer.note.run(),
             addrs,
             tags: tags.to_vec(),
-            grant: peer.certificate.grant(),
+            grant: self.revocations().grant(&peer.certificate),
         }
     }
 

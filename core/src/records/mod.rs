@@ -8,6 +8,7 @@ pub(crate) mod mask;
 pub(crate) mod note;
 pub(crate) mod revocation;
 pub(crate) mod revocation_set;
+mod role_change;
 pub(crate) mod values;
 
 pub use self::{
@@ -19,4 +20,5 @@ pub use self::{
     note::{Note, NoteError, NoteFields},
     revocation::{RevocationEntry, RevocationFields, Revocations, RevocationsError},
     revocation_set::RevocationSet,
+    role_change::RoleChange,
 };

@@ -14,10 +14,10 @@ use crate::{
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A revoked member.
+/// A revoked member, or a [`RoleChange`](super::RoleChange).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RevocationEntry {
-    /// Id of the revoked member.
+    /// Id of the revoked member, or the key of the role change.
     pub id: MemberId,
     /// Time until which the member's last certificate can be used or renewed. The entry can then be
     /// dropped.
@@ -164,11 +164,9 @@ impl Revocations {
         u64::from_be_bytes(bytes)
     }
 
-    /// Iterates over the revoked members, sorted by id.
+    /// Iterates over the revoked members and role changes, sorted by id.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = RevocationEntry> + '_ {
-        self.raw()
-            .chunks_exact(ENTRY_LEN)
-            .map(|entry| RevocationEntry { id: id_of(entry), until: Wall(number(&entry[32..])) })
+        self.entries_from(&[])
     }
 
     /// Returns `true` if the member is revoked. Runs in O(log entries).
@@ -178,32 +176,22 @@ impl Revocations {
 
     /// Returns the time until which the member is listed, or `None` if it is not.
     pub fn until(&self, id: &MemberId) -> Option<Wall> {
-        let entry = self.find(&id.0).filter(|entry| entry[..32] == id.0)?;
-        Some(Wall(number(&entry[32..])))
+        self.entries_from(&id.0).next().filter(|entry| entry.id == *id).map(|entry| entry.until)
     }
 
     /// Returns `true` if any revoked id starts with `prefix`.
     pub(crate) fn contains_prefix(&self, prefix: &IdPrefix) -> bool {
-        self.find(prefix).is_some_and(|entry| entry[..prefix.len()] == *prefix)
+        self.entries_from(prefix).next().is_some_and(|entry| entry.id.prefix() == *prefix)
     }
 
-    /// Returns the first entry whose id is at least `min_id`.
-    fn find(&self, min_id: &[u8]) -> Option<&[u8]> {
-        let entries = self.raw();
-        let (mut low, mut high) = (0, entries.len() / ENTRY_LEN);
-        while low < high {
-            let middle = usize::midpoint(low, high);
-            if &entries[middle * ENTRY_LEN..][..min_id.len()] < min_id {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        entries.get(low * ENTRY_LEN..(low + 1) * ENTRY_LEN)
-    }
-
-    fn raw(&self) -> &[u8] {
-        &self.signed.body()[HEADER_LEN..self.end()]
+    /// Iterates over the entries whose id is at least `min_id`.
+    pub(super) fn entries_from(
+        &self,
+        min_id: &[u8],
+    ) -> impl ExactSizeIterator<Item = RevocationEntry> + use<'_> {
+        let (entries, _) = self.signed.body()[HEADER_LEN..self.end()].as_chunks::<ENTRY_LEN>();
+        let entries = entries[entries.partition_point(|entry| entry[..] < *min_id)..].iter();
+        entries.map(|entry| RevocationEntry { id: id_of(entry), until: Wall(number(&entry[32..])) })
     }
 
     /// Returns the offset just past the last entry.

@@ -1,7 +1,11 @@
 //! The union of all revocation lists that still matter (R14).
 
-use super::revocation::{RevocationEntry, Revocations};
+use super::{
+    revocation::{RevocationEntry, Revocations},
+    role_change::RoleChange,
+};
 use crate::{
+    certificate::{Certificate, Grant},
     id::{IdPrefix, MemberId},
     time::Wall,
 };
@@ -47,7 +51,24 @@ impl RevocationSet {
             let end = latest.entry(id).or_insert(until);
             *end = until.max(*end);
         }
+        latest.retain(|id, _| RoleChange::from_key(id).is_none());
         latest.into_iter().map(|(id, until)| RevocationEntry { id, until }).collect()
+    }
+
+    /// Returns the changes to a member's roles after `revision`. O(log entries) per list.
+    pub fn role_changes(&self, id: &MemberId, revision: u64) -> impl Iterator<Item = RoleChange> {
+        let (first, last) = RoleChange::keys_after(id, revision).into_inner();
+        let entries = self.all().flat_map(move |list| {
+            list.entries_from(&first.0).take_while(move |entry| entry.id <= last)
+        });
+        entries.filter_map(|entry| RoleChange::from_key(&entry.id))
+    }
+
+    /// Returns what a certificate grants, without the roles that the CA has withdrawn since.
+    pub fn grant(&self, certificate: &Certificate) -> Grant {
+        let mut grant = certificate.grant();
+        self.role_changes(&certificate.id, grant.revision).for_each(|it| it.apply(&mut grant));
+        grant
     }
 
     /// Returns the sequence number of the newest list, or 0 if there is no list.

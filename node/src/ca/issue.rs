@@ -2,12 +2,12 @@
 
 use super::{
     caller::{Applicant, Caller, latest_record},
-    database::{BY_KEY, Ca, ISSUED, META, OPERATOR, log},
+    database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
     error::{CaError, Refusal},
     heard::{last_check_in, record_check_in},
     invites::{consume_invite, id_from_hash},
-    revoke::{is_revoked, records_of},
+    revoke::{is_revoked, records, remove_withdrawn},
     rows::{CertificateRecord, Row},
 };
 use crate::{
@@ -83,7 +83,7 @@ impl Ca {
         if is_revoked(&write, &id)? {
             return Err(Refusal::Revoked);
         }
-        let invite_id = Some(id_from_hash(invite));
+        let mut invite_id = Some(id_from_hash(invite));
         let is_retry = last.as_ref().is_some_and(|last| last.invite == invite_id);
         // Peers may still hold the old certificate, so an id keeps its grant while that is
         // renewable.
@@ -104,7 +104,13 @@ impl Ca {
             }
             // Replacing a renewable certificate with the invite that admitted it consumes no use.
             (_, Some(grant)) if is_retry => grant,
-            (_, kept) => kept.unwrap_or(consume_invite(&write, invite, now)?),
+            (last, Some(grant)) => {
+                consume_invite(&write, invite, now)?;
+                // A second invite must not hide the one that gave the grant.
+                invite_id = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
+                grant
+            }
+            (_, None) => consume_invite(&write, invite, now)?,
         };
         // A restore reopens invites, whose name may have been taken since.
         self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
@@ -179,10 +185,7 @@ impl Ca {
     ) -> Result<Enrolled, Refusal> {
         let write = self.begin()?;
         let (last, is_recovered) = self.recognise(&write, caller, now)?;
-        let is_duplicate = now.since(Wall(last.at_ms))
-            < self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME
-            && now < last.not_after()?
-            && self.is_from_current_root(&last)?;
+        let is_duplicate = self.is_recent(&last, now)?;
         let certificate = if is_duplicate {
             last.der()?
         } else {
@@ -256,15 +259,28 @@ impl Ca {
             return Ok((last.ok_or(Refusal::NotRenewable)?, false));
         };
         // A stolen former key must not bind a second key to an existing member.
-        if certificate.is_issued_by_former() && !records_of(write, id)?.is_empty() {
+        if certificate.is_issued_by_former() && !records(write, |row| row.is_of(id))?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
         let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
-        let invite = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
-        let row =
-            CertificateRecord::new(*id, issued, invite, certificate.grant(), certificate.der());
+        let (mut invite, mut grant) = (Some(UNKNOWN_INVITE.into()), certificate.grant());
+        if let Some(last) = last {
+            // The operator may have changed the roles since the restore.
+            (invite, grant) =
+                (last.invite, std::cmp::max_by_key(last.grant, grant, |it| it.revision));
+        }
+        let row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
         self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;
         Ok((row, true))
+    }
+
+    /// Returns `true` if a renewal should return this certificate again.
+    pub(super) fn is_recent(&self, last: &CertificateRecord, now: Wall) -> Result<bool, CaError> {
+        let is_current = |it: Certificate| {
+            !it.is_issued_by_former() && it.grant() == last.grant && now < it.not_after
+        };
+        Ok(now.since(Wall(last.at_ms)) < self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME
+            && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
     /// Returns `true` if the certificate was issued by the current root rather than a previous one.
@@ -279,7 +295,7 @@ impl Ca {
     fn issue_in(
         &self,
         write: &WriteTransaction,
-        Subject { id, key, invite, grant }: Subject<'_>,
+        Subject { id, key, invite, mut grant }: Subject<'_>,
         audit: (&str, &str),
         now: Wall,
     ) -> Result<Vec<u8>, CaError> {
@@ -287,11 +303,18 @@ impl Ca {
         let root = authority.root();
         // R14: a renewed certificate never expires before the old one. Otherwise, its owner could
         // control which peers see it expire first.
-        let last = last_issued(write, key)?;
-        let last_expiry = last.map_or(Ok(now), |last| self.effective_expiry(&last.der()?))?;
+        let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
+        let last_expiry = last.as_ref().map_or(Ok(now), |last| self.effective_expiry(last))?;
         let not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
-        let (not_before, serial) =
+        let (mut not_before, serial) =
             (backdated(now, root.params.max_clock_skew_s), next_serial(write)?);
+        remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
+        // New roles must supersede the old ones, even within the same second.
+        if let Some(Ok(last)) = last.map(|der| Certificate::parse(&der, root))
+            && last.grant() != grant
+        {
+            not_before = not_before.max(now.min(last.not_before + Duration::from_secs(1)));
+        }
         let der = authority
             .issue_with(key, id, (not_before, not_after), serial, &grant)
             .map_err(CaError::Grant)?;

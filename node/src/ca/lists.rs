@@ -1,8 +1,9 @@
 //! Paginated listings of certificates and audit log entries for the operator.
 
 use super::{
-    database::{AUDIT, Ca, ISSUED},
+    database::{AUDIT, Ca, ISSUED, REVOKED},
     error::CaError,
+    revoke::remove_withdrawn,
     rows::{CertificateRecord, Row},
 };
 use ifrit_core::{
@@ -61,7 +62,7 @@ pub struct LogRow {
     pub number: u64,
     /// Timestamp, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `revoke`, `rotate`,
+    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `roles`, `revoke`, `rotate`,
     /// `timing`, or `recover` for something that a member returned after a restore.
     pub what: String,
     /// The affected member, or other details.
@@ -96,10 +97,11 @@ impl Ca {
         let rows = table.range(after.saturating_add(1)..)?.take(count);
         rows.map(|entry| {
             let (serial, row) = entry?;
-            let row = CertificateRecord::decode(row.value())?;
+            let mut row = CertificateRecord::decode(row.value())?;
             let (not_after, former) =
                 (self.effective_expiry(&row.der()?)?, !self.is_from_current_root(&row)?);
             let id = row.id()?;
+            remove_withdrawn(&read.open_table(REVOKED)?, &id, &mut row.grant)?;
             Ok(IssuedRow {
                 state: self.certificate_state(&id, not_after, now)?,
                 id: id.to_string(),

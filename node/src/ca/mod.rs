@@ -19,6 +19,7 @@ mod lists;
 mod reach;
 mod restore;
 mod revoke;
+mod roles;
 mod rotate;
 mod rows;
 #[expect(

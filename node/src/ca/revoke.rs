@@ -11,10 +11,13 @@ use ifrit_core::{
     MemberId, Wall,
     certificate::Grant,
     limits::REVOKED_MAX,
-    records::{RevocationEntry, RevocationFields, RevocationSet, Revocations},
+    records::{RevocationEntry, RevocationFields, RevocationSet, Revocations, RoleChange},
 };
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Sequence number and hash → signed revocation list.
 const LISTS: TableDefinition<'_, (u64, &[u8]), &[u8]> = TableDefinition::new("lists");
@@ -56,6 +59,50 @@ impl Ca {
         self.revoke_member(id, reason, true, now)
     }
 
+    /// Withdraws an invite, and revokes all members that it has admitted. Returns those that were not
+    /// revoked before.
+    ///
+    /// # Errors
+    /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID.
+    pub fn revoke_invite(
+        &self,
+        invite: &str,
+        reason: &str,
+        now: Wall,
+    ) -> Result<Vec<MemberId>, CaError> {
+        let withdrawn = self.uninvite(invite, now);
+        let (write, invite) = (self.begin()?, Some(invite.trim().to_ascii_lowercase()));
+        let admitted = records(&write, |row| row.invite == invite)?;
+        // Certificates outlive the record of their invite.
+        if admitted.is_empty() || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
+            withdrawn?;
+        }
+        let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
+        let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;
+        write.commit()?;
+        Ok(revoked)
+    }
+
+    /// Revokes known members with one scan and one list. Returns those that were not revoked before.
+    pub(super) fn revoke_all(
+        &self,
+        write: &WriteTransaction,
+        members: &BTreeSet<MemberId>,
+        audit: (&str, &str),
+        now: Wall,
+    ) -> Result<Vec<MemberId>, CaError> {
+        let mut ends = BTreeMap::new();
+        for (_, row) in records(write, |row| row.id().is_ok_and(|id| members.contains(&id)))? {
+            if !is_revoked(write, &row.id()?)? {
+                let end = ends.entry(row.id()?).or_insert(now);
+                *end = self.end_of(&row, now)?.max(*end);
+            }
+        }
+        ends.iter().try_for_each(|(id, until)| record_revocation(write, id, *until, audit, now))?;
+        self.sign_lists(&self.authority(), write, now)?;
+        Ok(ends.into_keys().collect())
+    }
+
     fn revoke_member(
         &self,
         id: &MemberId,
@@ -75,11 +122,7 @@ impl Ca {
                 }
                 None => return Err(CaError::NoMember(id.to_string())),
             };
-            let reason: String =
-                reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
-            let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
-            insert(&write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
-            log(&write, now, "revoke", &format!("{id}{suffix}"), OPERATOR)?;
+            record_revocation(&write, id, until, (reason, OPERATOR), now)?;
             let set = self.sign_lists(&self.authority(), &write, now)?;
             write.commit()?;
             set
@@ -100,7 +143,17 @@ impl Ca {
             return Ok(false);
         }
         let write = self.begin()?;
+        // The restored CA may have renewed a certificate in the meantime.
+        let mut ends = BTreeMap::new();
+        for (_, row) in records(&write, |_| true)? {
+            let end = ends.entry(row.id()?.prefix()).or_insert(0);
+            *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
+        }
         for RevocationEntry { id, until } in list.entries() {
+            let (member, detail) = match RoleChange::from_key(&id) {
+                Some(change) => (change.member, "a role change".to_owned()),
+                None => (id.prefix(), format!("{id} is revoked")),
+            };
             let known = write
                 .open_table(REVOKED)?
                 .get(&id.0[..])?
@@ -108,30 +161,12 @@ impl Ca {
             let mut row = match known.transpose()? {
                 Some(row) => row,
                 None => {
-                    log(&write, now, "recover", &format!("{id} is revoked"), from)?;
+                    log(&write, now, "recover", &detail, from)?;
                     RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
                 }
             };
-            row.until_ms = row.until_ms.max(until.0);
+            row.until_ms = row.until_ms.max(until.0).max(ends.get(&member).copied().unwrap_or(0));
             insert(&write, &id, &row)?;
-        }
-        // The restored CA may have renewed a revoked member in the meantime.
-        for entry in write.open_table(ISSUED)?.iter()? {
-            let issued = CertificateRecord::decode(entry?.1.value())?;
-            let id = issued.id()?;
-            let Some(listed) = list.until(&id) else { continue };
-            let until = issued.not_after()? + self.grace(&issued.grant)?;
-            let row = write
-                .open_table(REVOKED)?
-                .get(&id.0[..])?
-                .map(|row| RevocationRecord::decode(row.value()));
-            if let Some(row) = row.transpose()?.filter(|_| until > listed) {
-                insert(
-                    &write,
-                    &id,
-                    &RevocationRecord { until_ms: row.until_ms.max(until.0), ..row },
-                )?;
-            }
         }
         write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
         self.sign_lists(&self.authority(), &write, now)?;
@@ -201,16 +236,22 @@ impl Ca {
 
     /// Returns the time until which a member could use or renew a certificate, assuming that it has
     /// just been renewed. Returns `None` if the member is unknown.
-    fn usable_until(
+    pub(super) fn usable_until(
         &self,
         write: &WriteTransaction,
         id: &MemberId,
         now: Wall,
     ) -> Result<Option<Wall>, CaError> {
-        records_of(write, id)?.iter().try_fold(None, |latest: Option<Wall>, issued| {
-            let not_after = issued.not_after()?.max(now + self.lifetime(&issued.grant)?);
-            Ok(latest.max(Some(not_after + self.grace(&issued.grant)?)))
-        })
+        records(write, |row| row.is_of(id))?
+            .iter()
+            .try_fold(None, |latest: Option<Wall>, (_, issued)| {
+                Ok(latest.max(Some(self.end_of(issued, now)?)))
+            })
+    }
+
+    fn end_of(&self, issued: &CertificateRecord, now: Wall) -> Result<Wall, CaError> {
+        Ok(issued.not_after()?.max(now + self.lifetime(&issued.grant)?)
+            + self.grace(&issued.grant)?)
     }
 
     /// Signs and stores a new revocation list, or several if the entries do not fit. Full lists are
@@ -274,30 +315,67 @@ impl Ca {
     }
 }
 
+/// Records a revocation. The caller must sign the lists.
+fn record_revocation(
+    write: &WriteTransaction,
+    id: &MemberId,
+    until: Wall,
+    (reason, from): (&str, &str),
+    now: Wall,
+) -> Result<(), CaError> {
+    let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+    let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+    insert(write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
+    log(write, now, "revoke", &format!("{id}{suffix}"), from).map(drop)
+}
+
 pub(super) fn is_revoked(write: &WriteTransaction, id: &MemberId) -> Result<bool, CaError> {
     Ok(write.open_table(REVOKED)?.get(&id.0[..])?.is_some())
 }
 
-fn insert(write: &WriteTransaction, id: &MemberId, row: &RevocationRecord) -> Result<(), CaError> {
+pub(super) fn insert(
+    write: &WriteTransaction,
+    id: &MemberId,
+    row: &RevocationRecord,
+) -> Result<(), CaError> {
     write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
     write.open_table(CHECK_INS)?.remove(&id.0[..])?;
     Ok(())
 }
 
-/// Returns the records of a member's certificates. Scans all of them, which is acceptable for rare
-/// operations.
-pub(super) fn records_of(
+/// Returns the matching certificates with their serial numbers, oldest first. Scans all of them, which
+/// is acceptable for rare operations.
+pub(super) fn records(
     write: &WriteTransaction,
-    id: &MemberId,
-) -> Result<Vec<CertificateRecord>, CaError> {
+    is_match: impl Fn(&CertificateRecord) -> bool,
+) -> Result<Vec<(u64, CertificateRecord)>, CaError> {
     let mut found = Vec::new();
     for entry in write.open_table(ISSUED)?.iter()? {
-        let row = CertificateRecord::decode(entry?.1.value())?;
-        if row.id()? == *id {
-            found.push(row);
-        }
+        let (serial, row) = entry?;
+        let row = CertificateRecord::decode(row.value())?;
+        found.extend(is_match(&row).then(|| (serial.value(), row)));
     }
     Ok(found)
+}
+
+/// Applies the changes that a grant precedes, as it does after a restore. Returns the last revision.
+/// The grant keeps its own, so that changes which the CA has yet to recover still apply to it.
+pub(super) fn remove_withdrawn(
+    revoked: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    id: &MemberId,
+    grant: &mut Grant,
+) -> Result<u64, CaError> {
+    let (keys, mut last) = (RoleChange::keys_after(id, grant.revision), grant.revision);
+    for entry in revoked.range(&keys.start().0[..]..=&keys.end().0[..])? {
+        let key = entry?.0.value().try_into().ok().map(MemberId);
+        let change = key
+            .as_ref()
+            .and_then(RoleChange::from_key)
+            .ok_or(CaError::Damaged(RevocationRecord::NAME))?;
+        change.apply(grant);
+        last = change.revision;
+    }
+    Ok(last)
 }
 
 /// PEM label of a revocation list.

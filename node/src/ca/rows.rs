@@ -60,6 +60,7 @@ pub(super) struct CertificateRecord {
     pub(super) at_ms: u64,
     /// ID of the invite, `unknown` after a restore, or `None` if the operator issued it.
     pub(super) invite: Option<String>,
+    /// What the member's next certificate grants. A role change precedes that certificate.
     #[serde(default)]
     pub(super) grant: Grant,
     der: String,
@@ -78,6 +79,10 @@ impl CertificateRecord {
         der: &[u8],
     ) -> Self {
         Self { id: id.to_string(), at_ms: at.0, invite, grant, der: BASE64.encode(der) }
+    }
+
+    pub(super) fn is_of(&self, member: &MemberId) -> bool {
+        self.id().is_ok_and(|id| id == *member)
     }
 
     pub(super) fn id(&self) -> Result<MemberId, CaError> {

@@ -23,6 +23,7 @@ impl Node {
             addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
             live: view.live(),
             is_settled: view.is_ready() && !view.unconfirmed(),
+            role_change: self.last_role_change(),
             joins_within: is_joining.then(|| view.params().delta * 4),
         };
         if let Some(mut request) = self.ca.poll(now, status) {
@@ -33,6 +34,13 @@ impl Node {
             self.ca_requested = request.now;
             self.pending.push_back(PendingOutput::Ca(request));
         }
+    }
+
+    /// Returns the revision of the last role change that the local certificate does not reflect.
+    pub(super) fn last_role_change(&self) -> Option<u64> {
+        let view = self.view();
+        let (me, revision) = (view.me(), view.own_certificate().grant().revision);
+        view.revocations().role_changes(&me, revision).map(|change| change.revision).max()
     }
 
     pub(super) fn on_ca_response(&mut self, now: Now, response: CaResponse) {

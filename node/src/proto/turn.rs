@@ -405,8 +405,13 @@ impl Node {
                 self.offenders.record(*peer, Offence::Core(*kind))
             }
             (Notification::RootRotated { .. } | Notification::TimingChanged, _) => {
-                self.ca.on_root_rotated(now.mono);
+                self.ca.check_renewal(now.mono);
                 self.on_root_rotated();
+            }
+            (Notification::Updated { member, .. }, _)
+                if *member == self.view().me() && self.last_role_change().is_some() =>
+            {
+                self.ca.check_renewal(now.mono)
             }
             (Notification::Unreachable { member }, _) => tracing::warn!(
                 %member,

@@ -124,12 +124,12 @@ pub enum RegistrationError {
     Tags,
     /// The member's certificate lacks the role for this service.
     #[error(
-        "this member's certificate lacks the role {0}, so no other member would list the service. Roles cannot be changed: enrol a new member in a new directory, with an invite from `ifrit ca invite --role {0}`"
+        "this member's certificate lacks the role {0}, so no other member would list the service: grant it with `ifrit ca roles MEMBER --add {0}`"
     )]
     MissingRole(String),
     /// The member's certificate lacks the role for this tag.
     #[error(
-        "the tag {0:?} could reconfigure a proxy: use only letters, digits, `-`, `_` and `.`. With the shipped Traefik file, the tag `public` exposes a service. Other tags need `ifrit ca invite --role {ROUTES_ROLE}`, which lets a member redirect every service"
+        "the tag {0:?} could reconfigure a proxy: use only letters, digits, `-`, `_` and `.`. With the shipped Traefik file, the tag `public` exposes a service. Other tags need the role `{ROUTES_ROLE}`, which lets a member redirect every service"
     )]
     RoutingTag(String),
     /// The member already has [`SERVICES_MAX`] other instances.
@@ -215,14 +215,6 @@ impl ServiceDefinition {
         view: &View<'_>,
     ) -> Result<Vec<SetValue>, RegistrationError> {
         self.validate()?;
-        let roles = view.own_certificate().grant().roles;
-        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
-        if !authority.permits_service(&self.name) {
-            return Err(RegistrationError::MissingRole(self.name.clone()));
-        }
-        if let Some(tag) = self.tags.iter().find(|tag| !authority.permits_tag(tag)) {
-            return Err(RegistrationError::RoutingTag(tag.clone()));
-        }
         let me = view.me();
         let (mut others, mut order, mut known) = (0, 0, None);
         for (name, value) in records(view.values(&me)) {
@@ -237,7 +229,16 @@ impl ServiceDefinition {
         if others >= SERVICES_MAX {
             return Err(RegistrationError::TooMany);
         }
-        // A change of health must succeed even if an address is no longer advertised.
+        // A change of health must succeed even if a role or an address has been withdrawn.
+        let roles = view.grant(&me).roles;
+        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
+        if known.is_none() && !authority.permits_service(&self.name) {
+            return Err(RegistrationError::MissingRole(self.name.clone()));
+        }
+        let is_new = |tag: &&String| known.as_ref().is_none_or(|known| !known.tags.contains(*tag));
+        if let Some(tag) = self.tags.iter().filter(is_new).find(|tag| !authority.permits_tag(tag)) {
+            return Err(RegistrationError::RoutingTag(tag.clone()));
+        }
         let is_accepted = |ip: &&IpAddr| {
             known.as_ref().is_some_and(|known| known.ips.contains(ip))
                 || own_addrs(view).iter().any(|addr| addr.ip() == **ip)

@@ -22,6 +22,7 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
             .invite(invite.expect("grant is valid"))
             .tags([("role", "admin")])
             .name("admin-1")
+            .renew(name != "admin")
             .on_request(|context, body| async move {
                 context.require_role("admin")?;
                 Ok(body)
@@ -54,7 +55,24 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
         matches!(&refused, Err(RequestError::Remote(failure)) if failure.code == CODE_FORBIDDEN),
         "{refused:?}"
     );
-    for member in [liar, admin] {
+    // The admin keeps its certificate, because it never contacts the CA again.
+    ca.ca().change_roles(&admin.id(), &[], &["admin".into()], ca::wall()).expect("member is known");
+    for list in ca.ca().revocations().expect("database is readable").lists() {
+        liar.set_revocations(list.signed().bytes().to_vec()).await.expect("the CA signed it");
+    }
+    let (newcomer, id) = (start("newcomer", Grant::default()).await, admin.id());
+    for reader in [&liar, &newcomer] {
+        let reader_id = reader.id();
+        D::within("join", reader.wait_for(move |view| view.is_ready() && view.live() == 3))
+            .await
+            .expect("member is running");
+        D::within("join", admin.wait_for(move |view| view.member(&reader_id).is_some()))
+            .await
+            .expect("member is running");
+        assert_eq!(admin.request(reader_id, "go").await, refused);
+        assert_eq!(reader.query(move |node| node.view().grant(&id).roles.len()).await, Ok(0));
+    }
+    for member in [liar, admin, newcomer] {
         member.stop().await.expect("member was running");
     }
 }

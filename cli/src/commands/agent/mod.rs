@@ -139,7 +139,7 @@ async fn run_agent(
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
     // Subscribe before anything else can: only the first subscription receives all past events.
-    let events = client.events();
+    let (events, role_events) = (client.events(), client.events());
     let grant = client.query(|node| node.view().own_certificate().grant()).await?;
     let providers = std::mem::take(&mut saved.providers);
     let registry =
@@ -178,7 +178,7 @@ async fn run_agent(
         logging,
         settings: updates,
     };
-    let reloading = tokio::spawn(reload::reload_on_sighup(hangups, reload, live));
+    let reloading = tokio::spawn(reload::reload_on_sighup(hangups, role_events, reload, live));
     let mut logging = pin!(log_events(events, &log, client.id()));
     let mut end = tokio::select! {
         () = signals.next() => match current.borrow().leave_on_stop {

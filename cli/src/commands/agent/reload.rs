@@ -4,7 +4,7 @@ use crate::{
     agent::{logging::Logging, registry::Registry, signals::Hangups, systemd},
     settings::{Reload, agent::AgentSettings},
 };
-use ifrit_tokio::Client;
+use ifrit_tokio::{Client, Event, Events};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -20,15 +20,31 @@ pub(super) struct Live {
 /// Reloads the settings on every SIGHUP for the lifetime of the agent.
 pub(super) async fn reload_on_sighup(
     mut hangups: Hangups,
+    mut events: Events,
     mut reload: Reload<AgentSettings>,
     live: Live,
 ) {
-    while hangups.next().await {
-        systemd::reloading(live.reload(&mut reload)).await;
+    loop {
+        tokio::select! {
+            true = hangups.next() => systemd::reloading(live.reload(&mut reload)).await,
+            Some(event) = events.next() => live.on_event(&event).await,
+            else => return,
+        }
     }
 }
 
 impl Live {
+    /// Retries the configured services if this member may have gained a role.
+    async fn on_event(&self, event: &Event) {
+        if matches!(event, Event::Lagged { .. })
+            || matches!(event, Event::Updated { member } if member.id == self.client.id())
+        {
+            let settings = self.settings.borrow().clone();
+            if let Err(error) = self.apply("service", &settings).await {
+                tracing::error!("{error:#}");
+            }
+        }
+    }
     async fn reload(&self, reload: &mut Reload<AgentSettings>) {
         let Some((settings, changed)) = reload.read() else { return };
         for key in changed {

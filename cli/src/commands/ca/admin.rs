@@ -71,6 +71,15 @@ pub(super) enum Request {
         reason: String,
         unknown: bool,
     },
+    RevokeInvite {
+        id: String,
+        reason: String,
+    },
+    Roles {
+        member: String,
+        add: Vec<String>,
+        remove: Vec<String>,
+    },
     Revocations,
     /// Without an overlap, the key stays the same.
     Rotate {
@@ -99,8 +108,12 @@ pub(super) enum Response {
     Invites(Vec<InviteRow>),
     Certificates(Vec<IssuedRow>),
     Log(Vec<LogRow>),
-    Revoked {
+    Roles {
         member: String,
+        grant: Grant,
+    },
+    Revoked {
+        members: Vec<String>,
         sequence: u64,
         list: String,
         /// The invite that admitted the member.
@@ -254,12 +267,24 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response
                 true => ca.revoke_unknown(&id, reason, wall())?,
                 false => ca.revoke(&id, reason, wall())?,
             };
-            let (member, sequence) = (id.to_string(), list.sequence());
             Ok(Response::Revoked {
-                member,
-                sequence,
+                members: vec![id.to_string()],
+                sequence: list.sequence(),
                 list: all_lists(ca)?,
                 invite: ca.invite_of(&id, wall())?,
+            })
+        }),
+        Request::RevokeInvite { id, reason } => {
+            ca.revoke_invite(id, reason, wall()).and_then(|ids| {
+                let (members, sequence) =
+                    (ids.iter().map(ToString::to_string).collect(), ca.revocations()?.sequence());
+                Ok(Response::Revoked { members, sequence, list: all_lists(ca)?, invite: None })
+            })
+        }
+        Request::Roles { member, add, remove } => ca.find(member).and_then(|id| {
+            Ok(Response::Roles {
+                member: id.to_string(),
+                grant: ca.change_roles(&id, add, remove, wall())?,
             })
         }),
         Request::Revocations => ca.revocations().and_then(|set| {

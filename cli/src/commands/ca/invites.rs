@@ -20,7 +20,6 @@ Examples:
   ifrit ca invite --dir ca
   ifrit ca invite --dir ca --uses 20 --expires 15m
   ifrit ca invite --dir ca --role db --name db-1
-  ifrit ca invite --dir ca --role web --ephemeral --uses 10000 --expires 30d     for autoscaling
 
 Start `ifrit ca serve` first, because the invite contains its address. Keep the invite secret: anyone who \
 has it can join the network.")]
@@ -28,7 +27,8 @@ pub(crate) struct InviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Number of members that can enrol with the invite.
+    /// Number of members that can enrol with the invite. Whoever holds it can add that many, including a
+    /// compromised member that has used it.
     #[arg(long, value_name = "COUNT", default_value_t = 1,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) uses: u32,
@@ -57,7 +57,7 @@ pub(crate) struct InvitesArgs {
 Examples:
   ifrit ca uninvite --dir ca kq5hzg3x
 
-Members that have already used the invite are unaffected. To remove them, use `ifrit ca revoke`.")]
+Members that have already used the invite are unaffected. To remove them, use `ifrit ca revoke --invite`.")]
 pub(crate) struct UninviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
@@ -77,6 +77,12 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
         &Request::Invite { uses: args.uses, expires_ms, grant: args.grant.grant() },
     )?;
     let Response::Invite { invite, ca, id } = response else { return unexpected() };
+    if args.uses > 1 {
+        eprintln!(
+            "warning: whoever holds this invite can add {} members; if it leaks, run `ifrit ca revoke --invite {id}`",
+            args.uses
+        );
+    }
     // Print only the invite, so that scripts can capture it.
     out.print(
         &json!({ "invite": invite, "id": id, "ca": ca, "uses": args.uses, "valid_for_ms": expires_ms }),

@@ -8,6 +8,7 @@ mod issue;
 mod list;
 mod log;
 mod revoke;
+mod roles;
 mod rotate;
 mod serve;
 
@@ -32,6 +33,8 @@ pub(crate) enum CaCommand {
     List(list::ListArgs),
     /// Print the log of enrolments, renewals and revocations.
     Log(log::LogArgs),
+    /// Grant or withdraw a member's roles.
+    Roles(roles::RolesArgs),
     /// Permanently revoke a member.
     Revoke(revoke::RevokeArgs),
     /// Print or export the revocation list.
@@ -50,6 +53,7 @@ pub(crate) fn run(command: CaCommand, out: Out) -> anyhow::Result<()> {
         CaCommand::Uninvite(args) => invites::uninvite(&args, out),
         CaCommand::List(args) => list::run(&args, out),
         CaCommand::Log(args) => log::run(&args, out),
+        CaCommand::Roles(args) => roles::run(args, out),
         CaCommand::Revoke(args) => revoke::revoke(&args, out),
         CaCommand::Revocations(args) => revoke::revocations(&args, out),
         CaCommand::Rotate(args) => rotate::run(&args, out),

@@ -18,6 +18,7 @@ use std::{
 #[command(after_help = "\
 Examples:
   ifrit ca revoke --dir ca m-kq5hzg3x --reason 'laptop stolen' --uninvite
+  ifrit ca revoke --dir ca --invite 7rqxw2ma               all members of a stolen invite
   ifrit ca revoke --dir ca m-kq5hzg3x --notify node1       publish immediately via a local agent
   ifrit ca revoke --dir ca m-kq5hzg3x --out revoked.pem    export the list for a remote agent
 
@@ -30,7 +31,11 @@ pub(crate) struct RevokeArgs {
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
     /// The member's id, a prefix of it, or its attested name.
-    pub(crate) member: String,
+    #[arg(required_unless_present = "invite")]
+    pub(crate) member: Option<String>,
+    /// Withdraw this invite, and revoke every member that it has admitted.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["member", "unknown", "uninvite"])]
+    pub(crate) invite: Option<String>,
     /// Reason to record in `ifrit ca log`.
     #[arg(long)]
     pub(crate) reason: Option<String>,
@@ -63,12 +68,21 @@ pub(crate) struct RevocationsArgs {
 }
 
 pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
-    let (member, unknown) = (args.member.clone(), args.unknown);
+    let (member, unknown) = (args.member.clone().unwrap_or_default(), args.unknown);
     let reason = args.reason.clone().unwrap_or_default();
-    let request = Request::Revoke { member, reason, unknown };
-    let Response::Revoked { member, list, sequence, mut invite } = call(&args.dir, &request)?
+    let request = match args.invite.clone() {
+        Some(id) => Request::RevokeInvite { id, reason },
+        None => Request::Revoke { member, reason, unknown },
+    };
+    let Response::Revoked { members, list, sequence, mut invite } = call(&args.dir, &request)?
     else {
         return unexpected();
+    };
+    let (who, revoked) = match &args.invite {
+        Some(id) => {
+            (format!("invite {id} and its members ({} more)", members.len()), json!(members))
+        }
+        None => (format!("member {}", members.concat()), json!(members.concat())),
     };
     if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open)
     {
@@ -79,8 +93,7 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         write(file, &list)?;
     }
     let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified
-        .with_context(|| format!("revoked {member}, but failed to send the list to the agent"))?;
+    notified.with_context(|| format!("revoked {who}, but failed to send the list to the agent"))?;
     let next = match (&args.notify, &args.out) {
         (Some(_), _) => {
             "The agent has received the list and will forward it to its peers.".to_owned()
@@ -97,8 +110,8 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     };
     let admitted = invite.as_ref().map(|row| admitted_by(row, &args.dir)).unwrap_or_default();
     out.print(
-        &json!({ "revoked": member, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite }),
-        format!("Revoked member {}.\n{admitted}{}", paint(BOLD, &member), paint(DIM, next)),
+        &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite }),
+        format!("Revoked {}.\n{admitted}{}", paint(BOLD, &who), paint(DIM, next)),
     )
 }
 

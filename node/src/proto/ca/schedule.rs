@@ -4,7 +4,7 @@
 //! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
 //! be down for a third of the lifetime. Failures are retried with exponential backoff. After a root
 //! rotation, a certificate from the old root is renewed at a random point in the first half of the
-//! transition period.
+//! transition period. After a role change, it is renewed at once.
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces
@@ -71,6 +71,8 @@ pub(crate) struct MemberStatus {
     pub(crate) live: usize,
     /// Whether the member has joined and is confirmed.
     pub(crate) is_settled: bool,
+    /// The revision of the last role change that the certificate does not reflect.
+    pub(crate) role_change: Option<u64>,
     /// The timeout for silent contacts (R16), if it is still joining and has a link to any peer.
     pub(crate) joins_within: Option<Duration>,
 }
@@ -90,6 +92,9 @@ pub(crate) struct CaSchedule {
     rotation: Option<(Wall, Duration)>,
     /// After a failed renewal: the time of the next attempt, and the current backoff.
     retry: Option<(Mono, Duration)>,
+    /// The last known role change, and whether it still requires a renewal. One is enough: a restored CA
+    /// may never issue that revision.
+    role_change: (Option<u64>, bool),
     renewal_check_at: Mono,
     check_in_at: Mono,
     draw_at: Mono,
@@ -120,6 +125,7 @@ impl CaSchedule {
             jitter,
             rotation: None,
             retry: None,
+            role_change: (None, false),
             renewal_check_at: now,
             check_in_at,
             draw_at,
@@ -224,6 +230,9 @@ impl CaSchedule {
             return Some(CaRequestKind::Leave);
         }
         self.plan_rotation(now.wall);
+        if status.role_change > self.role_change.0 {
+            (self.role_change, self.retry) = ((status.role_change, true), None);
+        }
         if self.renewal() <= now.wall && self.retry.is_none_or(|(at, _)| at <= now.mono) {
             return Some(CaRequestKind::Renew);
         }
@@ -288,7 +297,8 @@ impl CaSchedule {
         }
     }
 
-    pub(crate) fn on_root_rotated(&mut self, now: Mono) {
+    /// Reconsiders the renewal time, because the root or the roles have changed.
+    pub(crate) fn check_renewal(&mut self, now: Mono) {
         if !self.is_leaving {
             self.renewal_check_at = now;
         }
@@ -296,9 +306,10 @@ impl CaSchedule {
 
     /// Handles a certificate from the CA. Returns `true` if it should be installed.
     pub(crate) fn on_renewed(&mut self, now: Now, certificate: &Certificate) -> bool {
+        let was_early = std::mem::take(&mut self.role_change.1);
         // If it is no newer than the old one, the CA's clock differs.
         let is_newer = certificate.supersedes(&self.identity.certificate);
-        if !is_newer {
+        if !is_newer && !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
         }
         is_newer
@@ -319,6 +330,7 @@ impl CaSchedule {
         let has_expired = self.has_expired(now.wall);
         let longest =
             if has_expired { RETRY_MAX } else { RETRY_MAX.min(self.lifetime() / 16).max(first) };
+        let longest = if self.role_change.1 { first } else { longest };
         let backoff = self.retry.map_or(first, |(_, backoff)| (backoff * 2).min(longest));
         let delay = backoff / 2 + backoff * (self.rng.below(1000) as u32) / 1000;
         self.retry = Some((now.mono + delay, backoff));
@@ -372,6 +384,9 @@ impl CaSchedule {
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
     /// certificates are already past half of it, and would all be renewed at once.
     fn renewal(&self) -> Wall {
+        if self.role_change.1 {
+            return Wall(0);
+        }
         let regular =
             || self.issued() + self.lifetime() / 2 + self.lifetime() * (self.jitter as u32) / 6000;
         self.rotation.map_or_else(regular, |(at, _)| at)

@@ -250,3 +250,53 @@ fn ephemeral_members_are_forgotten_and_idle_certificates_are_listed() {
     let in_use: Vec<_> = rows.iter().map(|row| row.in_use).collect();
     assert_eq!(in_use, [false, false, false, false, false, false, true], "one hour of members");
 }
+
+#[test]
+fn second_invite_does_not_hide_a_member_from_the_revocation_of_the_first() {
+    let (_dir, ca) = temp_ca();
+    let (stolen, own, key) = (invite(&ca, 3), invite(&ca, 3), generate_key());
+    let [thief, ..] =
+        [(&stolen, &key), (&own, &key), (&own, &generate_key())].map(|(invite, key)| {
+            parse(&ca, &enrol(&ca, invite, key, NOW).expect("invite is open").certificate).id
+        });
+    let rows = ca.certificates(0, 9, NOW).expect("database is readable");
+    assert_eq!(rows[1].invite, Some(invite_id(&stolen)));
+    assert_eq!(ca.revoke_invite(&invite_id(&stolen), "", NOW).expect("invite exists"), [thief]);
+    assert!(ca.revocations().expect("database is readable").contains(&thief));
+    assert!(matches!(enrol(&ca, &stolen, &generate_key(), NOW), Err(Refusal::WithdrawnInvite)));
+    assert!(matches!(ca.revoke_invite("typo", "", NOW), Err(CaError::NoInvite(_))));
+}
+
+#[test]
+fn withdrawn_role_stays_void_if_a_restored_ca_renews_it() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let thief = member(&ca, &Grant::default().with_role("db").with_role("web"), NOW);
+    let ((_copy, restored), id, db) = (backup(&dir), thief.1.id, ["db".to_owned()]);
+    ca.change_roles(&id, &[], &db, NOW)?;
+    let (lists, later) = (ca.revocations()?, NOW + DAY * 200);
+    let renewed = renew(&restored, &thief, later)?;
+    assert!(renewed.grant().has_role("db") && lists.entries().is_empty());
+    assert_eq!(lists.grant(&renewed), Grant::default().with_role("web"));
+    for list in lists.lists() {
+        restored.merge(list.signed().bytes(), "", later)?;
+    }
+    let merged = restored.revocations()?;
+    assert!(merged.lists().flat_map(|list| list.entries()).any(|it| it.until > renewed.not_after));
+    assert!(!renew(&restored, &thief, later + DAY * 200)?.grant().has_role("db"));
+    Ok(())
+}
+
+#[test]
+fn each_role_change_yields_a_superseding_certificate() -> Result<(), Refusal> {
+    let ((_dir, ca), db) = (temp_ca(), ["db".to_owned()]);
+    let mut holder = member(&ca, &Grant::default(), NOW);
+    for is_granted in [true, false].repeat(4) {
+        let (add, remove) = db.split_at(is_granted.into());
+        ca.change_roles(&holder.1.id, add, remove, NOW)?;
+        let (lists, renewed) = (ca.revocations()?, renew(&ca, &holder, NOW)?);
+        assert!(renewed.supersedes(&holder.1) && !lists.grant(&holder.1).has_role("db"));
+        assert_eq!(lists.grant(&renewed).has_role("db"), is_granted);
+        holder.1 = renewed;
+    }
+    Ok(())
+}

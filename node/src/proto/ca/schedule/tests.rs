@@ -50,7 +50,7 @@ fn at(after: Duration) -> Now {
 }
 
 fn settled(live: usize) -> MemberStatus {
-    MemberStatus { addr: None, live, is_settled: true, joins_within: None }
+    MemberStatus { addr: None, live, is_settled: true, role_change: None, joins_within: None }
 }
 
 /// Advances time to the next request, and completes it.
