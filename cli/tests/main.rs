@@ -29,5 +29,6 @@ mod services;
 mod side_matters;
 mod supervisor;
 mod systemd;
+mod tokens;
 mod tools;
 mod transitions;

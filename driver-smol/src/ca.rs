@@ -27,4 +27,6 @@
 //! for more options.
 
 #[doc(inline)]
-pub use ifrit_node::ca::{Builder, Ca, CaError, ServeError, Server, builder, serve};
+pub use ifrit_node::ca::{
+    Builder, Ca, CaError, ServeError, Server, Trust, TrustRule, builder, serve,
+};

@@ -1,7 +1,7 @@
 //! HTTP and TCP health checks.
 
 use crate::{
-    http::client,
+    http::{client, tls},
     settings::service::{Probe, Target},
 };
 use anyhow::{Context, bail, ensure};
@@ -156,8 +156,13 @@ async fn attempt(
             .body(Full::default())?;
         let response = if target.scheme == "https" {
             let name = probe.tls_server_name.as_ref().unwrap_or(&target.host);
-            client::send(super::tls::connect(stream, name, probe.tls_skip_verify).await?, request)
-                .await
+            let roots = (!probe.tls_skip_verify).then(|| tls::ROOTS.clone());
+            let stream = tls::connect(stream, name, roots).await;
+            client::send(
+                stream.context("TLS failed (see tls_server_name and tls_skip_verify)")?,
+                request,
+            )
+            .await
         } else {
             client::send(stream, request).await
         };

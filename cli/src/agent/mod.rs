@@ -8,4 +8,3 @@ pub(crate) mod saved;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod systemd;
-mod tls;

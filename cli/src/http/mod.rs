@@ -4,6 +4,7 @@ pub(crate) mod client;
 mod error;
 pub(crate) mod extract;
 pub(crate) mod server;
+pub(crate) mod tls;
 pub(crate) mod token;
 
 pub(crate) use error::{ApiError, ErrorBody};

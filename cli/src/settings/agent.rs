@@ -12,7 +12,12 @@ use super::{
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
 use ifrit_core::RecoveryPolicy;
-use ifrit_node::{Tags, limits::Limits, pki::Invite, store::read_trusted};
+use ifrit_node::{
+    Tags,
+    limits::Limits,
+    pki::{Invite, PlatformToken},
+    store::read_trusted,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -41,6 +46,14 @@ pub(crate) struct AgentSettings {
     /// ca serve` had ever run. The agent saves the address.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Identity")]
     pub(crate) ca: Option<HostPort>,
+    /// File with a token from the platform, such as a Kubernetes service account's, used instead of an invite
+    ///
+    /// Requires --ca and --fingerprint. The file is read again for every renewal.
+    #[arg(long, value_name = "FILE", help_heading = "Identity")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Fingerprint of the CA, as printed by `ifrit ca serve`; the token is sent to no other server
+    #[arg(long, value_name = "HEX", help_heading = "Identity")]
+    pub(crate) fingerprint: Option<String>,
     /// Root certificate of a network without a CA, used instead of an invite
     ///
     /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such
@@ -282,6 +295,22 @@ impl AgentSettings {
             _ => text.clone(),
         };
         Some(invite)
+    }
+
+    pub(crate) fn token(&self) -> anyhow::Result<Option<PlatformToken>> {
+        let Some(file) = self.token_file.clone() else { return Ok(None) };
+        let decode = |hex: &String| {
+            data_encoding::HEXLOWER_PERMISSIVE.decode(hex.trim().as_bytes()).ok()?.try_into().ok()
+        };
+        match (self.ca.clone(), self.fingerprint.as_ref().and_then(decode), &self.join, &self.open)
+        {
+            (Some(HostPort(ca)), Some(fingerprint), None, None) => {
+                Ok(Some(PlatformToken { ca, fingerprint, file }))
+            }
+            _ => Err(bad_input(
+                "--token-file requires --ca and --fingerprint (64 hex digits), and excludes --join and --open",
+            )),
+        }
     }
 
     /// Returns the advertised name and tags.

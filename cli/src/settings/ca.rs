@@ -38,6 +38,12 @@ pub(crate) struct CaSettings {
     /// value
     #[arg(long, value_name = "TIME")]
     pub(crate) grace: Option<Span>,
+    /// File with the rules by which workloads enrol with a platform's token; read again every 30 s
+    #[arg(long, value_name = "FILE")]
+    pub(crate) trust: Option<PathBuf>,
+    /// Kubernetes ConfigMap in the CA's namespace to which to write its fingerprint
+    #[arg(long, value_name = "NAME")]
+    pub(crate) config_map: Option<String>,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in
     /// `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info")]

@@ -112,7 +112,7 @@ impl Ca {
     }
 
     /// Returns the certificate if the current or the former root has issued it for `key`.
-    fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
+    pub(super) fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
         let root = self.root();
         let certificate = Certificate::parse(der, &root).ok()?;
         (certificate.key() == *key && certificate.verify(&root, &RingVerifier))

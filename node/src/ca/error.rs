@@ -1,6 +1,6 @@
 //! CA error types.
 
-use super::{DATABASE_FILE, OVERLAP_MIN};
+use super::{DATABASE_FILE, OVERLAP_MIN, tokens::TokenError};
 use crate::{
     pki::authority::{AuthorityError, CsrError},
     store::Untrusted,
@@ -147,6 +147,27 @@ pub enum Refusal {
         "renewal requires a member certificate that is valid or within its grace period, and its key"
     )]
     NotRenewable,
+    /// The platform's token is invalid.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// A workload has sent a request without its token.
+    #[error(
+        "this member enrolled with a platform's token, and needs a fresh one to renew: set --token-file"
+    )]
+    NeedsToken,
+    /// The workload is bound to another key.
+    #[error(
+        "this workload has already enrolled with another key: if that key is lost, replace the workload"
+    )]
+    OtherKey,
+    /// The key belongs to another member than the token's workload.
+    #[error("this key belongs to another workload")]
+    OtherWorkload,
+    /// The workload may not take over this name.
+    #[error(
+        "the name {0} belongs to an invite, another rule or namespace, or a workload with a later token"
+    )]
+    NameTaken(String),
     /// An internal CA error occurred.
     #[error("the CA is currently unable to issue certificates: {0}")]
     Ca(#[from] CaError),

@@ -4,6 +4,7 @@ use super::{
     INVITES_MAX,
     database::{Ca, INVITES, ISSUED, OPERATOR, log},
     error::{CaError, Refusal},
+    revoke::is_revoked,
     rows::{CertificateRecord, InviteRecord, Row},
 };
 use crate::pki::{
@@ -238,7 +239,7 @@ impl Ca {
             if has_name(&issued.grant)
                 && Some(issued.id()?) != member
                 && self.is_renewable(issued.not_after()?, &issued.grant, now)?
-                && !self.was_revoked(&issued.id()?)?
+                && !is_revoked(write, &issued.id()?)?
             {
                 return Err(CaError::NameOfMember { name, member: issued.id()? });
             }

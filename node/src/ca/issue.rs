@@ -9,6 +9,8 @@ use super::{
     invites::{consume_invite, id_from_hash},
     revoke::{is_revoked, records, remove_withdrawn},
     rows::{CertificateRecord, Row},
+    tokens::Workload,
+    workloads::bind,
 };
 use crate::{
     limits::FIRST_CHECK_IN_DELAY_MAX,
@@ -92,6 +94,7 @@ impl Ca {
             (None, previous) => previous.as_ref().map(|old| (old.not_after, old.grant())),
         };
         let kept = match held {
+            Some((_, grant)) if grant.scope.is_some() => return Err(Refusal::NeedsToken),
             Some((until, grant)) if self.is_renewable(until, &grant, now)? => Some(grant),
             Some(_) | None => None,
         };
@@ -120,6 +123,54 @@ impl Ca {
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+        if let Some(addr) = addr {
+            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
+        }
+        write.commit().map_err(CaError::from)?;
+        Ok(Enrolled { certificate, contacts, is_duplicate: false })
+    }
+
+    /// Enrols a workload, or renews its certificate. `previous` is a verified certificate for `key`.
+    pub(super) fn admit_workload(
+        &self,
+        workload: &Workload,
+        (key, previous): (&PublicKey, Option<&Certificate>),
+        addr: Option<Contact>,
+        from: &str,
+        now: Wall,
+    ) -> Result<Enrolled, Refusal> {
+        let write = self.begin()?;
+        let last = last_issued(&write, key)?;
+        let known = last.as_ref().map(CertificateRecord::id).transpose()?;
+        let id =
+            self.identify(&write, workload, key, known.or_else(|| previous.map(|it| it.id)), now)?;
+        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+        if let Some(last) = &last
+            && self.is_recent(last, now)?
+        {
+            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
+        }
+        // The rule decides the roles, unless the operator has changed them for this member.
+        let held = last.iter().map(|it| it.grant.clone()).chain(previous.map(Certificate::grant));
+        let mut grant = workload.grant.clone();
+        if let Some(changed) = held.max_by_key(|it| it.revision).filter(|it| it.revision > 0) {
+            (grant.roles, grant.revision) = (changed.roles, changed.revision);
+        }
+        // While its certificate is valid, nobody else can have taken the member's name.
+        if last
+            .is_none_or(|last| last.grant.name != grant.name || last.not_after().ok() < Some(now))
+        {
+            self.supersede(&write, &id, &grant, workload.issued, now)?;
+            self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
+                CaError::NameOfMember { name, .. } | CaError::NameOfInvite { name, .. } => {
+                    Refusal::NameTaken(name)
+                }
+                error => error.into(),
+            })?;
+        }
+        let member = Subject { id, key, invite: Some(format!("rule:{}", workload.rule)), grant };
+        let action = if known.is_some() { "renew" } else { "enrol" };
+        let certificate = self.issue_in(&write, member, (action, from), now)?;
         if let Some(addr) = addr {
             record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
@@ -185,6 +236,9 @@ impl Ca {
     ) -> Result<Enrolled, Refusal> {
         let write = self.begin()?;
         let (last, is_recovered) = self.recognise(&write, caller, now)?;
+        if last.grant.scope.is_some() {
+            return Err(Refusal::NeedsToken);
+        }
         let is_duplicate = self.is_recent(&last, now)?;
         let certificate = if is_duplicate {
             last.der()?
@@ -264,6 +318,9 @@ impl Ca {
         }
         let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
         let (mut invite, mut grant) = (Some(UNKNOWN_INVITE.into()), certificate.grant());
+        if grant.scope.is_some() && !bind(write, id, key, issued)? {
+            return Err(Refusal::OtherKey);
+        }
         if let Some(last) = last {
             // The operator may have changed the roles since the restore.
             (invite, grant) =

@@ -30,7 +30,8 @@ pub struct IssuedRow {
     /// Whether the certificate was issued by a root that has since been replaced.
     #[serde(default)]
     pub former: bool,
-    /// ID of the invite that the member used, `unknown` if a restore has lost it, or `None` if
+    /// ID of the invite that the member used, `rule:ID` for a token,
+    /// `unknown` if a restore has lost it, or `None` if
     /// the operator enrolled the member.
     pub invite: Option<String>,
     /// Whether the member has checked in on schedule and has not left. A valid certificate counts

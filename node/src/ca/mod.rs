@@ -29,6 +29,8 @@ mod rows;
 mod server;
 mod service;
 mod tls;
+mod tokens;
+mod workloads;
 
 pub use ifrit_core::certificate::Grant;
 
@@ -42,6 +44,7 @@ pub use self::{
     rotate::Rotated,
     server::{Builder, ServeError, Server, builder, serve, wall},
     service::{BODY_MAX, BURST, REFILL, Response, Service},
+    tokens::{RuleError, TokenError, Trust, TrustRule},
 };
 use std::time::Duration;
 

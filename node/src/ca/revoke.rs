@@ -71,8 +71,10 @@ impl Ca {
         now: Wall,
     ) -> Result<Vec<MemberId>, CaError> {
         let withdrawn = self.uninvite(invite, now);
-        let (write, invite) = (self.begin()?, Some(invite.trim().to_ascii_lowercase()));
-        let admitted = records(&write, |row| row.invite == invite)?;
+        let (write, invite) = (self.begin()?, invite.trim());
+        let admitted = records(&write, |row| {
+            row.invite.as_ref().is_some_and(|id| id.eq_ignore_ascii_case(invite))
+        })?;
         // Certificates outlive the record of their invite.
         if admitted.is_empty() || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
             withdrawn?;

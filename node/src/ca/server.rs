@@ -3,7 +3,9 @@
 //! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
-use super::{Ca, DATABASE_FILE, error::CaError, http, service::Service, tls::server_config};
+use super::{
+    Ca, DATABASE_FILE, error::CaError, http, service::Service, tls::server_config, tokens::Trust,
+};
 use crate::{
     enrol::{CHECK_IN_PATH, http::TimedStream},
     limits::{
@@ -81,6 +83,7 @@ pub struct Builder {
     network: Option<NetworkSpec>,
     listen: String,
     advertise: Option<String>,
+    trust: Trust,
     contacts: usize,
 }
 
@@ -117,7 +120,14 @@ pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Ser
 /// ```
 pub fn builder(dir: impl Into<PathBuf>) -> Builder {
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).to_string();
-    Builder { dir: dir.into(), network: None, listen, advertise: None, contacts: CONTACTS_MAX }
+    Builder {
+        dir: dir.into(),
+        network: None,
+        listen,
+        advertise: None,
+        trust: Trust::default(),
+        contacts: CONTACTS_MAX,
+    }
 }
 
 impl Builder {
@@ -152,6 +162,13 @@ impl Builder {
         self
     }
 
+    /// Sets the rules and keys by which workloads enrol with a platform's token.
+    #[must_use]
+    pub fn trust(mut self, trust: Trust) -> Self {
+        self.trust = trust;
+        self
+    }
+
     /// Starts the server. If another process has the CA open, waits briefly for it to be released.
     ///
     /// # Errors
@@ -165,7 +182,7 @@ impl Builder {
     }
 
     pub(crate) fn start_blocking(self) -> Result<Server, ServeError> {
-        let Self { dir, network, listen, advertise, contacts } = self;
+        let Self { dir, network, listen, advertise, trust, contacts } = self;
         let bound =
             TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (local_addr, listener) =
@@ -186,6 +203,7 @@ impl Builder {
             is_stopped: AtomicBool::new(false),
         });
         shared.service.ca().started_at.get_or_init(wall);
+        shared.service.set_trust(trust);
         let accepting = shared.clone();
         let thread = thread::spawn(move || accept(listener, &accepting));
         Ok(Server { shared, local_addr, thread: Some(thread) })
@@ -247,6 +265,11 @@ impl Server {
     /// block on disk I/O for a few milliseconds.
     pub fn ca(&self) -> &Arc<Ca> {
         self.shared.service.ca()
+    }
+
+    /// Replaces the [rules and keys](Builder::trust), for example when an issuer rotates its keys.
+    pub fn set_trust(&self, trust: Trust) {
+        self.shared.service.set_trust(trust);
     }
 
     /// Creates a single-use invite that is valid for one hour. Pass it to `invite` on a member's

@@ -4,20 +4,24 @@ use super::{
     Ca, Enrolled, Refusal,
     caller::{Applicant, Caller},
     reach,
+    tokens::{TokenError, Trust, Workload},
 };
 use crate::{
     enrol::protocol::{
         Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code,
         ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest,
-        ReturnRequest,
+        ReturnRequest, TOKEN_PATH,
     },
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
-    pki::{authority::CsrError, invite::parse_base32},
+    pki::{
+        authority::{CsrError, requested_key},
+        invite::parse_base32,
+    },
     proto::list_id,
     types::addr::Contact,
     types::addr::host_of,
 };
-use ifrit_core::{Now, crypto::PublicKey, limits::LISTS_ADVERTISED_MAX};
+use ifrit_core::{Now, certificate::Certificate, crypto::PublicKey, limits::LISTS_ADVERTISED_MAX};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeSet,
@@ -53,7 +57,7 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/token`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
 /// shared between connections.
 #[derive(Debug)]
 pub struct Service {
@@ -61,10 +65,11 @@ pub struct Service {
     /// Number of contacts given to a new member.
     contacts: usize,
     is_probing: bool,
+    trust: Mutex<Arc<Trust>>,
     /// Rate limiter keyed by host, regardless of how many addresses the host has.
     sources: Mutex<KeyedRateLimiter<IpAddr>>,
-    /// Rate limiter keyed by the public key of a member or invite holder.
-    known: Mutex<KeyedRateLimiter<[u8; 65]>>,
+    /// Rate limiter keyed by the public key of a member or invite holder, or by a workload.
+    known: Mutex<KeyedRateLimiter<Vec<u8>>>,
     /// Rate limiter keyed by the hash of an invite's secret.
     invites: Mutex<KeyedRateLimiter<[u8; 32]>>,
 }
@@ -76,6 +81,7 @@ impl Service {
             ca,
             contacts: CONTACTS_MAX,
             is_probing: false,
+            trust: Mutex::default(),
             sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             invites: Mutex::new(KeyedRateLimiter::new(INVITE_BURST, INVITE_REFILL)),
@@ -96,6 +102,11 @@ impl Service {
     pub fn with_probing(mut self) -> Self {
         self.is_probing = true;
         self
+    }
+
+    /// Replaces the rules and keys by which workloads enrol with a token. There are none by default.
+    pub fn set_trust(&self, trust: Trust) {
+        *self.trust.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(trust);
     }
 
     /// Returns the underlying CA.
@@ -124,12 +135,12 @@ impl Service {
                 return error_response(429, Code::TooMany, "too many requests: try again later");
             }
         };
-        result.unwrap_or_else(|refusal| refusal_response(&refusal))
+        result.unwrap_or_else(Response::from)
     }
 
     /// Charges a request to its key. An applicant chooses its key, so its invite is charged too.
     fn charge_sender(&self, request: &Request, now: Now) -> bool {
-        charge(&self.known, request.key().0, now)
+        charge(&self.known, request.sender().to_vec(), now)
             && match request {
                 Request::Enrol(applicant, _) => charge(&self.invites, applicant.invite, now),
                 _ => true,
@@ -154,9 +165,7 @@ impl Service {
             return Err(Self::too_large());
         }
         let caller = |certificate: &Bytes, csr: &Bytes| {
-            self.ca
-                .authenticate(&certificate.0, &csr.0, now.wall)
-                .map_err(|refusal| refusal_response(&refusal))
+            self.ca.authenticate(&certificate.0, &csr.0, now.wall)
         };
         match (method, path) {
             ("POST", ENROL_PATH) => {
@@ -166,8 +175,21 @@ impl Service {
                 })?;
                 addr.as_ref().map_or(Ok(()), validate_addr)?;
                 let previous = previous.as_ref().map(|der| &der.0[..]);
-                let applicant = self.ca.screen(&secret, &csr.0, previous, now.wall);
-                Ok(Request::Enrol(applicant.map_err(|refusal| refusal_response(&refusal))?, addr))
+                Ok(Request::Enrol(self.ca.screen(&secret, &csr.0, previous, now.wall)?, addr))
+            }
+            ("POST", TOKEN_PATH) => {
+                let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
+                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let workload = trust.verify(&secret, now.wall).map_err(Refusal::from)?;
+                let key = requested_key(&csr.0).map_err(Refusal::from)?;
+                let previous = previous.and_then(|der| self.ca.verify(&der.0, &key));
+                Ok(Request::Token(
+                    workload,
+                    key,
+                    previous.filter(|it| !it.is_issued_by_former()),
+                    addr,
+                ))
             }
             ("POST", RENEW_PATH) => {
                 let RenewRequest { certificate, csr } = parse(body)?;
@@ -182,11 +204,12 @@ impl Service {
                 let ReturnRequest { certificate, csr, list } = parse(body)?;
                 Ok(Request::Return(caller(&certificate, &csr)?, list.0))
             }
-            (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH | RETURN_PATH) => {
+            (_, ENROL_PATH | TOKEN_PATH | RENEW_PATH | CHECK_IN_PATH | RETURN_PATH) => {
                 Err(error_response(405, Code::NotFound, "method not allowed: use POST"))
             }
             _ => {
-                let paths = [ENROL_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH].join(", ");
+                let paths =
+                    [ENROL_PATH, TOKEN_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH].join(", ");
                 Err(error_response(404, Code::NotFound, &format!("unknown path: expected {paths}")))
             }
         }
@@ -197,6 +220,13 @@ impl Service {
         Ok(match request {
             Request::Enrol(applicant, addr) => {
                 self.certificate_response(now, self.ca.admit(&applicant, addr, &from, now.wall)?)
+            }
+            Request::Token(workload, key, previous, addr) => {
+                let holder = (&key, previous.as_ref());
+                self.certificate_response(
+                    now,
+                    self.ca.admit_workload(&workload, holder, addr, &from, now.wall)?,
+                )
             }
             Request::Renew(caller) => {
                 self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
@@ -275,16 +305,20 @@ impl Service {
 /// An authenticated request.
 enum Request {
     Enrol(Applicant, Option<Contact>),
+    Token(Workload, PublicKey, Option<Certificate>, Option<Contact>),
     Renew(Caller),
     CheckIn(Caller, CheckInRequest),
     Return(Caller, Vec<u8>),
 }
 
 impl Request {
-    fn key(&self) -> PublicKey {
+    fn sender(&self) -> &[u8] {
         match self {
-            Self::Enrol(applicant, _) => applicant.key,
-            Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => caller.key,
+            Self::Enrol(applicant, _) => &applicant.key.0,
+            Self::Token(workload, ..) => &workload.tag,
+            Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => {
+                &caller.key.0
+            }
         }
     }
 }
@@ -335,28 +369,37 @@ fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
     reach::probe(addr).ok()
 }
 
-fn refusal_response(refusal: &Refusal) -> Response {
-    let (status, code) = match refusal {
-        Refusal::UnknownInvite => (403, Code::UnknownInvite),
-        Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
-        Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
-        Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
-        Refusal::NotRenewable => (403, Code::NotRenewable),
-        Refusal::Revoked => (403, Code::Revoked),
-        Refusal::Csr(CsrError::Malformed | CsrError::NoProof | CsrError::UnsupportedAlgorithm) => {
-            (400, Code::BadCsr)
-        }
-        Refusal::Ca(error) => {
-            // Do not expose internal errors to clients.
-            tracing::error!(%error, "failed to issue a certificate");
-            return error_response(
-                503,
-                Code::Unavailable,
-                "the CA is currently unable to issue certificates",
-            );
-        }
-    };
-    error_response(status, code, &refusal.to_string())
+impl From<Refusal> for Response {
+    fn from(refusal: Refusal) -> Self {
+        let (status, code) = match &refusal {
+            Refusal::Token(TokenError::UnknownKey) | Refusal::Ca(super::CaError::Restored) => {
+                (403, Code::NotYet)
+            }
+            Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
+            Refusal::OtherKey => (403, Code::OtherKey),
+            Refusal::NameTaken(_) => (403, Code::NameTaken),
+            Refusal::OtherWorkload => (403, Code::OtherWorkload),
+            Refusal::UnknownInvite => (403, Code::UnknownInvite),
+            Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
+            Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
+            Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
+            Refusal::NotRenewable => (403, Code::NotRenewable),
+            Refusal::Revoked => (403, Code::Revoked),
+            Refusal::Csr(
+                CsrError::Malformed | CsrError::NoProof | CsrError::UnsupportedAlgorithm,
+            ) => (400, Code::BadCsr),
+            Refusal::Ca(error) => {
+                // Do not expose internal errors to clients.
+                tracing::error!(%error, "failed to issue a certificate");
+                return error_response(
+                    503,
+                    Code::Unavailable,
+                    "the CA is currently unable to issue certificates",
+                );
+            }
+        };
+        error_response(status, code, &refusal.to_string())
+    }
 }
 
 fn error_response(status: u16, error: Code, message: &str) -> Response {

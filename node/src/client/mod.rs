@@ -46,7 +46,7 @@ pub use crate::{
         inbox::{CALLS_MAX, HandlerError},
     },
     limits::Limits,
-    pki::identity::Identity,
+    pki::{Identity, PlatformToken},
     proto::{
         Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
         CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError,

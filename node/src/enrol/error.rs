@@ -30,7 +30,7 @@ pub enum EnrolError {
     Proxy,
     /// The CA at this address has a different root.
     #[error(
-        "the root of the CA at {ca} does not match the invite: request a new invite; if the problem persists, \
+        "the root of the CA at {ca} does not match the invite or fingerprint: request a new invite or fingerprint; if the problem persists, \
              the connection to the CA is being intercepted"
     )]
     WrongFingerprint {
@@ -88,6 +88,22 @@ pub enum EnrolError {
     /// The CA has revoked this member.
     #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
     Revoked,
+    /// The token's file cannot be read.
+    #[error("failed to read the token from {}: {source}", path.display())]
+    TokenFile {
+        /// The file.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// The member's key belongs to another workload than its token.
+    #[error(
+        "this member's key belongs to another workload than its token: restart it to enrol anew"
+    )]
+    OtherWorkload,
+    /// The CA may accept the request later.
+    #[error("{0}.")]
+    NotYet(String),
     /// The CA rejected the request for another reason.
     #[error("the CA rejected the request: {0}")]
     Refused(String),
@@ -112,7 +128,11 @@ impl EnrolError {
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable { .. } | Self::RateLimited | Self::Unavailable | Self::Expired { .. }
+            Self::Unreachable { .. }
+                | Self::NotYet(_)
+                | Self::RateLimited
+                | Self::Unavailable
+                | Self::Expired { .. }
         )
     }
 

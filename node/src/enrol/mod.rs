@@ -24,14 +24,18 @@ pub use self::{
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
     protocol::CHECK_IN_PATH,
     requests::Enrolment,
-    stored::obtain_identity,
+    stored::{obtain_identity, obtain_identity_with_token},
 };
 pub use crate::proto::CheckInOutcome;
 
 use self::protocol::{Bytes, CheckInRequest, CheckInResponse, RETURN_PATH, ReturnRequest};
-use self::requests::{post_json, request_enrolment, request_renewal};
+use self::requests::{post_json, request_enrolment, request_renewal, request_with_token};
 use crate::{
-    pki::{authority::generate_csr, identity::Identity, invite::Invite},
+    pki::{
+        authority::generate_csr,
+        identity::Identity,
+        invite::{Admission, Invite, PlatformToken},
+    },
     proto::{CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse},
     store::Store,
     types::addr::Contact,
@@ -45,9 +49,9 @@ impl CaRequest {
     /// [`CA_REQUEST_TIMEOUT`](crate::limits::CA_REQUEST_TIMEOUT) on the CA, so **call it on another
     /// thread**: a member whose event loop is blocked is reported down.
     pub fn perform(self) -> CaResponse {
-        let Self { ca, identity, invite, kind, now } = self;
+        let Self { ca, identity, admission, kind, now } = self;
         let outcome = match kind {
-            CaRequestKind::Renew => renew_or_enrol(&ca, &identity, invite.as_deref(), now)
+            CaRequestKind::Renew => renew_or_enrol(&ca, &identity, admission.as_deref(), now)
                 .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
             CaRequestKind::CheckIn { addr, interval, held } => {
                 post_check_in(&ca, &identity, addr, interval.as_secs() + 1, held, now)
@@ -70,15 +74,21 @@ impl CaRequest {
 }
 
 /// Renews a running member's certificate. If the CA no longer does that, enrols again with
-/// `invite`.
+/// its invite.
 fn renew_or_enrol(
     ca: &str,
     identity: &Identity,
-    invite: Option<&Invite>,
+    admission: Option<&Admission>,
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let enrolment = match (renew(ca, identity, now), invite) {
-        (Err(error), Some(invite)) if error.may_be_unrenewable() => {
+    if let Some(Admission::Token(token)) = admission {
+        // The configured root may have been rotated out because its key leaked.
+        let token = PlatformToken { fingerprint: identity.root.fingerprint, ..token.clone() };
+        let previous = Some(identity.certificate.der());
+        return Ok(request_with_token(&token, &identity.signer, previous, None, now)?.identity);
+    }
+    let enrolment = match (renew(ca, identity, now), admission) {
+        (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {
             let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
             request_enrolment(
                 &invite,

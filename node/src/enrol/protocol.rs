@@ -9,6 +9,8 @@ use std::net::IpAddr;
 
 /// Path for enrolment (`POST`).
 pub(crate) const ENROL_PATH: &str = "/v1/enrol";
+/// Path for enrolment and renewal with a platform's token (`POST`).
+pub(crate) const TOKEN_PATH: &str = "/v1/token";
 /// Path for renewal (`POST`).
 pub(crate) const RENEW_PATH: &str = "/v1/renew";
 /// Path for periodic member check-ins (`POST`).
@@ -61,9 +63,9 @@ pub(crate) struct CheckInResponse {
     pub(crate) is_reached: Option<bool>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct EnrolRequest {
-    /// The invite's secret, encoded as base32.
+    /// The invite's secret, encoded as base32, or the platform's token.
     pub(crate) secret: String,
     pub(crate) csr: Bytes,
     /// The address that the member will advertise.
@@ -106,6 +108,11 @@ pub(crate) enum Code {
     UsedUpInvite,
     WithdrawnInvite,
     BadCsr,
+    BadToken,
+    OtherKey,
+    OtherWorkload,
+    NameTaken,
+    NotYet,
     NotRenewable,
     Revoked,
     Malformed,

@@ -5,7 +5,7 @@ use super::{
     https,
     protocol::{
         Bytes, CertificateResponse, Code, ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH,
-        RenewRequest,
+        RenewRequest, TOKEN_PATH,
     },
 };
 use crate::{
@@ -13,9 +13,10 @@ use crate::{
     pki::{
         authority::generate_csr,
         identity::Identity,
-        invite::{Invite, base32},
+        invite::{Invite, PlatformToken, base32},
     },
     proto::Contacts,
+    store::read_trusted,
     types::addr::Contact,
 };
 use ifrit_core::{
@@ -47,12 +48,28 @@ pub(super) fn request_enrolment(
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
     request_certificate(
         &invite.ca,
-        (invite.network, &invite.fingerprint),
+        (Some(invite.network), &invite.fingerprint),
         ENROL_PATH,
         &body,
         key,
         now,
     )
+}
+
+/// Enrols or renews with the token that is in the file now.
+pub(super) fn request_with_token(
+    PlatformToken { ca, fingerprint, file }: &PlatformToken,
+    key: &P256Signer,
+    previous: Option<&[u8]>,
+    addr: Option<Contact>,
+    now: Wall,
+) -> Result<Enrolment, EnrolError> {
+    let token = read_trusted(file)
+        .map_err(|source| EnrolError::TokenFile { path: file.clone(), source })?;
+    let (secret, previous) =
+        (String::from_utf8_lossy(&token).trim().into(), previous.map(|der| Bytes(der.to_vec())));
+    let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
+    request_certificate(ca, (None, fingerprint), TOKEN_PATH, &body, key, now)
 }
 
 /// Renews a certificate, which need not be valid under `root`.
@@ -67,7 +84,7 @@ pub(super) fn request_renewal(
         RenewRequest { certificate: Bytes(certificate.to_vec()), csr: Bytes(generate_csr(key)) };
     request_certificate(
         ca,
-        (root.params.id.prefix(), &root.fingerprint),
+        (Some(root.params.id.prefix()), &root.fingerprint),
         RENEW_PATH,
         &body,
         key,
@@ -103,7 +120,7 @@ pub(super) fn post_json<T: DeserializeOwned>(
 
 fn request_certificate(
     ca: &str,
-    (network, fingerprint): ([u8; 8], &Hash),
+    (network, fingerprint): (Option<[u8; 8]>, &Hash),
     path: &str,
     body: &impl Serialize,
     key: &P256Signer,
@@ -113,7 +130,7 @@ fn request_certificate(
     let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
         .map_err(EnrolError::Identity)?;
     // TLS has proved that the CA descends from the pinned root.
-    if identity.root.params.id.prefix() != network {
+    if network.is_some_and(|network| identity.root.params.id.prefix() != network) {
         return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
     }
     identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;
@@ -122,6 +139,7 @@ fn request_certificate(
 }
 
 fn error_from_response(response: ErrorResponse) -> EnrolError {
+    let message = response.message.chars().take(200).filter(|c| !c.is_control()).collect();
     match response.error {
         Code::UnknownInvite => EnrolError::UnknownInvite,
         Code::ExpiredInvite => EnrolError::ExpiredInvite,
@@ -131,8 +149,8 @@ fn error_from_response(response: ErrorResponse) -> EnrolError {
         Code::NotRenewable => EnrolError::NotRenewable,
         Code::Unavailable => EnrolError::Unavailable,
         Code::Revoked => EnrolError::Revoked,
-        _ => EnrolError::Refused(
-            response.message.chars().take(200).filter(|c| !c.is_control()).collect(),
-        ),
+        Code::OtherWorkload => EnrolError::OtherWorkload,
+        Code::NotYet => EnrolError::NotYet(message),
+        _ => EnrolError::Refused(message),
     }
 }

@@ -2,13 +2,13 @@
 
 use super::{
     error::EnrolError,
-    requests::{Enrolment, request_enrolment, request_renewal},
+    requests::{Enrolment, request_enrolment, request_renewal, request_with_token},
 };
 use crate::{
     pki::{
         RingVerifier,
         identity::{Identity, IdentityError, generate_key},
-        invite::Invite,
+        invite::{Admission, Invite, PlatformToken},
     },
     store::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
@@ -47,7 +47,13 @@ pub fn obtain_identity(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let files = Files::read(store, now)?;
+    let mut files = Files::read(store)?;
+    if let (Some(root), Some(der)) = (&mut files.root, &files.certificate) {
+        let revoked = store.persisted().revocations(root, &RingVerifier, now);
+        if claimed_id(der, root).is_some_and(|id| revoked.contains(&id)) {
+            return Err(EnrolError::Revoked);
+        }
+    }
     let stored =
         files.identity(store).and_then(|identity| identity.check_dates(now).map(|()| identity));
     let invite = match invite.map(str::parse::<Invite>).transpose() {
@@ -94,7 +100,67 @@ pub fn obtain_identity(
     {
         tracing::warn!(%error, "failed to save the CA's address from the invite");
     }
-    store.set_identity(identity.clone(), invite);
+    store.set_identity(identity.clone(), invite.map(Admission::Invite));
+    Ok(identity)
+}
+
+/// Like [`obtain_identity`], but with a platform's token.
+///
+/// The directory may have been another workload's, so this always asks the CA, and then replaces that
+/// workload's key. If the CA is unreachable, a valid stored identity is used. A member that
+/// enrolled with an invite keeps its identity.
+///
+/// # Errors
+/// See [`obtain_identity`].
+pub fn obtain_identity_with_token(
+    token: &PlatformToken,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let files = Files::read(store)?;
+    let stored = files.identity(store).ok();
+    if stored.as_ref().is_some_and(|it| it.certificate.grant().scope.is_none()) {
+        return obtain_identity(None, store, addrs, now);
+    }
+    let request = || {
+        let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
+        let enrolment = request_with_token(token, &key, files.certificate.as_deref(), addr, now)?;
+        let network = enrolment.identity.root.params.id.prefix();
+        files
+            .root
+            .iter()
+            .try_for_each(|root| check_network(store, root, network))
+            .map(|()| enrolment)
+    };
+    let enrolment = request().or_else(|error| {
+        let EnrolError::OtherWorkload = error else { return Err(error) };
+        tracing::info!("the directory was another workload's; enrolling as a new member");
+        for path in [CERTIFICATE_FILE, KEY_FILE]
+            .map(|name| store.dir().join(name))
+            .into_iter()
+            .filter(|it| it.exists())
+        {
+            // A workload's key is useless without its tokens, but any other key is kept.
+            let removed = match stored {
+                Some(_) => std::fs::remove_file(&path),
+                None => file::set_aside(&path).map(drop),
+            };
+            removed.map_err(|source| StoreError::Io { path, source })?;
+        }
+        request()
+    });
+    let identity = match (enrolment, Identity::load(store.dir())) {
+        (Ok(enrolment), _) => save(store, &token.ca, enrolment),
+        (Err(error @ EnrolError::Unreachable { .. }), Ok(stored))
+            if stored.check_dates(now).is_ok() =>
+        {
+            tracing::warn!(%error, "using the stored identity");
+            stored
+        }
+        (Err(error), _) => return Err(error),
+    };
+    store.set_identity(identity.clone(), Some(Admission::Token(token.clone())));
     Ok(identity)
 }
 
@@ -118,8 +184,8 @@ struct Files {
 }
 
 impl Files {
-    /// Reads the files. Fails if one cannot be read at the moment, or if the member is revoked.
-    fn read(store: &Store, now: Wall) -> Result<Self, EnrolError> {
+    /// Reads the files. Fails if one cannot be read at the moment.
+    fn read(store: &Store) -> Result<Self, EnrolError> {
         fn intact<T>(result: Result<T, IdentityError>) -> Result<Option<T>, StoreError> {
             match result {
                 Err(error @ IdentityError::Io { .. }) => Err(error.into()),
@@ -127,14 +193,8 @@ impl Files {
             }
         }
         let dir = store.dir();
-        let mut root = intact(load_root(&dir.join(ROOT_FILE)))?;
+        let root = intact(load_root(&dir.join(ROOT_FILE)))?;
         let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
-        if let (Some(root), Some(der)) = (&mut root, &certificate) {
-            let revoked = store.persisted().revocations(root, &RingVerifier, now);
-            if claimed_id(der, root).is_some_and(|id| revoked.contains(&id)) {
-                return Err(EnrolError::Revoked);
-            }
-        }
         Ok(Self { root, certificate, key: intact(load_existing_key(dir))?.flatten() })
     }
 
@@ -170,7 +230,7 @@ fn replace(
                 Ok(renewed) => {
                     if invite.is_some() {
                         tracing::warn!(
-                            "the certificate was renewed, so the invite is not used; the member keeps its name and roles. To change them, use a new directory"
+                            "the certificate was renewed, so the invite is not used; the member keeps its name and roles. To change its roles, use `ifrit ca roles`"
                         );
                     }
                     return Ok(save(store, &ca, renewed));

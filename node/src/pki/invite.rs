@@ -2,7 +2,7 @@
 
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use ifrit_core::crypto::{Hash, hash};
-use std::{fmt, net::SocketAddr, str::FromStr};
+use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 
 /// Length of an invite's secret in bytes, enough to make it unguessable.
 pub const SECRET_LEN: usize = 16;
@@ -38,6 +38,28 @@ pub struct Invite {
     pub secret: [u8; SECRET_LEN],
     /// Addresses of up to [`INVITE_MEMBERS_MAX`] members to contact first.
     pub members: Vec<SocketAddr>,
+}
+
+/// Lets a workload enrol with a token from its platform, such as a Kubernetes service account's. It
+/// contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlatformToken {
+    /// Address of the CA, as `host:port`.
+    pub ca: String,
+    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root. The token is sent
+    /// only to a CA with this root or a successor.
+    pub fingerprint: Hash,
+    /// The file in which the platform keeps a fresh token. It is read for every request.
+    pub file: PathBuf,
+}
+
+/// What a member presents to the CA if its certificate does not suffice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Used if the CA no longer renews the certificate.
+    Invite(Invite),
+    /// Used for every renewal.
+    Token(PlatformToken),
 }
 
 /// An error parsing an [`Invite`].

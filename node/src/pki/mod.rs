@@ -19,6 +19,8 @@ pub use self::{
         requested_key,
     },
     identity::{Identity, IdentityError, generate_key, pem, random, root_pem},
-    invite::{INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError, SECRET_LEN},
+    invite::{
+        Admission, INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError, PlatformToken, SECRET_LEN,
+    },
     verifier::RingVerifier,
 };

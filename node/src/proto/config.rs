@@ -1,7 +1,7 @@
 //! Node configuration.
 
 use super::ca::Contacts;
-use crate::pki::invite::Invite;
+use crate::pki::invite::Admission;
 use crate::{
     limits::Limits,
     pki::identity::{Identity, random},
@@ -29,8 +29,8 @@ pub struct NodeConfig {
     /// Address of the CA (`host:port`). With `None`, the node never emits
     /// [`Output::Ca`](crate::Output::Ca), so its certificate eventually expires.
     pub ca: Option<String>,
-    /// Invite with which to enrol again if the CA no longer renews the certificate.
-    pub invite: Option<Invite>,
+    /// The invite or token with which the member enrolled.
+    pub admission: Option<Admission>,
     /// State persisted by a previous run.
     pub stored: PersistedState,
     /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
@@ -59,7 +59,7 @@ impl NodeConfig {
             seeds: Vec::new(),
             contacts: None,
             ca: None,
-            invite: None,
+            admission: None,
             stored: PersistedState::default(),
             delivered: Vec::new(),
             broadcast_history: false,

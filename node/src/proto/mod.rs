@@ -215,7 +215,7 @@ impl Node {
         // A member with a CA must not assume that it is the first until the CA says so.
         let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
         let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono)
-            .with_invite(config.invite);
+            .with_admission(config.admission);
         let transport = transport::Transport::new(
             &config.identity,
             config.seed.child("links"),

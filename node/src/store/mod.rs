@@ -40,7 +40,7 @@ use crate::{
     limits::CONTACTS_MAX,
     pki::{
         identity::{Identity, IdentityError},
-        invite::Invite,
+        invite::Admission,
     },
     proto::{Contacts, NodeConfig, Save},
     types::addr::Contact,
@@ -88,8 +88,8 @@ pub struct SavedState {
     pub contacts: Contacts,
     /// The CA's address (`host:port`), if known.
     pub ca: Option<String>,
-    /// The invite with which the identity was obtained, if any. It is never saved.
-    pub invite: Option<Invite>,
+    /// The invite or token with which the identity was obtained, if any. It is never saved.
+    pub admission: Option<Admission>,
     /// The position up to which broadcasts were delivered when the member last stopped.
     pub delivered: Vec<u8>,
     /// Problems found in the directory. These should be shown to the operator.
@@ -218,10 +218,10 @@ impl StoreError {
 impl SavedState {
     /// Returns the default configuration for `identity`, combined with this state.
     pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
-        let Self { stored, contacts, ca, invite, delivered, .. } = self;
+        let Self { stored, contacts, ca, admission, delivered, .. } = self;
         // Without a CA, no contacts will be supplied later.
         let contacts = Some(contacts).filter(|known| ca.is_some() || !known.addrs.is_empty());
-        NodeConfig { stored, contacts, ca, invite, delivered, ..NodeConfig::new(identity) }
+        NodeConfig { stored, contacts, ca, admission, delivered, ..NodeConfig::new(identity) }
     }
 }
 
@@ -312,9 +312,9 @@ impl Store {
         &self.loaded.stored
     }
 
-    pub(crate) fn set_identity(&mut self, identity: Identity, invite: Option<Invite>) {
+    pub(crate) fn set_identity(&mut self, identity: Identity, admission: Option<Admission>) {
         self.identity = Some(identity);
-        self.loaded.invite = invite;
+        self.loaded.admission = admission;
     }
 
     /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently

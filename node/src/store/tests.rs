@@ -41,7 +41,7 @@ fn saved_state_round_trips() {
         stored: PersistedState { epoch_ceiling: 20_000, records: vec![2; 300] },
         contacts: Contacts { addrs: vec![addr(2).into()], others: None },
         ca: Some("ca.example:2".into()),
-        invite: None,
+        admission: None,
         warnings: vec![],
     };
     assert_eq!(loaded(dir.path()), expected);

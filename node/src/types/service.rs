@@ -37,7 +37,7 @@ const TAGS_MAX: usize = 16;
 const TAG_MAX: usize = 255;
 /// The role that permits tags other than plain words. Proxies read such tags as configuration, which
 /// can redirect the traffic of any service.
-const ROUTES_ROLE: &str = "routes";
+pub(crate) const ROUTES_ROLE: &str = "routes";
 
 /// An instance that a member offers, identified by its name and port. Of a member's instances of one service,
 /// readers list only the newest that passes, so that no member attracts more than its share of the traffic.

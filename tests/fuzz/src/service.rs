@@ -3,10 +3,11 @@
 //!
 //! Each input line is a request. The first byte selects the path, method, source and time, and the
 //! rest is the body. Some bytes that are invalid in JSON are placeholders for strings that the
-//! fuzzer cannot guess; see [`World::words`].
+//! fuzzer cannot guess; see [`World::words`]. Between two bytes 0x1F, the issuer signs the text as a
+//! token's claims. Between two bytes 0x1E, the text is encoded as a part of a forged token.
 
 use crate::world::{START, key};
-use data_encoding::BASE64;
+use data_encoding::{BASE64, BASE64URL_NOPAD};
 use ifrit_core::{
     MemberId, Mono, Now,
     certificate::Certificate,
@@ -14,11 +15,11 @@ use ifrit_core::{
     params::NetworkSpec,
 };
 use ifrit_node::{
-    ca::{Ca, DATABASE_FILE, Service},
+    ca::{Ca, DATABASE_FILE, Service, Trust},
     pki::generate_csr,
     store::ROOT_FILE,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
     fs,
@@ -31,9 +32,10 @@ use std::{
 const REQUESTS_MAX: usize = 16;
 /// Number of new members that the valid invite admits.
 const USES: u32 = 2;
-const PATHS: [&str; 4] = ["/v1/enrol", "/v1/renew", "/v1/call", "/v1"];
+const PATHS: [&str; 4] = ["/v1/enrol", "/v1/renew", "/v1/call", "/v1/token"];
 const MEMBER: u8 = 1;
 const REVOKED: u8 = 2;
+const ISSUER: u8 = 6;
 const NEWCOMERS: [u8; 3] = [3, 4, 5];
 
 struct World {
@@ -52,7 +54,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
         let invite =
             ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");
         (
-            invite.to_string().split('/').nth(3).expect("invite contains a secret").to_owned(),
+            invite.to_string().split('/').nth(4).expect("invite contains a secret").to_owned(),
             ifrit_node::ca::invite_id(&invite),
         )
     };
@@ -84,17 +86,56 @@ fn body(line: &[u8]) -> Vec<u8> {
         Some(word) => format!("\"{word}\"").into_bytes(),
         None => vec![*byte],
     };
+    let sign = |claims: &[u8]| {
+        let text =
+            [br#"{"alg":"ES256"}"#, claims].map(|part| BASE64URL_NOPAD.encode(part)).join(".");
+        format!("{text}.{}", BASE64URL_NOPAD.encode(&key(ISSUER).sign(text.as_bytes()).0))
+    };
+    let line = replace_between(&replace_between(line, 0x1f, sign), 0x1e, |part| {
+        BASE64URL_NOPAD.encode(part)
+    });
     line.iter().flat_map(word).collect()
 }
 
+fn replace_between(line: &[u8], mark: u8, replace: impl Fn(&[u8]) -> String) -> Vec<u8> {
+    let parts = line.split(|byte| *byte == mark).enumerate();
+    parts
+        .flat_map(|(at, part)| if at % 2 == 0 { part.to_vec() } else { replace(part).into() })
+        .collect()
+}
+
+/// Trusts a single workload.
+fn trust() -> Trust {
+    let rule = json!({
+        "id": "r", "issuer": "i", "audience": "a", "claims": { "/sub": "s" },
+        "workload": "/sub", "namespace": "/n", "name": "{/n}", "roles": ["{/r}"],
+    });
+    let [x, y] = [1, 33].map(|at| BASE64URL_NOPAD.encode(&public(ISSUER).0[at..][..32]));
+    let (mut trust, keys) =
+        (Trust::default(), json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": x, "y": y }] }));
+    trust
+        .set_rules(vec![serde_json::from_value(rule).expect("rule parses")])
+        .expect("rule is valid");
+    trust.set_keys("i", keys.to_string().as_bytes()).expect("key is valid");
+    trust
+}
+
 pub(crate) fn run(bytes: &[u8]) {
+    let [invited, workloads] = admit(bytes);
+    assert!(invited <= USES as usize, "invite with {USES} uses admitted {invited}");
+    assert!(workloads <= bytes.contains(&0x1f).into(), "{workloads} identities for one workload");
+}
+
+/// Returns the number of members that the requests admit with an invite, and with a token.
+fn admit(bytes: &[u8]) -> [usize; 2] {
     let dir = tempfile::tempdir().expect("temp dir is created");
     for (name, bytes) in &WORLD.files {
         fs::write(dir.path().join(name), bytes).expect("CA file is written");
     }
     let service = Service::new(Arc::new(Ca::open(dir.path()).expect("CA files are valid")));
     let mut now = Now { mono: Mono(0), wall: START + Duration::from_secs(5) };
-    let mut newcomers = BTreeSet::new();
+    let mut newcomers = [BTreeSet::new(), BTreeSet::new()];
+    service.set_trust(trust());
     for line in bytes.split(|byte| *byte == b'\n').take(REQUESTS_MAX) {
         let Some((selector, line)) = line.split_first() else { continue };
         let method = if selector & 0x40 == 0 { "POST" } else { "GET" };
@@ -107,12 +148,12 @@ pub(crate) fn run(bytes: &[u8]) {
             service.handle(now, source, method, PATHS[usize::from(selector & 3)], &body(line));
         let json: Value = serde_json::from_slice(&response.body).expect("response is JSON");
         match response.status {
-            200 => newcomers.extend(granted(&service, &json)),
+            200 => newcomers[usize::from(selector & 3 == 3)].extend(granted(&service, &json)),
             400 | 403 | 404 | 405 | 413 | 429 => assert!(json["message"].is_string(), "{json}"),
             status => panic!("{status}: {json}"),
         }
     }
-    assert!(newcomers.len() <= USES as usize, "invite with {USES} uses admitted {newcomers:?}");
+    newcomers.map(|ids| ids.len())
 }
 
 /// Returns the new member admitted by this response, if any.
@@ -130,4 +171,9 @@ fn granted(service: &Service, json: &Value) -> Option<MemberId> {
     let is_newcomer = NEWCOMERS.iter().any(|n| public(*n) == certificate.key());
     assert!(is_newcomer, "certificate issued to a revoked member or without proof of possession");
     Some(certificate.id)
+}
+
+#[test]
+fn corpus_reaches_both_kinds_of_enrolment() {
+    assert_eq!(admit(include_bytes!("../corpus/service/enrolments")), [2, 1]);
 }

@@ -102,6 +102,8 @@ fn is_bad_input(error: &StartError) -> bool {
                 | EnrolError::NotRenewable
                 | EnrolError::OtherNetwork { .. }
                 | EnrolError::Proxy
+                | EnrolError::Refused(_)
+                | EnrolError::TokenFile { .. }
                 | EnrolError::WithdrawnInvite
         ),
         _ => false,

@@ -297,6 +297,9 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     if let Some(ca) = &settings.ca {
         builder = builder.ca(&*ca.0);
     }
+    if let Some(token) = settings.token()? {
+        builder = builder.token(token);
+    }
     if let Some(file) = &settings.open {
         let root = read_trusted(file);
         let root =

@@ -44,6 +44,9 @@ pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
+    /// Succeed without a change if the directory already has a CA for these members and rings.
+    #[arg(long, conflicts_with = "open")]
+    pub(crate) if_missing: bool,
     /// Expected number of members. The actual number may be lower or higher.
     #[arg(long, value_name = "COUNT", default_value_t = 1000, conflicts_with = "rings",
         value_parser = clap::value_parser!(u32).range(1..))]
@@ -89,6 +92,12 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         patience: args.patience,
         lease: args.lease,
     };
+    if args.if_missing {
+        match Ca::open(&args.dir) {
+            Err(CaError::Missing(_)) => {}
+            ca => return keep(&ca.map_err(to_cli_error)?.root(), &spec, out),
+        }
+    }
     let root =
         if args.open { create_open_network(&args.dir, &spec)? } else { create_ca(args, &spec)? };
     let (next, warning) =
@@ -119,6 +128,22 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
             paint(BOLD, "Next steps"),
             paint(DIM, warning)
         ),
+    )
+}
+
+/// Checks the parameters of an existing network, except those that `ifrit ca rotate` changes.
+fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
+    let NetworkParams { id, preset, patience_ms, .. } = root.params;
+    let wanted = NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, ..it });
+    if wanted != Ok(root.params) {
+        return Err(bad_input(format!(
+            "the CA exists, but has other parameters, which cannot change: {:?}",
+            root.params
+        )));
+    }
+    out.print(
+        &json!({ "network": id.to_string(), "fingerprint": hex(&root.fingerprint) }),
+        format!("Network {id} already exists."),
     )
 }
 

@@ -87,10 +87,11 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             CertificateState::Expired => ("expired", DIM),
             CertificateState::Revoked => ("revoked", BAD),
         };
-        let admitted_by = row
-            .invite
-            .as_ref()
-            .map_or_else(|| "the operator".to_owned(), |invite| format!("invite {invite}"));
+        let admitted_by = match &row.invite {
+            None => "the operator".to_owned(),
+            Some(rule) if row.grant.scope.is_some() => rule.clone(),
+            Some(invite) => format!("invite {invite}"),
+        };
         let line = [
             row.id.clone(),
             row.serial.to_string(),

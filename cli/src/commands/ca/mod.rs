@@ -7,6 +7,7 @@ mod invites;
 mod issue;
 mod list;
 mod log;
+mod platform;
 mod revoke;
 mod roles;
 mod rotate;
@@ -19,7 +20,7 @@ use clap::Subcommand;
 pub(crate) enum CaCommand {
     /// Create a network, including its root certificate and CA key.
     Init(init::InitArgs),
-    /// Run the CA service, which enrols new members that present an invite.
+    /// Run the CA service, which enrols new members that present an invite or a token.
     Serve(serve::ServeArgs),
     /// Create an invite for new members.
     Invite(invites::InviteArgs),

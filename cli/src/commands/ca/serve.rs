@@ -1,13 +1,16 @@
 //! `ifrit ca serve`: runs the CA service.
 
-use super::admin::{self, socket_path, to_cli_error};
+use super::{
+    admin::{self, socket_path, to_cli_error},
+    platform::{Issuers, publish},
+};
 use crate::{
     agent::{
         logging::Logging,
         signals::{Hangups, Signals},
         systemd,
     },
-    output::{BOLD, DIM, Out, error::bad_input, paint, stream},
+    output::{BOLD, DIM, Out, error::bad_input, hex, paint, stream},
     settings::{
         self, Flags, Loaded, Reload, Settings,
         ca::CaSettings,
@@ -21,7 +24,13 @@ use ifrit_node::{
     limits::CONTACTS_MAX,
 };
 use serde_json::json;
-use std::pin::pin;
+use std::time::Duration;
+use tokio::{sync::Notify, time::timeout};
+
+/// Interval between reads of the trust rules and their issuers' keys.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// The same interval after a failure.
+const REFRESH_RETRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -62,35 +71,28 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
-        let server = start(&settings).await?;
-        lifetime.map_or(Ok(()), |lifetime| server.ca().set_lifetime(lifetime)).map_err(to_cli_error)?;
-        settings.grace.map_or(Ok(()), |grace| server.ca().set_grace(grace.0))?;
+        let (mut issuers, reloaded) = (Issuers::default(), Notify::new());
+        let server = start(&settings, &mut issuers).await?;
+        let ca = server.ca().clone();
+        lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime)).map_err(to_cli_error)?;
+        settings.grace.map_or(Ok(()), |grace| ca.set_grace(grace.0))?;
         let (listener, _socket) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
-        let mut admin_server = pin!(admin::serve(listener, server.ca().clone(), server.address().to_owned()));
-        let network = server.ca().root().params.id.to_string();
-        out.print(
-            &json!({ "serving": server.local_addr(), "address": server.address(), "network": network }),
-            format!(
-                "The CA of network {} is listening on {}. Invites point to {}.\n{}",
-                paint(BOLD, &network),
-                paint(BOLD, server.local_addr()),
-                server.address(),
-                paint(
-                    DIM,
-                    format!("Invite: ifrit ca invite --dir {}    Stop: Ctrl-C", settings.dir().display())
-                )
-            ),
-        )?;
+        print_started(&server, &settings, out)?;
         systemd::ready(&format!("listening on {}", server.local_addr()));
-        loop {
-            tokio::select! {
-                () = signals.next() => break,
-                () = &mut admin_server => {}
-                true = hangups.next() => {}
+        let reloading = async {
+            while hangups.next().await {
+                reloaded.notify_one();
+                // Only `log` can be changed at runtime.
+                let change = async { reload.read().map_or(Ok(()), |(it, _)| logging.set(&it.log)) };
+                systemd::reloading(change).await?;
             }
-            // Only `log` can be changed at runtime.
-            let change = async { reload.read().map_or(Ok(()), |(settings, _)| logging.set(&settings.log)) };
-            systemd::reloading(change).await?;
+            anyhow::Ok(())
+        };
+        tokio::select! {
+            () = signals.next() => {}
+            () = admin::serve(listener, ca, server.address().to_owned()) => {}
+            () = follow_platform(&server, &settings, issuers, &reloaded) => {}
+            Err(error) = reloading => return Err(error),
         }
         systemd::stopping();
         server.stop().await;
@@ -98,7 +100,57 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     })
 }
 
-async fn start(settings: &CaSettings) -> anyhow::Result<Server> {
+fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Result<()> {
+    let (root, serving, address) = (server.ca().root(), server.local_addr(), server.address());
+    let (network, fingerprint) = (root.params.id.to_string(), hex(&root.fingerprint));
+    let hint =
+        format!("Invite: ifrit ca invite --dir {}    Stop: Ctrl-C", settings.dir().display());
+    out.print(
+        &json!({ "serving": serving, "address": address, "network": network, "fingerprint": fingerprint }),
+        format!(
+            "The CA of network {} is listening on {}. Invites point to {address}.\nFingerprint: {fingerprint}\n{}",
+            paint(BOLD, &network),
+            paint(BOLD, serving),
+            paint(DIM, hint)
+        ),
+    )
+}
+
+/// Keeps the trusted keys and the published fingerprint up to date. Logs each fault once.
+async fn follow_platform(
+    server: &Server,
+    settings: &CaSettings,
+    mut issuers: Issuers,
+    reloaded: &Notify,
+) {
+    let mut logged = Vec::new();
+    loop {
+        let mut results = Vec::from_iter(settings.trust.iter().map(|file| issuers.read(file)));
+        results.push(issuers.refresh().await);
+        server.set_trust(issuers.trust());
+        if let Some(name) = &settings.config_map {
+            results.push(
+                publish(name, &server.ca().root())
+                    .await
+                    .context("failed to publish the fingerprint"),
+            );
+        }
+        let errors =
+            Vec::from_iter(results.into_iter().filter_map(Result::err).map(|it| format!("{it:#}")));
+        errors
+            .iter()
+            .filter(|it| !logged.contains(*it))
+            .for_each(|error| tracing::error!("{error}"));
+        logged = errors;
+        _ = timeout(
+            if logged.is_empty() { REFRESH_INTERVAL } else { REFRESH_RETRY },
+            reloaded.notified(),
+        )
+        .await;
+    }
+}
+
+async fn start(settings: &CaSettings, issuers: &mut Issuers) -> anyhow::Result<Server> {
     let dir = settings.dir();
     if connect_socket(&socket_path(dir)).is_ok() {
         bail!("`ifrit ca serve` is already running for {}", dir.display());
@@ -107,7 +159,12 @@ async fn start(settings: &CaSettings) -> anyhow::Result<Server> {
     if let Some(address) = &settings.advertise {
         builder = builder.advertise(&address.0);
     }
-    builder.start().await.map_err(|error| match error {
+    if let Some(file) = &settings.trust {
+        issuers.read(file).map_err(|error| bad_input(format!("{error:#}")))?;
+        // The next refresh follows at once, and logs any failure.
+        _ = issuers.refresh().await;
+    }
+    builder.trust(issuers.trust()).start().await.map_err(|error| match error {
         ServeError::Ca(error) => to_cli_error(error),
         ServeError::NoAddress(addr) => bad_input(format!(
             "{addr} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA"

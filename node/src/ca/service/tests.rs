@@ -1,3 +1,5 @@
+mod tokens;
+
 use super::*;
 use crate::{
     ca::BURST,

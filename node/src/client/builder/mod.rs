@@ -119,6 +119,14 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
+    /// Enrols and renews with a platform's token instead of an invite. Requires [`Builder::data_dir`]. See
+    /// [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token).
+    pub fn token(mut self, token: crate::pki::PlatformToken) -> Self {
+        self.source.ca = Some(token.ca.clone());
+        self.source.entry = Some(JoinMethod::Token(token));
+        self
+    }
+
     /// Sets the address of the CA (`host:port`), which is used for renewals and stored in
     /// [`Builder::data_dir`].
     ///

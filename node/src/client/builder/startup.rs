@@ -18,7 +18,10 @@ use crate::{
         trace::TraceWriter,
     },
     enrol,
-    pki::{identity::Identity, invite::Invite},
+    pki::{
+        identity::Identity,
+        invite::{Invite, PlatformToken},
+    },
     proto::{AppSigner, Input, Node, NodeConfig},
     store::{self, SavedState, Store, StoreError},
 };
@@ -230,6 +233,7 @@ async fn wait_for_release(runtime: &impl Runtime, dir: &Path) -> Option<u16> {
 /// The method by which a new member obtains its identity.
 pub(super) enum JoinMethod {
     Invite(String),
+    Token(PlatformToken),
     /// The root certificate (PEM) of an open network.
     Open(Vec<u8>),
 }
@@ -287,6 +291,9 @@ impl StateSource {
             }
             (None, Some(JoinMethod::Open(root)), None) => enrol::join_open_network(root)?,
             (None, _, None) => return Err(StartError::NoIdentity),
+            (None, Some(JoinMethod::Token(token)), Some(store)) => {
+                enrol::obtain_identity_with_token(token, store, &addrs, now)?
+            }
             (None, None, Some(store)) if !renew || !is_enrolled => Identity::load(store.dir())?,
             (None, _, Some(store)) => enrol::obtain_identity(invite, store, &addrs, now)?,
         };

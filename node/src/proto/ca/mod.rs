@@ -4,7 +4,7 @@
 mod schedule;
 
 pub(super) use self::schedule::{CaSchedule, MemberStatus};
-use crate::pki::{identity::Identity, invite::Invite};
+use crate::pki::{identity::Identity, invite::Admission};
 use crate::types::addr::Contact;
 use data_encoding::HEXLOWER;
 use ifrit_core::{Wall, records::Revocations};
@@ -17,7 +17,7 @@ use std::{net::IpAddr, time::Duration};
 pub struct CaRequest {
     pub(crate) ca: String,
     pub(crate) identity: Box<Identity>,
-    pub(crate) invite: Option<Box<Invite>>,
+    pub(crate) admission: Option<Box<Admission>>,
     pub(crate) kind: CaRequestKind,
     pub(crate) now: Wall,
 }

@@ -26,7 +26,7 @@ mod tests;
 use super::{CaRequest, CaRequestKind, CheckInOutcome};
 use crate::{
     limits::FIRST_CHECK_IN_DELAY_MAX,
-    pki::{identity::Identity, invite::Invite},
+    pki::{identity::Identity, invite::Admission},
     types::addr::Contact,
 };
 use ifrit_core::{
@@ -83,7 +83,7 @@ pub(crate) struct CaSchedule {
     /// The CA's address. Without one, the schedule only warns that the certificate will expire.
     ca: Option<String>,
     identity: Identity,
-    invite: Option<Box<Invite>>,
+    admission: Option<Box<Admission>>,
     /// Revocation lists to return to the CA.
     returns: Vec<Vec<u8>>,
     /// Position of the renewal within its random interval, in thousandths.
@@ -120,7 +120,7 @@ impl CaSchedule {
         Self {
             ca,
             identity,
-            invite: None,
+            admission: None,
             returns: Vec::new(),
             jitter,
             rotation: None,
@@ -140,8 +140,8 @@ impl CaSchedule {
         }
     }
 
-    pub(crate) fn with_invite(self, invite: Option<Invite>) -> Self {
-        Self { invite: invite.map(Box::new), ..self }
+    pub(crate) fn with_admission(self, admission: Option<Admission>) -> Self {
+        Self { admission: admission.map(Box::new), ..self }
     }
 
     /// Returns `true` if the node contacts the CA by itself.
@@ -216,7 +216,7 @@ impl CaSchedule {
         Some(CaRequest {
             ca,
             identity: Box::new(self.identity.clone()),
-            invite: self.invite.clone(),
+            admission: self.admission.clone(),
             kind,
             now: now.wall,
         })

@@ -1,6 +1,5 @@
-//! The TLS client of HTTPS checks.
+//! The TLS client for HTTPS checks and token issuers.
 
-use anyhow::Context;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 use tokio_rustls::{
@@ -15,7 +14,7 @@ use tokio_rustls::{
 };
 
 /// This host's trusted certificates, or those in `SSL_CERT_FILE`.
-static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+pub(crate) static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
     for error in found.errors {
         tracing::warn!("failed to load trusted certificates: {error}");
@@ -24,20 +23,20 @@ static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     Arc::new(roots)
 });
 
-pub(super) async fn connect(
+/// Without `roots`, the server is not authenticated.
+pub(crate) async fn connect(
     stream: TcpStream,
     name: &str,
-    skip_verify: bool,
+    roots: Option<Arc<RootCertStore>>,
 ) -> anyhow::Result<TlsStream<TcpStream>> {
     let config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()?;
-    let config = match skip_verify {
-        true => config.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)),
-        false => config.with_root_certificates(ROOTS.clone()),
+    let config = match roots {
+        None => config.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)),
+        Some(roots) => config.with_root_certificates(roots),
     };
     let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
-    let connected = connector.connect(name.to_owned().try_into()?, stream).await;
-    connected.context("TLS failed (see tls_server_name and tls_skip_verify)")
+    Ok(connector.connect(name.to_owned().try_into()?, stream).await?)
 }
 
 /// Implements `tls_skip_verify`. A signature by an arbitrary key proves nothing, so none is checked.

@@ -1,0 +1,198 @@
+//! The CA's requests to its platform: for the keys of token issuers, and to publish its fingerprint.
+//! They are periodic, so no token can cause one.
+
+use crate::{
+    http::{client, tls},
+    output::hex,
+    settings::service::Target,
+};
+use anyhow::{Context, ensure};
+use axum::{
+    body::Bytes,
+    http::{Request, header, request::Builder},
+};
+use futures_util::future::join_all;
+use ifrit_core::certificate::Root;
+use ifrit_node::{
+    ca::{Trust, TrustRule},
+    store::read_trusted,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_rustls::rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+};
+
+/// Stands for the issuer of the cluster in which the CA runs.
+const KUBERNETES: &str = "kubernetes";
+/// The directory with a pod's credentials for the API server.
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// See OpenID Connect Discovery 1.0, section 4.
+const DISCOVERY: &str = "/.well-known/openid-configuration";
+/// Timeout for one request, so that a silent issuer barely delays the keys of the others.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a response. A key takes at most a few kilobytes.
+const RESPONSE_MAX: usize = 1024 * 1024;
+
+/// The file of `--trust`.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct TrustFile {
+    rule: Vec<TrustRule>,
+    /// Files with the keys of the issuers that the CA cannot query.
+    keys: BTreeMap<String, PathBuf>,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+}
+
+/// The trusted issuers. A failure keeps the previous rules or keys.
+#[derive(Default)]
+pub(super) struct Issuers {
+    file: TrustFile,
+    /// The URL for which [`KUBERNETES`] stands.
+    cluster: Option<String>,
+    trust: Trust,
+}
+
+impl Issuers {
+    pub(super) fn trust(&self) -> Trust {
+        self.trust.clone()
+    }
+
+    /// Reads the rules, which take effect with [`Issuers::refresh`].
+    pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
+        let parse = || {
+            let file: TrustFile = toml::from_slice(&read_trusted(path)?)?;
+            Trust::default().set_rules(file.rule.clone())?;
+            for TrustRule { issuer, .. } in &file.rule {
+                let is_valid = issuer == KUBERNETES
+                    || issuer.starts_with("https://")
+                    || file.keys.contains_key(issuer);
+                ensure!(is_valid, "{issuer} must be an https URL, `{KUBERNETES}`, or in [keys]");
+            }
+            Ok(file)
+        };
+        self.file = parse().with_context(|| format!("cannot use {}", path.display()))?;
+        Ok(())
+    }
+
+    /// Fetches the keys of all issuers. Returns the first error.
+    pub(super) async fn refresh(&mut self) -> anyhow::Result<()> {
+        let issuers = BTreeSet::from_iter(self.file.rule.iter().map(|rule| &rule.issuer));
+        let fetched =
+            join_all(issuers.iter().map(|it| fetch_keys(it, self.file.keys.get(*it)))).await;
+        let mut result = Ok(());
+        for (issuer, fetched) in issuers.into_iter().zip(fetched) {
+            let stored = fetched.and_then(|(url, keys)| {
+                self.trust.set_keys(&url, &keys)?;
+                if issuer == KUBERNETES {
+                    self.cluster = Some(url);
+                }
+                Ok(())
+            });
+            result =
+                result.and_then(|()| stored.context(format!("failed to get the keys of {issuer}")));
+        }
+        let mut rules = self.file.rule.clone();
+        for rule in rules.iter_mut().filter(|rule| rule.issuer == KUBERNETES) {
+            rule.issuer = self.cluster.clone().unwrap_or_default();
+        }
+        self.trust.set_rules(rules)?;
+        result
+    }
+}
+
+/// Returns the issuer's URL and its JWK set.
+async fn fetch_keys(issuer: &str, file: Option<&PathBuf>) -> anyhow::Result<(String, Bytes)> {
+    if let Some(file) = file {
+        return Ok((issuer.into(), read(file)?.into()));
+    }
+    if issuer == KUBERNETES {
+        let found: Discovery = serde_json::from_slice(&call_cluster(DISCOVERY, None).await?)?;
+        return Ok((found.issuer, call_cluster("/openid/v1/jwks", None).await?));
+    }
+    let get =
+        async |url: String| send(&url, tls::ROOTS.clone(), Request::builder(), String::new()).await;
+    let found = get(format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
+    let found: Discovery = serde_json::from_slice(&found)?;
+    ensure!(found.issuer == issuer, "it calls itself {:?}", found.issuer);
+    Ok((found.issuer, get(found.jwks_uri).await?))
+}
+
+/// Writes the fingerprint to a ConfigMap, unless that belongs to another network.
+pub(super) async fn publish(name: &str, root: &Root) -> anyhow::Result<()> {
+    let path = format!("/api/v1/namespaces/{}/configmaps/{name}", account("namespace")?);
+    let map: Value = serde_json::from_slice(&call_cluster(&path, None).await?)?;
+    let data =
+        json!({ "network": root.params.id.to_string(), "fingerprint": hex(&root.fingerprint) });
+    ensure!(
+        map["data"].get("network").is_none_or(|network| *network == data["network"]),
+        "ConfigMap {name} belongs to another network: restore the CA's volume, or remove the ConfigMap's data and restart all pods"
+    );
+    if map["data"] != data {
+        call_cluster(&path, Some(json!({ "data": data }))).await?;
+    }
+    Ok(())
+}
+
+/// Gets or patches a resource of the API server.
+async fn call_cluster(path: &str, patch: Option<Value>) -> anyhow::Result<Bytes> {
+    let var = |name| env::var(name).context("the CA is not running in Kubernetes");
+    let (host, port) = (var("KUBERNETES_SERVICE_HOST")?, var("KUBERNETES_SERVICE_PORT")?);
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(
+        CertificateDer::pem_slice_iter(account("ca.crt")?.as_bytes()).flatten(),
+    );
+    let request = Request::builder()
+        .method(if patch.is_some() { "PATCH" } else { "GET" })
+        .header(header::CONTENT_TYPE, "application/merge-patch+json")
+        .header(header::AUTHORIZATION, format!("Bearer {}", account("token")?));
+    let body = patch.map(|patch| patch.to_string()).unwrap_or_default();
+    send(&format!("https://{host}:{port}{path}"), roots.into(), request, body).await
+}
+
+async fn send(
+    url: &str,
+    roots: Arc<RootCertStore>,
+    request: Builder,
+    body: String,
+) -> anyhow::Result<Bytes> {
+    let exchange = async {
+        let target =
+            Target::from_url(url).filter(|it| it.scheme == "https").context("not an https URL")?;
+        let request =
+            request.uri(target.path).header(header::HOST, target.authority.unwrap_or_default());
+        let stream = TcpStream::connect((&*target.host, target.port)).await?;
+        let stream = tls::connect(stream, &target.host, Some(roots)).await?;
+        let response = client::send(stream, request.body(body.into())?).await?;
+        ensure!(response.status().is_success(), response.status());
+        client::read(response.into_body(), RESPONSE_MAX).await
+    };
+    timeout(REQUEST_TIMEOUT, exchange)
+        .await
+        .context("no response")
+        .flatten()
+        .context(url.to_owned())
+}
+
+fn account(file: &str) -> anyhow::Result<String> {
+    Ok(String::from_utf8(read(&Path::new(ACCOUNT).join(file))?)?.trim().into())
+}
+
+fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
+    read_trusted(file).with_context(|| file.display().to_string())
+}

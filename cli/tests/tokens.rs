@@ -1,0 +1,116 @@
+//! Agents that enrol with tokens from an OpenID Connect issuer. `.ci/kubernetes` uses a real one.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
+
+use crate::common::{Ca, Process, World, ifrit, wait_for};
+use data_encoding::BASE64URL_NOPAD;
+use ifrit_core::crypto::{P256Signer, Signer};
+use ifrit_node::{ca::wall, pki::pem};
+use serde_json::json;
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+    thread,
+};
+use tokio_rustls::rustls::{self, pki_types::PrivateKeyDer};
+
+fn key(n: u8) -> P256Signer {
+    P256Signer::from_scalar(&[n; 32]).unwrap()
+}
+
+/// Serves the discovery document and the key with the number in `current`. Returns the URL.
+fn start_issuer(world: &World, current: Arc<AtomicU8>) -> String {
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap();
+    fs::write(world.path("roots.pem"), pem("CERTIFICATE", identity.cert.der())).unwrap();
+    let secret = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(vec![identity.cert.into()], secret).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let discovery = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut stream = rustls::StreamOwned::new(
+                rustls::ServerConnection::new(config.clone()).unwrap(),
+                stream,
+            );
+            let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            let n = current.load(Ordering::Relaxed);
+            let [x, y] =
+                [1, 33].map(|at| BASE64URL_NOPAD.encode(&key(n).public_key().0[at..][..32]));
+            let keys = json!({ "keys": [{ "kty": "EC", "crv": "P-256", "kid": n.to_string(), "x": x, "y": y }] });
+            let body = if head.starts_with("GET /keys") { &keys } else { &discovery }.to_string();
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).ok();
+        }
+    });
+    url
+}
+
+#[test]
+fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
+    let (world, current) = (World::new(), Arc::new(AtomicU8::new(1)));
+    let (ca, issuer) =
+        (Ca::with_short_certificates(&world, "ca"), start_issuer(&world, current.clone()));
+    let init =
+        ["ca", "init", "--if-missing", "--dir", &ca.dir, "--lease", "32s", "--preset", "local"];
+    world.ok(&[&init[..], &["--members", "8"]].concat());
+    world.run(&init).expect_code(2).expect_stderr(&["other parameters"]);
+    let rule = format!(
+        "[[rule]]\nid = 'web'\nissuer = '{issuer}'\naudience = 'ifrit'\nclaims.'/sub' = 'web'\nname = 'web-0'\nworkload = '/uid'\nnamespace = '/sub'"
+    );
+    fs::write(world.path("trust.toml"), rule).unwrap();
+    let (mut command, addr) = (ifrit(), format!("127.0.0.1:{}", ca.port));
+    command.args([
+        "--json", "ca", "serve", "--log", "trace", "--dir", &ca.dir, "--listen", &addr, "--trust",
+    ]);
+    command.arg(world.path("trust.toml")).env("SSL_CERT_FILE", world.path("roots.pem"));
+    let server = Process::spawn(&world, "ca", command).serving();
+    let fingerprint = server.lines()[0]["fingerprint"].as_str().unwrap().to_owned();
+
+    // The number is that of the pod and of the issuer's key.
+    let start = |n: u8, dir: &str, fingerprint: &str| {
+        let (now, file) = (wall().0 / 1000, world.path("token"));
+        let claims = json!({ "iss": issuer, "aud": "ifrit", "sub": "web", "uid": n.to_string(), "iat": now + u64::from(n), "exp": now + 3600 });
+        let parts = [json!({ "alg": "ES256", "kid": n.to_string() }), claims];
+        let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
+        let token = format!("{text}.{}\n", BASE64URL_NOPAD.encode(&key(n).sign(text.as_bytes()).0));
+        ifrit_node::store::write_atomic(&file, token.as_bytes()).unwrap();
+        world.agent(
+            dir,
+            &[
+                "--log",
+                "trace",
+                "--ca",
+                &addr,
+                "--fingerprint",
+                fingerprint,
+                "--token-file",
+                file.to_str().unwrap(),
+            ],
+        )
+    };
+    start(1, "pod", &"0".repeat(64)).process.expect_failure(2, &["does not match"]);
+    assert!(ca.list(&world).is_empty());
+    let mut first = start(1, "pod", &fingerprint).started();
+    start(1, "extra", &fingerprint).process.expect_failure(2, &["another key"]);
+    first.wait_for_log("the certificate is renewed");
+    first.process.kill();
+
+    let second = start(2, "pod", &fingerprint);
+    second.wait_for_log("signing key");
+    current.store(2, Ordering::Relaxed);
+    server.signal("-HUP");
+    let second = second.started();
+    assert_ne!(first.id, second.id);
+    wait_for("the name has passed on", || {
+        ca.list(&world).pop().filter(|row| row["id"] == *second.id && row["name"] == "web-0")
+    });
+    for process in [&server, &first.process, &second.process] {
+        assert!(!process.output().concat().contains("eyJ"), "a token was logged");
+    }
+}
