@@ -56,7 +56,7 @@ fn bad_input_gets_a_json_error_and_changes_nothing() {
         (web, r#"{"port":70000}"#, 400, "port: "),
         (web, r#"{"port":0}"#, 400, "invalid port"),
         (web, r#"{"port":81,"tag":[]}"#, 400, "unknown field `tag`"),
-        (web, r#"{"port":81,"tags":["a=b"]}"#, 403, "--role routes"),
+        (web, r#"{"port":81,"tags":["a=b"]}"#, 403, "the role `routes`"),
         (web, r#"{"port":81,"check":{}}"#, 400, "exactly one of"),
         (web, r#"{"port":81,"check":{"ttl":"0s"}}"#, 400, "between"),
         (web, r#"{"port":81,"check":{"args":["id"]}}"#, 400, "unknown field"),

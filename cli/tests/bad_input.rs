@@ -252,11 +252,13 @@ fn agent_retries_unreachable_seeds() {
 fn agent_that_is_its_own_seed_does_not_warn_about_its_certificate() {
     let world = World::new();
     Ca::init(&world, "ca").issue(&world, "node");
-    let addr = format!("127.0.0.1:{}", common::free_port());
-    let agent = world.agent("node", &["--listen", &addr, "--seed-addr", &addr]).started();
-    agent.wait_for_log("incoming handshake failed");
+    let port = common::free_port();
+    let [any, own, alias] = ["0.0.0.0", "127.0.0.1", "127.0.0.2"].map(|ip| format!("{ip}:{port}"));
+    let args = ["--listen", &any, "--advertise", &own, "--seed-addr", &format!("{own},{alias}")];
+    let agent = world.agent("node", &args).started();
+    agent.wait_for_log("no seed is reachable");
     let [_, log] = agent.process.output();
-    assert!(!log.contains("rejected this member's certificate"), "{log}");
+    assert!(!log.contains("certificate"), "{log}");
 }
 
 #[test]

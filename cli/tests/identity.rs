@@ -182,3 +182,18 @@ fn files_that_other_users_can_write_are_refused_wherever_they_are() {
         agent.process.expect_failure(2, &["planted", "every user can write"]);
     }
 }
+
+#[test]
+fn identity_from_another_directory_starts_without_warnings() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    ca.issue(&world, "secret");
+    let agent =
+        world.agent("node", &["--identity", world.path("secret").to_str().unwrap()]).started();
+    agent.wait_for_live(&world, 1);
+    let [_, log] = agent.process.output();
+    assert!(
+        ca.list(&world)[0]["id"] == *agent.id && !log.contains("WARN") && !log.contains("ERROR"),
+        "{log}"
+    );
+}

@@ -1,4 +1,4 @@
-//! Agents that enrol with tokens from an OpenID Connect issuer. `.ci/kubernetes` uses a real one.
+//! Agents that enrol with tokens from an OpenID Connect issuer. `tests/kubernetes` uses a real one.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, Process, World, ifrit, wait_for};
@@ -69,8 +69,9 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
         "--json", "ca", "serve", "--log", "trace", "--dir", &ca.dir, "--listen", &addr, "--trust",
     ]);
     command.arg(world.path("trust.toml")).env("SSL_CERT_FILE", world.path("roots.pem"));
-    let server = Process::spawn(&world, "ca", command).serving();
-    let fingerprint = server.lines()[0]["fingerprint"].as_str().unwrap().to_owned();
+    let server = Process::spawn(&world, "ca", command);
+    let started = wait_for("the CA is listening", || server.lines().pop());
+    let fingerprint = started["fingerprint"].as_str().unwrap().to_owned();
 
     // The number is that of the pod and of the issuer's key.
     let start = |n: u8, dir: &str, fingerprint: &str| {

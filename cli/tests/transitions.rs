@@ -169,3 +169,23 @@ fn reload_with_a_check_of_another_host_keeps_the_previous_registration() {
     assert!(!agent.api("GET agent/services", "").body.contains("203.0.113.1"));
     agent.wait_for_log("service web: check.tcp: 203.0.113.1 is not on loopback");
 }
+
+#[test]
+fn member_that_stays_down_is_hidden_until_it_returns() {
+    let mut site = Site::new(1);
+    let (reader, ports) =
+        (site.ca.admit_with(&site.world, "reader", &[], &["--hide-after=500ms"]), site.ports());
+    let count = |call: &str| reader.api(call, "").json().as_array().unwrap().len();
+    reader.wait_for_ports("web", &ports);
+    site.backends[0].1.process.kill();
+    wait_for("the member is hidden", || {
+        (["GET members", "GET prometheus/targets"].map(count) == [2, 0]).then_some(())
+    });
+    assert_eq!(["GET members?all=true", "GET members?state=down"].map(count), [3, 1]);
+    let metrics = reader.query(&site.world, "metrics", &[]);
+    let down = metrics.into_iter().find(|it| it.to_string().contains(r#""down""#));
+    assert_eq!(down.unwrap()["value"], 0.0);
+    let _agent = site.world.agent("web-0", &[]).started();
+    reader.wait_for_ports("web", &ports);
+    assert_eq!(["GET members", "GET prometheus/targets"].map(count), [3, 1]);
+}

@@ -1,6 +1,6 @@
 //! `/metrics` for Prometheus; `/healthz` and `/readyz` for Kubernetes.
 
-use super::state::Shared;
+use super::{queries::is_hidden, state::Shared};
 use axum::{
     Router,
     extract::State,
@@ -9,7 +9,7 @@ use axum::{
     routing::get,
 };
 use ifrit_node::{
-    MetricsSample,
+    MetricsSample, Node,
     prometheus_client::{encoding, registry::Registry},
 };
 use ifrit_tokio::{Client, Completeness, Readiness, Stopped};
@@ -38,8 +38,19 @@ pub(crate) fn router(shared: Shared) -> Router {
 }
 
 /// Takes a snapshot of the member's metrics and those of the process.
-pub(crate) async fn sample(client: &Client) -> Result<MetricsSample, Stopped> {
-    let mut sample = client.sample().await?;
+pub(crate) async fn sample(
+    client: &Client,
+    hide_after: Duration,
+) -> Result<MetricsSample, Stopped> {
+    let now = client.now().mono;
+    let take = move |node: &Node| {
+        let (mut sample, view) = (MetricsSample::of(node, now), node.view());
+        for member in view.members().filter(|it| is_hidden(it, &view, now, hide_after)) {
+            sample.states[member.state as usize] -= 1;
+        }
+        sample
+    };
+    let mut sample = client.query(take).await?;
     sample.dropped_log_lines = crate::output::stream::dropped_log_lines();
     Ok(sample)
 }
@@ -48,7 +59,7 @@ async fn metrics(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
     };
-    match timeout(RESPONSE_TIMEOUT, sample(&agent.client)).await {
+    match timeout(RESPONSE_TIMEOUT, sample(&agent.client, agent.hide_after)).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
             Ok(body) => ([(CONTENT_TYPE, OPEN_METRICS)], body).into_response(),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),

@@ -11,7 +11,7 @@ use crate::{
 };
 use axum::http::StatusCode;
 use ifrit_core::{
-    MemberId, Refused,
+    MemberId, Mono, Refused,
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node, ca::lists_from_pem};
@@ -27,7 +27,20 @@ const PREFIX_MIN: usize = 4;
 /// How many ids an error lists, if a beginning fits several members.
 const NAMED_MAX: usize = 5;
 
-pub(super) async fn members(client: &Client) -> Result<Vec<MemberRow>, ApiError> {
+/// Returns `true` if a member has been gone for so long that it is omitted by default.
+pub(super) fn is_hidden(
+    member: &MemberView,
+    view: &View<'_>,
+    now: Mono,
+    hide_after: Duration,
+) -> bool {
+    member.state.is_gone() && member.id != view.me() && now.since(member.since) >= hide_after
+}
+
+pub(super) async fn members(
+    client: &Client,
+    hide_after: Duration,
+) -> Result<Vec<MemberRow>, ApiError> {
     let now = client.now().mono;
     let rows = move |node: &Node| {
         let view = node.view();
@@ -41,7 +54,8 @@ pub(super) async fn members(client: &Client) -> Result<Vec<MemberRow>, ApiError>
             let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
             MemberRow { rtt_ms: trip, ..MemberRow::new(&member, &view, now) }
         };
-        view.members().chain(revoked(&view)).map(row).collect()
+        let members = view.members().chain(revoked(&view));
+        members.filter(|member| !is_hidden(member, &view, now, hide_after)).map(row).collect()
     };
     Ok(client.query(rows).await?)
 }

@@ -11,6 +11,7 @@ use ifrit_tokio::Client;
 use std::{
     ops::Deref,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
@@ -35,6 +36,7 @@ pub(crate) struct Running {
     pub(crate) page: Option<String>,
     /// Held while an API call scans the view, so that the protocol loop has at most one queued.
     pub(crate) scan: Mutex<()>,
+    pub(crate) hide_after: Duration,
 }
 
 /// A client asks the agent to leave the network.

@@ -3,7 +3,7 @@
 use super::args::RunningAgent;
 use crate::{
     api::{
-        client::{MEMBERS, escape},
+        client::escape,
         model::{
             MemberRow,
             text::{self, short, style_of},
@@ -34,6 +34,9 @@ RTT is shown only for members that this agent monitors. Use `ifrit ping` for any
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
+    /// Include the members that have been gone for longer than the agent's --hide-after, as --state does.
+    #[arg(long)]
+    pub(crate) all: bool,
     /// Print full member ids.
     #[arg(long)]
     pub(crate) full: bool,
@@ -53,8 +56,11 @@ pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
     let filters = filters.flat_map(|(name, values)| {
         values.iter().map(move |value| format!("&{name}={}", escape(value)))
     });
-    let rows: Vec<MemberRow> =
-        args.agent.api().get(&format!("{MEMBERS}{}", String::from_iter(filters)))?;
+    let rows: Vec<MemberRow> = args.agent.api().get(&format!(
+        "/v1/members?partial=true&all={}{}",
+        args.all,
+        String::from_iter(filters)
+    ))?;
     out.rows(&rows, || describe(&rows, args.full))
 }
 

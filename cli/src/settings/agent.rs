@@ -54,6 +54,9 @@ pub(crate) struct AgentSettings {
     /// Fingerprint of the CA, as printed by `ifrit ca serve`; the token is sent to no other server
     #[arg(long, value_name = "HEX", help_heading = "Identity")]
     pub(crate) fingerprint: Option<String>,
+    /// Directory from `ifrit ca issue`, such as a mounted Secret, to copy if --dir has no identity
+    #[arg(long, value_name = "DIR", help_heading = "Identity")]
+    pub(crate) identity: Option<PathBuf>,
     /// Root certificate of a network without a CA, used instead of an invite
     ///
     /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such
@@ -168,6 +171,9 @@ pub(crate) struct AgentSettings {
     /// Serve a read-only web page on this loopback port; `ifrit web` prints its URL
     #[arg(long, value_name = "PORT", help_heading = "Monitoring")]
     pub(crate) web: Option<Endpoint>,
+    /// Time after which a member that is down or gone is omitted from listings, metrics and service lookups
+    #[arg(long, value_name = "TIME", default_value = "1h", help_heading = "Monitoring")]
+    pub(crate) hide_after: Span,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in
     /// `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info", help_heading = "Monitoring")]

@@ -141,6 +141,9 @@ pub(super) struct Indexer {
     /// Peers that were live and went silent.
     lost: BTreeMap<MemberId, Lost>,
     is_cut_off: bool,
+    hide_after: Option<Duration>,
+    /// The providers that are down, with the time from which they are omitted; `None` once they are.
+    down: BTreeMap<MemberId, Option<Mono>>,
 }
 
 #[derive(Debug)]
@@ -162,7 +165,24 @@ impl Indexer {
     pub(super) fn new(me: MemberId, now: Now) -> Self {
         let catalog = Catalog { version: now.wall.0, removed: now.wall.0, ..Catalog::default() };
         let (offered, claims, changed, live, accused, lost) = Default::default();
-        Self { me, catalog, offered, claims, changed, live, accused, lost, is_cut_off: false }
+        let (is_cut_off, hide_after, down) = Default::default();
+        Self {
+            me,
+            catalog,
+            offered,
+            claims,
+            changed,
+            live,
+            accused,
+            lost,
+            is_cut_off,
+            hide_after,
+            down,
+        }
+    }
+
+    pub(super) fn hide_after(&mut self, time: Duration) {
+        self.hide_after = Some(time);
     }
 
     pub(super) fn me(&self) -> MemberId {
@@ -190,6 +210,10 @@ impl Indexer {
         let was_live = self.live.contains(&id);
         if id != self.me {
             self.set_presence(id, presence, now);
+        }
+        match self.hide_after.filter(|_| !instances.is_empty() && !self.live.contains(&id)) {
+            Some(time) => _ = self.down.entry(id).or_insert(Some(now + time)),
+            None => _ = self.down.remove(&id),
         }
         // Most events of a live member, such as an accusation, change none of its instances.
         let known = self.offered.get(&id).into_iter().flatten();
@@ -250,6 +274,11 @@ impl Indexer {
         if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
             self.changed.extend(self.claims.keys().cloned());
         }
+        for (id, hide_at) in &mut self.down {
+            if hide_at.take_if(|at| *at <= now.mono).is_some() {
+                self.changed.extend(self.offered.get(id).into_iter().flatten().cloned());
+            }
+        }
         let version = (self.catalog.version + 1).max(now.wall.0);
         for name in std::mem::take(&mut self.changed) {
             self.rebuild(name, version);
@@ -261,7 +290,8 @@ impl Indexer {
             (true, false) => Completeness::Complete,
         };
         let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
-        expiry.filter(|_| self.is_cut_off && !self.live.is_empty())
+        let expiry = expiry.filter(|_| self.is_cut_off && !self.live.is_empty());
+        self.down.values().flatten().copied().chain(expiry).min()
     }
 
     /// Derives what a lookup of one service returns.
@@ -275,13 +305,14 @@ impl Indexer {
                 has_fallback && instance.is_passing() && self.lost.contains_key(&instance.member);
             instance.health = if is_stale { Health::Stale } else { Health::Down };
         }
+        down.retain(|it| it.is_passing() || self.down.get(&it.member) != Some(&None));
         down.sort_by_key(|it| !it.is_passing());
         let mut taken: BTreeSet<_> = instances.iter().flat_map(|it| &it.addrs).copied().collect();
         instances.extend(down.into_iter().filter(|it| taken.insert(it.addr())));
         instances.sort_by_key(|it| it.member);
 
         let catalog = &mut self.catalog;
-        if instances.is_empty() {
+        if self.claims.get(&name).is_some_and(BTreeMap::is_empty) {
             self.claims.remove(&name);
         }
         if catalog.instances(&name).eq(instances.iter().map(Arc::as_ref)) {

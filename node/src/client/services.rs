@@ -265,6 +265,12 @@ enum Stale {
 }
 
 impl ServiceWatch {
+    /// Omits the instances of a member once it has been down for this long, until it returns.
+    pub fn hide_after(mut self, time: std::time::Duration) -> Self {
+        self.indexer.hide_after(time);
+        self
+    }
+
     /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped.
     ///
     /// # Cancel safety

@@ -264,7 +264,10 @@ impl Node {
 
     pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
         self.awaited.remove(Awaitable::Resolve(seed));
-        self.seeds.resolved(seed, addrs);
+        // Members often share one list of seeds.
+        let own = crate::types::service::own_addrs(&self.view());
+        self.seeds
+            .resolved(seed, &Vec::from_iter(addrs.iter().copied().filter(|it| !own.contains(it))));
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
             self.transport

@@ -118,8 +118,10 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
 pub(crate) fn is_accessible_to_others(path: &Path) -> bool {
     #[cfg(unix)]
     {
-        use std::os::unix::fs::PermissionsExt;
-        fs::metadata(path).is_ok_and(|meta| meta.permissions().mode() & 0o077 != 0)
+        use std::os::unix::fs::MetadataExt;
+        // Kubernetes mounts a Secret like this: read-only, for root and the pod's group.
+        let is_secret = |meta: &fs::Metadata| meta.uid() == 0 && meta.mode() & 0o777 == 0o440;
+        fs::metadata(path).is_ok_and(|meta| meta.mode() & 0o077 != 0 && !is_secret(&meta))
     }
     #[cfg(not(unix))]
     {

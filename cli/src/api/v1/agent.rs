@@ -44,7 +44,7 @@ struct MetricSchema {
 #[utoipa::path(get, path = "/v1/agent/metrics", responses((status = 200, body = Vec<MetricSchema>)))]
 pub(super) async fn metrics(agent: Agent, _: NoParams) -> Result<Json<Vec<MetricValue>>, ApiError> {
     let _scan = agent.scan.lock().await;
-    Ok(Json(sample(&agent.client).await?.values()))
+    Ok(Json(sample(&agent.client, agent.hide_after).await?.values()))
 }
 
 /// List the round-trip times to the members that this agent monitors.

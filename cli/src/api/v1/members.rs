@@ -51,6 +51,10 @@ pub(super) struct Filter {
     #[serde(default)]
     #[param(required = false)]
     partial: bool,
+    /// Include the members that have been gone for longer than the setting `hide_after`, as `state` does.
+    #[serde(default)]
+    #[param(required = false)]
+    all: bool,
 }
 
 fn states() -> ArrayBuilder {
@@ -73,7 +77,9 @@ pub(super) async fn list(
     if !filter.partial {
         check_ready(&agent).await?;
     }
-    let mut rows = queries::members(&agent.client).await?;
+    let hide_after =
+        if filter.all || !filter.state.is_empty() { Duration::MAX } else { agent.hide_after };
+    let mut rows = queries::members(&agent.client, hide_after).await?;
     rows.retain(|row| {
         (filter.state.is_empty() || filter.state.iter().any(|state| state.as_str() == row.state))
             && filter.role.iter().all(|role| row.roles.contains(role))

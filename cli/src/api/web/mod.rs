@@ -76,8 +76,14 @@ impl Web {
     }
 
     /// Serves the page until dropped.
-    pub(crate) async fn serve(self, client: Client, catalog: Snapshots) {
-        let site = Arc::new(Site { token: self.token, log: Mutex::default(), client, catalog });
+    pub(crate) async fn serve(self, client: Client, catalog: Snapshots, hide_after: Duration) {
+        let site = Arc::new(Site {
+            token: self.token,
+            log: Mutex::default(),
+            client,
+            catalog,
+            hide_after,
+        });
         let router = Router::new()
             .route("/", get(index))
             .fallback(async || ApiError::not_found("not found; the only page is /"))
@@ -98,6 +104,7 @@ struct Site {
     log: Mutex<Log>,
     client: Client,
     catalog: Snapshots,
+    hide_after: Duration,
 }
 
 async fn index(
@@ -121,8 +128,8 @@ async fn index(
 impl Site {
     async fn snapshot(&self) -> Result<Snapshot, ApiError> {
         let client = &self.client;
-        let sample = client.sample().await?;
-        let count: usize = sample.states.iter().sum();
+        let sample = super::metrics::sample(client, self.hide_after).await?;
+        let count = client.query(|node| node.view().known()).await?;
         let mut rings = Vec::new();
         if count <= DRAWN_MEMBERS_MAX {
             for ring in 0..client.network().rings.min(RINGS_DRAWN) {
@@ -130,7 +137,7 @@ impl Site {
             }
         }
         Ok(Snapshot {
-            members: queries::members(client).await?,
+            members: queries::members(client, self.hide_after).await?,
             past: queries::history(client).await?,
             catalog: self.catalog.latest(),
             rings,

@@ -27,7 +27,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_node::store::{CERTIFICATE_FILE, check_unused, read_trusted};
 use ifrit_tokio::ShutdownError;
-use ifrit_tokio::{Builder, Client, Event, Events, MemberId};
+use ifrit_tokio::{Builder, Client, Event, Events, Identity, MemberId};
 use serde_json::json;
 use servers::Servers;
 use std::{pin::pin, time::Duration};
@@ -122,6 +122,10 @@ async fn run_agent(
         .map_err(|error| failure::explain_start(error.into(), &settings))?;
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
+    if let Some(from) = settings.identity.as_ref().filter(|_| !is_enrolled) {
+        let copied = Identity::load(from).and_then(|identity| identity.save(settings.dir()));
+        copied.map_err(|error| bad_input(format!("--identity: {error}")))?;
+    }
     settings.read_invite(is_enrolled)?;
     let mut saved = Saved::load(settings.dir());
     let starting = start(&settings, &saved);
@@ -167,6 +171,7 @@ async fn run_agent(
         leave,
         page: page.clone(),
         scan: Default::default(),
+        hide_after: settings.hide_after.0,
     };
     servers.member_started(running, &settings, providers);
     print_started(&client, &settings, page.is_some(), out)?;

@@ -45,6 +45,7 @@ impl Live {
             }
         }
     }
+
     async fn reload(&self, reload: &mut Reload<AgentSettings>) {
         let Some((settings, changed)) = reload.read() else { return };
         for key in changed {

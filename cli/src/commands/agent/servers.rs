@@ -133,10 +133,11 @@ impl Servers {
         self.shared.running.get_or_init(|| Arc::new(running));
         if let Some(feed) = self.feed.take() {
             let patience = Params::derive(client.network()).patience;
-            self.tasks.spawn(feed.run(client.services().watch(), providers, patience));
+            let watch = client.services().watch().hide_after(settings.hide_after.0);
+            self.tasks.spawn(feed.run(watch, providers, patience));
         }
         if let Some(web) = self.web.take() {
-            self.tasks.spawn(web.serve(client, self.shared.catalog.clone()));
+            self.tasks.spawn(web.serve(client, self.shared.catalog.clone(), settings.hide_after.0));
         }
         if let Err(error) = remove_stale_temp_dirs(settings.dir()) {
             tracing::debug!("failed to remove temporary directories: {error:#}");

@@ -28,10 +28,13 @@ impl LinkLog {
         // not a failure and must not count against the throttle.
         let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
         let (addr, reason) = (link.remote_addr(), describe_close(error));
+        // The address is not remembered, because a load balancer may lead to a peer next time.
+        if reason.contains(OWN_CERTIFICATE) {
+            return tracing::debug!(%addr, "a seed address leads to this member");
+        }
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error)
             && !reason.contains("another network")
-            && !reason.contains(OWN_CERTIFICATE)
             && let Some(suppressed) = self.rejected.check(at)
         {
             tracing::warn!(
