@@ -186,10 +186,12 @@ fn files_that_other_users_can_write_are_refused_wherever_they_are() {
 #[test]
 fn identity_from_another_directory_starts_without_warnings() {
     let world = World::new();
-    let ca = Ca::init(&world, "ca");
+    let ca = Ca::init(&world, "ca").serve(&world);
     ca.issue(&world, "secret");
-    let agent =
-        world.agent("node", &["--identity", world.path("secret").to_str().unwrap()]).started();
+    let (secret, addr) = (world.path("secret"), format!("127.0.0.1:{}", ca.port));
+    let args = ["--identity", secret.to_str().unwrap(), "--ca", &addr];
+    world.agent("node", &args[..2]).process.expect_failure(2, &["--ca"]);
+    let agent = world.agent("node", &args).started();
     agent.wait_for_live(&world, 1);
     let [_, log] = agent.process.output();
     assert!(

@@ -114,4 +114,6 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
     for process in [&server, &first.process, &second.process] {
         assert!(!process.output().concat().contains("eyJ"), "a token was logged");
     }
+    drop((server, second));
+    start(3, "pod", &fingerprint).wait_for_log("will keep retrying");
 }

@@ -41,8 +41,13 @@ impl PartialOrd for MemberId {
 pub(crate) type IdPrefix = [u8; 8];
 
 impl MemberId {
-    /// Returns the first 8 bytes, which identify a member in frames and role changes.
-    pub fn prefix(&self) -> IdPrefix {
+    /// Returns the last 8 bytes, which identify a member in role changes. If a restored CA gives a workload a
+    /// second id, both have the same suffix.
+    pub fn suffix(&self) -> [u8; 8] {
+        self.0.as_chunks().0[3]
+    }
+
+    pub(crate) fn prefix(&self) -> IdPrefix {
         let [a, b, c, d, e, f, g, h, ..] = self.0;
         [a, b, c, d, e, f, g, h]
     }

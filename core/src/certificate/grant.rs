@@ -1,7 +1,12 @@
 //! The name and roles that the CA attests in a member certificate (PROTOCOL.md, "Identity").
 
 use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
-use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use serde::{Deserialize, Serialize};
 
 /// OID of the non-critical extension that holds a [`Grant`].
@@ -34,6 +39,8 @@ pub struct Grant {
     /// Identifies the last change of the roles, or 0 if there was none. Only the CA sets it; see
     /// [`RoleChange`](crate::records::RoleChange).
     pub revision: u64,
+    /// The roles that were granted again after a withdrawal, each with its revision. Only the CA sets it.
+    pub regranted: BTreeMap<String, u64>,
     /// For a member that enrolled with a platform's token: a hash of the issuer, rule and namespace.
     /// Only the CA sets it.
     pub scope: Option<u64>,
@@ -99,7 +106,8 @@ impl Grant {
         let name = self.name.iter().map(|name| format!("name={name}\n"));
         let roles = self.roles.iter().map(|role| format!("role={role}\n"));
         let ephemeral = self.ephemeral.then(|| "ephemeral=true\n".into());
-        let text: String = name.chain(roles).chain(ephemeral).collect();
+        let again = self.regranted.iter().map(|(role, at)| format!("again={role}:{at}\n"));
+        let text: String = name.chain(roles).chain(ephemeral).chain(again).collect();
         if text.len() > GRANT_MAX {
             return Err(GrantError::TooLong(text.len()));
         }
@@ -112,7 +120,7 @@ impl Grant {
     /// Decodes a grant, skipping unknown keys. Returns `None` if it is malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let text = core::str::from_utf8(bytes).ok()?;
-        text.lines().try_fold(Self::default(), |grant, line| match line.split_once('=')? {
+        text.lines().try_fold(Self::default(), |mut grant, line| match line.split_once('=')? {
             ("name", name) => {
                 (grant.name.is_none() && is_member_name(name)).then(|| grant.with_name(name))
             }
@@ -120,6 +128,11 @@ impl Grant {
             ("ephemeral", "true") => Some(grant.ephemeral()),
             ("revision", number) => Some(Self { revision: number.parse().ok()?, ..grant }),
             ("scope", number) => Some(Self { scope: Some(number.parse().ok()?), ..grant }),
+            ("again", text) => {
+                let (role, revision) = text.split_once(':')?;
+                grant.regranted.insert(role.into(), revision.parse().ok()?);
+                Some(grant)
+            }
             _ => Some(grant),
         })
     }

@@ -89,10 +89,10 @@ impl Membership {
         self.remove_revoked(list.entries().map(|entry| entry.id), me, now.mono);
         let new = list.entries().filter(|entry| !self.revoked.contains(&entry.id));
         let changed =
-            new.filter_map(|entry| self.roster.by_prefix(&RoleChange::from_key(&entry.id)?.member));
-        for note in BTreeSet::from_iter(changed).into_iter().map(|ix| &self.roster[ix].note) {
+            BTreeSet::from_iter(new.filter_map(|it| Some(RoleChange::from_key(&it.id)?.member)));
+        for (&member, ix) in self.roster.iter().filter(|(id, _)| changed.contains(&id.suffix())) {
             self.notifications
-                .push(Notification::Updated { member: note.id(), epoch: note.epoch() });
+                .push(Notification::Updated { member, epoch: self.roster[ix].note.epoch() });
         }
         self.revoked.insert(list, now.wall, self.params.max_clock_skew);
         self.revoked_since.retain(|id, _| self.revoked.contains(id));

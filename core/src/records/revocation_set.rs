@@ -55,9 +55,9 @@ impl RevocationSet {
         latest.into_iter().map(|(id, until)| RevocationEntry { id, until }).collect()
     }
 
-    /// Returns the changes to a member's roles after `revision`. O(log entries) per list.
-    pub fn role_changes(&self, id: &MemberId, revision: u64) -> impl Iterator<Item = RoleChange> {
-        let (first, last) = RoleChange::keys_after(id, revision).into_inner();
+    /// Returns the changes to a member's roles. O(log entries) per list.
+    pub fn role_changes(&self, id: &MemberId) -> impl Iterator<Item = RoleChange> {
+        let (first, last) = RoleChange::keys(id).into_inner();
         let entries = self.all().flat_map(move |list| {
             list.entries_from(&first.0).take_while(move |entry| entry.id <= last)
         });
@@ -67,7 +67,7 @@ impl RevocationSet {
     /// Returns what a certificate grants, without the roles that the CA has withdrawn since.
     pub fn grant(&self, certificate: &Certificate) -> Grant {
         let mut grant = certificate.grant();
-        self.role_changes(&certificate.id, grant.revision).for_each(|it| it.apply(&mut grant));
+        self.role_changes(&certificate.id).for_each(|it| it.apply(&mut grant));
         grant
     }
 

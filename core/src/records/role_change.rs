@@ -1,25 +1,20 @@
 //! Role changes, which are entries of revocation lists (R14).
 
-use crate::{
-    certificate::Grant,
-    codes::HASH_ROLE,
-    crypto::hash,
-    id::{IdPrefix, MemberId},
-};
+use crate::{certificate::Grant, codes::HASH_ROLE, crypto::hash, id::MemberId};
 use core::ops::RangeInclusive;
 
 /// Starts the key of a role change. A member's id does so with probability 2⁻⁶⁴.
 const MARKER: [u8; 8] = *b"ifritrol";
 
-/// States that the CA has granted or withdrawn a role. The role is void in the member's grants of an
-/// earlier [revision](Grant::revision), and the member should renew its certificate.
+/// Withdraws a role from a member, unless it was [granted again](Grant::regranted) later. It also asks the
+/// member to renew a certificate of an earlier [revision](Grant::revision); with an empty role, it does only that.
 ///
 /// In a revocation list, its [key](RoleChange::key) takes the place of a member's id, so it spreads
 /// and expires like a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoleChange {
-    /// The first bytes of the member's id.
-    pub member: IdPrefix,
+    /// The [suffix](MemberId::suffix) of the member's id.
+    pub member: [u8; 8],
     /// The first revision that reflects the change.
     pub revision: u64,
     role: [u8; 8],
@@ -28,7 +23,7 @@ pub struct RoleChange {
 impl RoleChange {
     /// Describes a change of one role.
     pub fn new(member: &MemberId, revision: u64, role: &str) -> Self {
-        Self { member: member.prefix(), revision, role: role_hash(role) }
+        Self { member: member.suffix(), revision, role: role_hash(role) }
     }
 
     /// Decodes the id in a [`RevocationEntry`](super::RevocationEntry). Returns `None` for a member's id.
@@ -43,15 +38,18 @@ impl RoleChange {
         MemberId(core::array::from_fn(|at| parts.as_flattened()[at]))
     }
 
-    /// Returns the keys of the member's changes after `revision`.
-    pub fn keys_after(member: &MemberId, revision: u64) -> RangeInclusive<MemberId> {
-        let key = |revision, role| Self { member: member.prefix(), revision, role }.key();
-        key(revision.saturating_add(1), [0; 8])..=key(u64::MAX, [u8::MAX; 8])
+    /// Returns the keys of the member's changes.
+    pub fn keys(member: &MemberId) -> RangeInclusive<MemberId> {
+        let key = |revision, role| Self { member: member.suffix(), revision, role }.key();
+        key(0, [0; 8])..=key(u64::MAX, [u8::MAX; 8])
     }
 
-    /// Removes the role from a grant that precedes this change.
+    /// Removes the role from a grant, unless it was granted again later.
     pub fn apply(&self, grant: &mut Grant) {
-        grant.roles.retain(|role| role_hash(role) != self.role);
+        grant.regranted.retain(|role, at| role_hash(role) != self.role || *at > self.revision);
+        grant
+            .roles
+            .retain(|role| role_hash(role) != self.role || grant.regranted.contains_key(role));
     }
 }
 

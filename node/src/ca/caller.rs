@@ -33,6 +33,16 @@ pub(super) struct Applicant {
     pub(super) previous: Option<Certificate>,
 }
 
+/// The holder of a token that has proved possession of its key.
+#[derive(Debug)]
+pub(super) struct Holder {
+    pub(super) key: PublicKey,
+    /// Whether the key has a certificate in the database.
+    pub(super) is_known: bool,
+    /// An earlier certificate for the same key.
+    pub(super) previous: Option<Certificate>,
+}
+
 impl Ca {
     /// Identifies a member by the CA's own signature or by the database, whichever knows it.
     ///
@@ -101,6 +111,24 @@ impl Ca {
         Ok(Applicant { invite, key, previous: previous.filter(|old| !old.is_issued_by_former()) })
     }
 
+    /// Identifies the key of a workload. `previous` is the certificate that it wants to replace.
+    pub(super) fn screen_holder(
+        &self,
+        csr: &[u8],
+        previous: Option<&[u8]>,
+        now: Wall,
+    ) -> Result<Holder, Refusal> {
+        let key = requested_key(csr)?;
+        let (is_known, skew) =
+            (self.latest_record(&key)?.is_some(), self.root().params.max_clock_skew());
+        // The former key counts only as in `authenticate`.
+        let may_be_lost = !is_known && self.may_lack_former_certificates()?;
+        let previous = previous
+            .and_then(|der| self.verify(der, &key))
+            .filter(|it| !it.is_issued_by_former() || may_be_lost && it.is_current(now, skew));
+        Ok(Holder { key, is_known, previous })
+    }
+
     /// Returns `true` if a certificate is valid or within its grace period.
     pub(super) fn is_renewable(
         &self,
@@ -112,7 +140,7 @@ impl Ca {
     }
 
     /// Returns the certificate if the current or the former root has issued it for `key`.
-    pub(super) fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
+    fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
         let root = self.root();
         let certificate = Certificate::parse(der, &root).ok()?;
         (certificate.key() == *key && certificate.verify(&root, &RingVerifier))

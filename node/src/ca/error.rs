@@ -165,7 +165,7 @@ pub enum Refusal {
     OtherWorkload,
     /// The workload may not take over this name.
     #[error(
-        "the name {0} belongs to an invite, another rule or namespace, or a workload with a later token"
+        "the name {0} belongs to an invite, another rule or namespace, or a workload whose token is no older"
     )]
     NameTaken(String),
     /// An internal CA error occurred.

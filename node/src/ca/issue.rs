@@ -1,7 +1,7 @@
 //! Enrolment, renewal and check-ins: the requests for which the CA checks or issues a certificate.
 
 use super::{
-    caller::{Applicant, Caller, latest_record},
+    caller::{Applicant, Caller, Holder, latest_record},
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
     error::{CaError, Refusal},
@@ -130,11 +130,11 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Enrols a workload, or renews its certificate. `previous` is a verified certificate for `key`.
+    /// Enrols a workload, or renews its certificate.
     pub(super) fn admit_workload(
         &self,
         workload: &Workload,
-        (key, previous): (&PublicKey, Option<&Certificate>),
+        Holder { key, previous, .. }: &Holder,
         addr: Option<Contact>,
         from: &str,
         now: Wall,
@@ -142,19 +142,27 @@ impl Ca {
         let write = self.begin()?;
         let last = last_issued(&write, key)?;
         let known = last.as_ref().map(CertificateRecord::id).transpose()?;
-        let id =
-            self.identify(&write, workload, key, known.or_else(|| previous.map(|it| it.id)), now)?;
+        let id = self.identify(
+            &write,
+            workload,
+            key,
+            known.or_else(|| previous.as_ref().map(|it| it.id)),
+            now,
+        )?;
         let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
         if let Some(last) = &last
             && self.is_recent(last, now)?
         {
+            write.commit().map_err(CaError::from)?; // the time of the token
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
         // The rule decides the roles, unless the operator has changed them for this member.
-        let held = last.iter().map(|it| it.grant.clone()).chain(previous.map(Certificate::grant));
+        let held =
+            last.iter().map(|it| it.grant.clone()).chain(previous.iter().map(Certificate::grant));
         let mut grant = workload.grant.clone();
         if let Some(changed) = held.max_by_key(|it| it.revision).filter(|it| it.revision > 0) {
             (grant.roles, grant.revision) = (changed.roles, changed.revision);
+            grant.regranted = changed.regranted;
         }
         // While its certificate is valid, nobody else can have taken the member's name.
         if last
@@ -320,6 +328,10 @@ impl Ca {
         let (mut invite, mut grant) = (Some(UNKNOWN_INVITE.into()), certificate.grant());
         if grant.scope.is_some() && !bind(write, id, key, issued)? {
             return Err(Refusal::OtherKey);
+        }
+        if grant.scope.is_none() && grant.name.is_some() {
+            // A workload may have taken the name since the restore.
+            self.supersede(write, id, &grant, Wall(u64::MAX), now)?;
         }
         if let Some(last) = last {
             // The operator may have changed the roles since the restore.

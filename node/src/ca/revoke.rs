@@ -21,6 +21,9 @@ use std::{
 
 /// Sequence number and hash → signed revocation list.
 const LISTS: TableDefinition<'_, (u64, &[u8]), &[u8]> = TableDefinition::new("lists");
+/// The second halves of the revoked ids, by which revoked workloads are recognised.
+pub(super) const REVOKED_TAGS: TableDefinition<'_, &[u8], ()> =
+    TableDefinition::new("revoked_tags");
 /// Key in [`META`] that is present while the current root has been reissued.
 pub(super) const REISSUED: &str = "reissued";
 
@@ -148,13 +151,13 @@ impl Ca {
         // The restored CA may have renewed a certificate in the meantime.
         let mut ends = BTreeMap::new();
         for (_, row) in records(&write, |_| true)? {
-            let end = ends.entry(row.id()?.prefix()).or_insert(0);
+            let end = ends.entry(row.id()?.suffix()).or_insert(0);
             *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
         }
         for RevocationEntry { id, until } in list.entries() {
             let (member, detail) = match RoleChange::from_key(&id) {
                 Some(change) => (change.member, "a role change".to_owned()),
-                None => (id.prefix(), format!("{id} is revoked")),
+                None => (id.suffix(), format!("{id} is revoked")),
             };
             let known = write
                 .open_table(REVOKED)?
@@ -244,11 +247,14 @@ impl Ca {
         id: &MemberId,
         now: Wall,
     ) -> Result<Option<Wall>, CaError> {
-        records(write, |row| row.is_of(id))?
-            .iter()
-            .try_fold(None, |latest: Option<Wall>, (_, issued)| {
-                Ok(latest.max(Some(self.end_of(issued, now)?)))
-            })
+        records(write, |row| row.is_of(id))?.iter().try_fold(
+            None,
+            |latest: Option<Wall>, (_, issued)| {
+                // A workload needs no certificate to enrol with a restored CA.
+                let extra = MEMBER_VALIDITY * issued.grant.scope.is_some().into();
+                Ok(latest.max(Some(self.end_of(issued, now)? + extra)))
+            },
+        )
     }
 
     fn end_of(&self, issued: &CertificateRecord, now: Wall) -> Result<Wall, CaError> {
@@ -341,6 +347,7 @@ pub(super) fn insert(
     row: &RevocationRecord,
 ) -> Result<(), CaError> {
     write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
+    write.open_table(REVOKED_TAGS)?.insert(&id.0[16..], ())?;
     write.open_table(CHECK_INS)?.remove(&id.0[..])?;
     Ok(())
 }
@@ -360,14 +367,13 @@ pub(super) fn records(
     Ok(found)
 }
 
-/// Applies the changes that a grant precedes, as it does after a restore. Returns the last revision.
-/// The grant keeps its own, so that changes which the CA has yet to recover still apply to it.
+/// Removes the withdrawn roles from a grant. Returns the member's last revision.
 pub(super) fn remove_withdrawn(
     revoked: &impl ReadableTable<&'static [u8], &'static [u8]>,
     id: &MemberId,
     grant: &mut Grant,
 ) -> Result<u64, CaError> {
-    let (keys, mut last) = (RoleChange::keys_after(id, grant.revision), grant.revision);
+    let (keys, mut last) = (RoleChange::keys(id), grant.revision);
     for entry in revoked.range(&keys.start().0[..]..=&keys.end().0[..])? {
         let key = entry?.0.value().try_into().ok().map(MemberId);
         let change = key
@@ -375,7 +381,7 @@ pub(super) fn remove_withdrawn(
             .and_then(RoleChange::from_key)
             .ok_or(CaError::Damaged(RevocationRecord::NAME))?;
         change.apply(grant);
-        last = change.revision;
+        last = last.max(change.revision);
     }
     Ok(last)
 }

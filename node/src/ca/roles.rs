@@ -14,7 +14,7 @@ impl Ca {
     /// its new roles.
     ///
     /// # Errors
-    /// Fails if the member is unknown or revoked, a role is invalid, or the CA has just been restored.
+    /// Fails if the member is unknown or revoked, or a role is invalid.
     pub fn change_roles(
         &self,
         id: &MemberId,
@@ -23,7 +23,6 @@ impl Ca {
         now: Wall,
     ) -> Result<Grant, CaError> {
         let write = self.begin()?;
-        self.check_settled(&write, now)?;
         if is_revoked(&write, id)? {
             return Err(CaError::RevokedKey);
         }
@@ -32,21 +31,28 @@ impl Ca {
             .zip(self.usable_until(&write, id, now)?)
             .ok_or_else(|| CaError::NoMember(id.to_string()))?;
         let grant = &mut row.grant;
+        let revoked = write.open_table(REVOKED)?;
         // The time makes revisions increase across a restore.
-        grant.revision = now.0.max(remove_withdrawn(&write.open_table(REVOKED)?, id, grant)? + 1);
-        let added = Vec::from_iter(add.iter().filter(|role| grant.roles.insert((*role).clone())));
-        grant.roles.retain(|role| !remove.contains(role));
-        grant.encode().map_err(CaError::Grant)?;
-        if added.is_empty() && remove.is_empty() {
+        grant.revision = now.0.max(remove_withdrawn(&revoked, id, grant)? + 1);
+        let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
+        remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
+        drop(revoked);
+        let again = add.iter().filter(|role| !never_withdrawn.has_role(role));
+        grant.regranted.extend(again.map(|role| (role.clone(), grant.revision)));
+        grant.roles.extend(add.iter().cloned());
+        if add.is_empty() && remove.is_empty() {
             return Ok(row.grant);
         }
+        remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::Grant)?;
         // A role that the database lacks is withdrawn too: it may have been granted after a backup.
-        for role in added.iter().copied().chain(remove) {
-            Grant::default().with_role(role).encode().map_err(CaError::Grant)?;
+        for role in remove.iter().map(String::as_str).chain(remove.is_empty().then_some("")) {
+            let change = RoleChange::new(id, grant.revision, role);
+            change.apply(grant);
             let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
-            insert(&write, &RoleChange::new(id, grant.revision, role).key(), &entry)?;
+            insert(&write, &change.key(), &entry)?;
         }
-        log(&write, now, "roles", &format!("{id} gains {added:?} and loses {remove:?}"), OPERATOR)?;
+        grant.encode().map_err(CaError::Grant)?;
+        log(&write, now, "roles", &format!("{id} gains {add:?} and loses {remove:?}"), OPERATOR)?;
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
         self.sign_lists(&self.authority(), &write, now)?;
         write.commit()?;

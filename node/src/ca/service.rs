@@ -2,7 +2,7 @@
 
 use super::{
     Ca, Enrolled, Refusal,
-    caller::{Applicant, Caller},
+    caller::{Applicant, Caller, Holder},
     reach,
     tokens::{TokenError, Trust, Workload},
 };
@@ -13,15 +13,12 @@ use crate::{
         ReturnRequest, TOKEN_PATH,
     },
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
-    pki::{
-        authority::{CsrError, requested_key},
-        invite::parse_base32,
-    },
+    pki::{authority::CsrError, invite::parse_base32},
     proto::list_id,
     types::addr::Contact,
     types::addr::host_of,
 };
-use ifrit_core::{Now, certificate::Certificate, crypto::PublicKey, limits::LISTS_ADVERTISED_MAX};
+use ifrit_core::{Now, limits::LISTS_ADVERTISED_MAX};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeSet,
@@ -182,12 +179,10 @@ impl Service {
                 addr.as_ref().map_or(Ok(()), validate_addr)?;
                 let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let workload = trust.verify(&secret, now.wall).map_err(Refusal::from)?;
-                let key = requested_key(&csr.0).map_err(Refusal::from)?;
-                let previous = previous.and_then(|der| self.ca.verify(&der.0, &key));
+                let previous = previous.as_ref().map(|der| &der.0[..]);
                 Ok(Request::Token(
                     workload,
-                    key,
-                    previous.filter(|it| !it.is_issued_by_former()),
+                    self.ca.screen_holder(&csr.0, previous, now.wall)?,
                     addr,
                 ))
             }
@@ -221,13 +216,10 @@ impl Service {
             Request::Enrol(applicant, addr) => {
                 self.certificate_response(now, self.ca.admit(&applicant, addr, &from, now.wall)?)
             }
-            Request::Token(workload, key, previous, addr) => {
-                let holder = (&key, previous.as_ref());
-                self.certificate_response(
-                    now,
-                    self.ca.admit_workload(&workload, holder, addr, &from, now.wall)?,
-                )
-            }
+            Request::Token(workload, holder, addr) => self.certificate_response(
+                now,
+                self.ca.admit_workload(&workload, &holder, addr, &from, now.wall)?,
+            ),
             Request::Renew(caller) => {
                 self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
             }
@@ -305,7 +297,7 @@ impl Service {
 /// An authenticated request.
 enum Request {
     Enrol(Applicant, Option<Contact>),
-    Token(Workload, PublicKey, Option<Certificate>, Option<Contact>),
+    Token(Workload, Holder, Option<Contact>),
     Renew(Caller),
     CheckIn(Caller, CheckInRequest),
     Return(Caller, Vec<u8>),
@@ -315,6 +307,8 @@ impl Request {
     fn sender(&self) -> &[u8] {
         match self {
             Self::Enrol(applicant, _) => &applicant.key.0,
+            // Otherwise a stolen token could starve its workload.
+            Self::Token(_, holder, _) if holder.is_known => &holder.key.0,
             Self::Token(workload, ..) => &workload.tag,
             Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => {
                 &caller.key.0

@@ -207,11 +207,13 @@ impl Trust {
             .ok()
             .filter(|it| matches!(it.header.alg, Algorithm::RS256 | Algorithm::ES256))
             .ok_or(TokenError::Malformed)?;
+        // An issuer's URL may be discovered only together with its keys.
+        let is_complete = self.rules.iter().all(|rule| self.keys.contains_key(&rule.issuer));
         let rule = self
             .rules
             .iter()
             .find(|rule| unverified.claims["iss"] == rule.issuer)
-            .ok_or(TokenError::Issuer)?;
+            .ok_or(if is_complete { TokenError::Issuer } else { TokenError::UnknownKey })?;
         let is_named = |key: &&Jwk| key.common.key_id == unverified.header.kid;
         let key = self
             .keys

@@ -4,9 +4,9 @@
 //! workload in a certificate or a revocation. The first half is random.
 
 use super::{
-    database::{Ca, REVOKED},
+    database::Ca,
     error::{CaError, Refusal},
-    revoke::{is_revoked, records},
+    revoke::{REVOKED_TAGS, is_revoked, records},
     rows::CertificateRecord,
     tokens::Workload,
 };
@@ -50,7 +50,8 @@ impl Ca {
         bind(write, &id, key, workload.issued)?.then_some(id).ok_or(Refusal::OtherKey)
     }
 
-    /// Revokes the workloads that have the grant's name and scope, and only earlier tokens.
+    /// Revokes the workloads that have the grant's name and scope, and only earlier tokens. A member that is not
+    /// a workload supersedes all of them.
     pub(super) fn supersede(
         &self,
         write: &WriteTransaction,
@@ -60,7 +61,12 @@ impl Ca {
         now: Wall,
     ) -> Result<(), CaError> {
         let is_holder = |row: &CertificateRecord| {
-            grant.name.is_some() && (&row.grant.name, row.grant.scope) == (&grant.name, grant.scope)
+            row.grant
+                .name
+                .as_ref()
+                .zip(grant.name.as_ref())
+                .is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
+                && grant.scope.is_none_or(|scope| row.grant.scope == Some(scope))
         };
         let mut earlier = BTreeSet::new();
         for (_, row) in records(write, is_holder)? {
@@ -95,10 +101,7 @@ fn binding(write: &WriteTransaction, tag: &[u8]) -> Result<Option<Binding>, CaEr
 }
 
 fn is_tag_revoked(write: &WriteTransaction, tag: &[u8]) -> Result<bool, CaError> {
-    write
-        .open_table(REVOKED)?
-        .iter()?
-        .try_fold(false, |found, entry| Ok(found || entry?.0.value().ends_with(tag)))
+    Ok(write.open_table(REVOKED_TAGS)?.get(tag)?.is_some())
 }
 
 fn tag(id: &MemberId) -> &[u8] {

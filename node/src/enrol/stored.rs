@@ -12,17 +12,18 @@ use crate::{
     },
     store::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
-        load_existing_key, load_root, save_key,
+        load_existing_key, load_root, read_trusted, save_key,
     },
     types::addr::Contact,
 };
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_core::{
     Wall,
     certificate::{Root, claimed_id},
     crypto::P256Signer,
 };
-use std::net::SocketAddr;
+use serde_json::Value;
+use std::{collections::BTreeMap, net::SocketAddr, path::Path};
 
 /// Returns a usable identity for the store's directory, and saves it there.
 ///
@@ -107,7 +108,8 @@ pub fn obtain_identity(
 /// Like [`obtain_identity`], but with a platform's token.
 ///
 /// The directory may have been another workload's, so this always asks the CA, and then replaces that
-/// workload's key. If the CA is unreachable, a valid stored identity is used. A member that
+/// workload's key. If the CA is unreachable, a valid stored identity is used, provided that it was
+/// obtained with the same claims. A member that
 /// enrolled with an invite keeps its identity.
 ///
 /// # Errors
@@ -123,15 +125,13 @@ pub fn obtain_identity_with_token(
     if stored.as_ref().is_some_and(|it| it.certificate.grant().scope.is_none()) {
         return obtain_identity(None, store, addrs, now);
     }
+    // The configured root may have been rotated out because its key leaked.
+    let fingerprint = stored.as_ref().map_or(token.fingerprint, |it| it.root.fingerprint);
+    let token = &PlatformToken { fingerprint, ..token.clone() };
+    let (claims, claims_file) = (stable_claims(&token.file), store.dir().join("workload"));
     let request = || {
         let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
-        let enrolment = request_with_token(token, &key, files.certificate.as_deref(), addr, now)?;
-        let network = enrolment.identity.root.params.id.prefix();
-        files
-            .root
-            .iter()
-            .try_for_each(|root| check_network(store, root, network))
-            .map(|()| enrolment)
+        request_with_token(token, &key, files.certificate.as_deref(), addr, now)
     };
     let enrolment = request().or_else(|error| {
         let EnrolError::OtherWorkload = error else { return Err(error) };
@@ -151,9 +151,15 @@ pub fn obtain_identity_with_token(
         request()
     });
     let identity = match (enrolment, Identity::load(store.dir())) {
-        (Ok(enrolment), _) => save(store, &token.ca, enrolment),
+        (Ok(enrolment), _) => {
+            if let Err(error) = file::write_atomic(&claims_file, &claims) {
+                tracing::warn!(%error, "failed to save the token's claims");
+            }
+            save(store, &token.ca, enrolment)
+        }
         (Err(error @ EnrolError::Unreachable { .. }), Ok(stored))
-            if stored.check_dates(now).is_ok() =>
+            if stored.check_dates(now).is_ok()
+                && file::read_regular(&claims_file).is_ok_and(|it| it == claims) =>
         {
             tracing::warn!(%error, "using the stored identity");
             stored
@@ -162,6 +168,17 @@ pub fn obtain_identity_with_token(
     };
     store.set_identity(identity.clone(), Some(Admission::Token(token.clone())));
     Ok(identity)
+}
+
+/// Returns the claims that all tokens of a workload share, or nothing if the token is unreadable.
+fn stable_claims(file: &Path) -> Vec<u8> {
+    let token = read_trusted(file).unwrap_or_default();
+    let json =
+        token.split(|byte| *byte == b'.').nth(1).and_then(|it| BASE64URL_NOPAD.decode(it).ok());
+    let mut claims: BTreeMap<String, Value> =
+        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+    claims.retain(|name, _| !["iat", "nbf", "exp", "jti"].contains(&name.as_str()));
+    Value::from_iter(claims).to_string().into()
 }
 
 /// Checks that the network of the stored `root` is the one that the configuration names.

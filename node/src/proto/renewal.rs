@@ -40,7 +40,7 @@ impl Node {
     pub(super) fn last_role_change(&self) -> Option<u64> {
         let view = self.view();
         let (me, revision) = (view.me(), view.own_certificate().grant().revision);
-        view.revocations().role_changes(&me, revision).map(|change| change.revision).max()
+        view.revocations().role_changes(&me).map(|it| it.revision).filter(|it| *it > revision).max()
     }
 
     pub(super) fn on_ca_response(&mut self, now: Now, response: CaResponse) {

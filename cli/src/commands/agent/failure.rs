@@ -18,7 +18,7 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
     let dir = settings.dir().display();
     match error {
         StartError::Identity(IdentityError::Missing(_)) => bad_input(format!(
-            "{dir} contains no identity: use --join @FILE with an invite from `ifrit ca invite`. (`ifrit ca issue` creates an \
+            "{dir} contains no identity: use --join @FILE with an invite from `ifrit ca invite`, or --token-file. (`ifrit ca issue` creates an \
              identity without an invite; --open FILE joins a network without a CA.)"
         )),
         StartError::PortInUse(addr) => anyhow::anyhow!(

@@ -123,6 +123,10 @@ async fn run_agent(
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
     if let Some(from) = settings.identity.as_ref().filter(|_| !is_enrolled) {
+        // Only the identity is copied, so the member would otherwise found a network of its own.
+        if settings.ca.is_none() && settings.seed_addr.is_empty() {
+            return Err(bad_input("--identity requires --ca or --seed-addr"));
+        }
         let copied = Identity::load(from).and_then(|identity| identity.save(settings.dir()));
         copied.map_err(|error| bad_input(format!("--identity: {error}")))?;
     }
@@ -145,6 +149,9 @@ async fn run_agent(
     // Subscribe before anything else can: only the first subscription receives all past events.
     let (events, role_events) = (client.events(), client.events());
     let grant = client.query(|node| node.view().own_certificate().grant()).await?;
+    if grant.scope.is_some() && settings.token_file.is_none() {
+        tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
+    }
     let providers = std::mem::take(&mut saved.providers);
     let registry =
         match Registry::start(client.clone(), settings.dir(), saved, &settings.service).await {

@@ -16,7 +16,7 @@ use ifrit_core::{
 use ifrit_node::{
     ca::{Ca, CaError, wall},
     enrol,
-    store::ROOT_FILE,
+    store::{ROOT_FILE, load_root},
 };
 use serde_json::json;
 use std::{
@@ -44,7 +44,7 @@ pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Succeed without a change if the directory already has a CA for these members and rings.
+    /// Succeed without a change if the directory already has a CA with the same size, rings and lease.
     #[arg(long, conflicts_with = "open")]
     pub(crate) if_missing: bool,
     /// Expected number of members. The actual number may be lower or higher.
@@ -94,6 +94,9 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
     };
     if args.if_missing {
         match Ca::open(&args.dir) {
+            Err(CaError::Busy(_)) => {
+                return keep(&load_root(&args.dir.join(ROOT_FILE))?, &spec, out);
+            }
             Err(CaError::Missing(_)) => {}
             ca => return keep(&ca.map_err(to_cli_error)?.root(), &spec, out),
         }
@@ -137,7 +140,7 @@ fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
     let wanted = NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, ..it });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
-            "the CA exists, but has other parameters, which cannot change: {:?}",
+            "the CA exists, but has other parameters for its size, rings or lease: {:?}",
             root.params
         )));
     }

@@ -75,7 +75,8 @@ impl Issuers {
     /// Reads the rules, which take effect with [`Issuers::refresh`].
     pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
         let parse = || {
-            let file: TrustFile = toml::from_slice(&read_trusted(path)?)?;
+            let mut file: TrustFile = toml::from_slice(&read_trusted(path)?)?;
+            file.keys.values_mut().for_each(|keys| *keys = path.with_file_name(".").join(&*keys));
             Trust::default().set_rules(file.rule.clone())?;
             for TrustRule { issuer, .. } in &file.rule {
                 let is_valid = issuer == KUBERNETES
@@ -85,7 +86,8 @@ impl Issuers {
             }
             Ok(file)
         };
-        self.file = parse().with_context(|| format!("cannot use {}", path.display()))?;
+        self.file =
+            parse().with_context(|| format!("not applying the rules in {}", path.display()))?;
         Ok(())
     }
 
@@ -97,7 +99,7 @@ impl Issuers {
         let mut result = Ok(());
         for (issuer, fetched) in issuers.into_iter().zip(fetched) {
             let stored = fetched.and_then(|(url, keys)| {
-                self.trust.set_keys(&url, &keys)?;
+                self.trust.set_keys(&url, &keys).context("invalid JWK set")?;
                 if issuer == KUBERNETES {
                     self.cluster = Some(url);
                 }

@@ -33,7 +33,8 @@ pub(crate) struct RevokeArgs {
     /// The member's id, a prefix of it, or its attested name.
     #[arg(required_unless_present = "invite")]
     pub(crate) member: Option<String>,
-    /// Withdraw this invite, and revoke every member that it has admitted.
+    /// Withdraw this invite, and revoke every member that it has admitted. `rule:ID` selects a trust rule, and
+    /// `unknown` the members whose invite or rule a restore has lost.
     #[arg(long, value_name = "ID", conflicts_with_all = ["member", "unknown", "uninvite"])]
     pub(crate) invite: Option<String>,
     /// Reason to record in `ifrit ca log`.
@@ -78,10 +79,13 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     else {
         return unexpected();
     };
+    if args.invite.as_ref().is_some_and(|id| id.starts_with("rule:")) {
+        eprintln!(
+            "warning: a rule admits new workloads until it is removed from the CA's --trust file"
+        );
+    }
     let (who, revoked) = match &args.invite {
-        Some(id) => {
-            (format!("invite {id} and its members ({} more)", members.len()), json!(members))
-        }
+        Some(id) => (format!("{} members of {id}", members.len()), json!(members)),
         None => (format!("member {}", members.concat()), json!(members.concat())),
     };
     if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open)

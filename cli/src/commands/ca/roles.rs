@@ -10,7 +10,7 @@ use std::path::PathBuf;
 #[command(after_help = "\
 Examples:
   ifrit ca roles --dir ca web-1 --add exporter
-  ifrit ca roles --dir ca m-kq5hzg3x --remove '*' --add web
+  ifrit ca roles --dir ca m-kq5hzg3x --remove db --add web
 
 While `ifrit ca serve` runs, every agent applies the change within a minute. A withdrawal spreads with the \
 revocation list, so the member cannot prevent it.")]
@@ -30,6 +30,11 @@ pub(crate) struct RolesArgs {
 
 pub(super) fn run(args: RolesArgs, out: Out) -> anyhow::Result<()> {
     let RolesArgs { dir, member, add, remove } = args;
+    let query = Request::Roles { member: member.clone(), add: Vec::new(), remove: Vec::new() };
+    let Response::Roles { grant: before, .. } = call(&dir, &query)? else { return unexpected() };
+    for role in remove.iter().filter(|role| !before.has_role(role)) {
+        eprintln!("warning: the CA does not list the role {role} for this member");
+    }
     let Response::Roles { member, grant } = call(&dir, &Request::Roles { member, add, remove })?
     else {
         return unexpected();

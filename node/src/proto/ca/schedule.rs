@@ -318,6 +318,7 @@ impl CaSchedule {
     /// Handles a certificate that the core has rejected. Its root may be newer than the member's,
     /// and the next check-in fetches that root.
     pub(crate) fn on_rejected(&mut self, now: Now, reason: &str) {
+        self.role_change.1 = self.role_change.0 > Some(self.identity.certificate.grant().revision);
         self.on_renewal_failed(now, reason);
         self.check_in_at = self.check_in_at.min(now.mono);
     }

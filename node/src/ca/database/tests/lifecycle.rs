@@ -300,3 +300,15 @@ fn each_role_change_yields_a_superseding_certificate() -> Result<(), Refusal> {
     }
     Ok(())
 }
+
+#[test]
+fn unrelated_change_by_a_restored_ca_does_not_undo_a_withdrawal() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let thief = member(&ca, &Grant::default().with_role("db"), NOW);
+    let ((_copy, restored), later) = (backup(&dir), NOW + MINUTE);
+    restored.started_at.get_or_init(|| NOW);
+    ca.change_roles(&thief.1.id, &[], &["db".into()], NOW)?;
+    restored.change_roles(&thief.1.id, &["web".into()], &[], later)?;
+    assert!(ca.revocations()?.grant(&renew(&restored, &thief, later)?).roles.iter().eq(["web"]));
+    Ok(())
+}

@@ -3,7 +3,10 @@
 use super::*;
 use crate::ca::{DATABASE_FILE, Grant};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
-use ifrit_core::crypto::{P256Signer, Signer};
+use ifrit_core::{
+    certificate::Certificate,
+    crypto::{P256Signer, Signer},
+};
 use serde_json::{Value, json};
 
 struct Site {
@@ -214,5 +217,41 @@ fn invalid_tokens_get_a_clear_error_and_change_nothing() -> TestResult {
     ] {
         site.assert_refused(&token, &key, reason);
     }
+    Ok(())
+}
+
+#[test]
+fn withdrawal_outlasts_the_certificate_and_a_second_identity() -> TestResult {
+    let mut site = Site::new();
+    let (mut restored, id) = (site.backup(), site.enrol(&site.token("a"), &generate_key())?.id);
+    site.service.ca().change_roles(&id, &[], &["web".into()], NOW.wall)?;
+    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    site.wait(6000);
+    restored.wait(6000);
+    site.service.ca().revoke_unknown(&ifrit_core::MemberId([1; 32]), "", site.now.wall)?;
+    let second = restored.enrol(&site.token("a"), &generate_key())?;
+    assert!(site.service.ca().revocations()?.grant(&second).roles.is_empty());
+    Ok(())
+}
+
+#[test]
+fn stolen_token_does_not_starve_its_workload() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    site.enrol(&site.token("a"), &key)?;
+    (0..BURST).for_each(|_| _ = site.enrol(&site.token("a"), &generate_key()));
+    site.assert_refused(&site.token("a"), &generate_key(), "too-many");
+    Ok(site.enrol(&site.token("a"), &key).map(drop)?)
+}
+
+#[test]
+fn recovered_member_gets_its_name_back_from_a_workload() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    let (mut restored, grant) = (site.backup(), Grant::default().with_name("web-0"));
+    let issued = site.service.ca().issue_with(&key.public_key(), &grant, NOW.wall)?;
+    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    restored.wait(1);
+    let (ca, usurper) = (restored.service.ca(), restored.enrol(&site.token("a"), &generate_key())?);
+    ca.check_in(&issued.certificate, &generate_csr(&key), None, Duration::ZERO, restored.now.wall)?;
+    assert!(ca.revocations()?.contains(&usurper.id));
     Ok(())
 }
