@@ -8,10 +8,11 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
+use serde::Serialize;
 
 /// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile
 /// error.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[must_use]
 pub enum Action {
     /// Send an unreliable datagram over a link.
@@ -88,7 +89,7 @@ pub enum Action {
 }
 
 /// State to write to disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Persist {
     /// The epoch ceiling. Epochs below it may be used once it has been persisted (R15).
     EpochCeiling(u64),
@@ -97,7 +98,7 @@ pub enum Persist {
 }
 
 /// The reason for closing a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[non_exhaustive]
 pub enum DisconnectReason {
     /// The link is no longer needed.
@@ -115,7 +116,7 @@ pub enum DisconnectReason {
 }
 
 /// The reason a member is waiting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[non_exhaustive]
 pub enum WaitReason {
     /// No work is scheduled.
@@ -139,7 +140,7 @@ pub enum WaitReason {
 }
 
 /// A protocol violation by a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 pub enum Misbehaviour {
     /// A known frame or datagram that fails to parse.
     Malformed,
@@ -157,7 +158,7 @@ pub enum Misbehaviour {
 }
 
 /// A notification for the application. [`Notification::liveness`] suffices to track the live members.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Notification {
     /// This member has joined (R16).
@@ -369,7 +370,7 @@ pub enum Notification {
 }
 
 /// The reason that a message was not confirmed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum SendError {
     /// The recipient is unknown, is down or has left, or no link to it came up within
     /// [`MESSAGE_DIAL_TIMEOUT`](crate::limits::MESSAGE_DIAL_TIMEOUT).
@@ -384,7 +385,7 @@ pub enum SendError {
 }
 
 /// A kind of [`Action`] whose outcome the event loop has failed to report. Displays as advice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum Unreported {
     /// [`Action::Dial`].
     #[error("Action::Dial must be followed by Event::Dialing, or crashes are not detected")]

@@ -6,6 +6,23 @@ use crate::{
 };
 use core::time::Duration;
 
+/// Defines a struct of counters that can be listed by name.
+macro_rules! counts {
+    ($(#[$meta:meta])* pub struct $name:ident { $($(#[$doc:meta])* pub $field:ident: u64,)* }) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct $name { $($(#[$doc])* pub $field: u64,)* }
+
+        impl $name {
+            /// Returns the name and value of each counter.
+            pub fn each(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+                [$((stringify!($field), self.$field)),*].into_iter()
+            }
+        }
+    };
+}
+
 /// Monotonically increasing event counts since the member started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -60,56 +77,35 @@ pub struct Counters {
     pub disconnects: DisconnectCounts,
 }
 
-/// Counts of received accusations. Each accusation is counted once, under its outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct AccusationCounts {
-    /// New accusations that were stored; they may only become valid later.
-    pub accepted: u64,
-    /// New accusations against this member.
-    pub of_self: u64,
-    /// Accusations that were already stored.
-    pub duplicate: u64,
-    /// Accusations that were already rebutted: their epoch is older than that of the stored note.
-    pub stale: u64,
-    /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R2).
-    pub farther: u64,
-    /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
-    pub future: u64,
-    /// Accusations from an unknown accuser. The accuser's records are requested.
-    pub unknown_accuser: u64,
-    /// Accusations on a ring that the accused has disabled (R3).
-    pub ring_disabled: u64,
-    /// Accusations against a member that is unknown or has left.
-    pub not_accusable: u64,
-    /// Accusations with a live member between the accuser and the accused (R1).
-    pub blocked: u64,
-    /// Accusations from a newer protocol version or another network.
-    pub foreign: u64,
-    /// Accusations that failed to parse.
-    pub malformed: u64,
-    /// Accusations with an invalid signature.
-    pub bad_signature: u64,
-}
-
-impl AccusationCounts {
-    /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 13] {
-        [
-            ("accepted", self.accepted),
-            ("of_self", self.of_self),
-            ("duplicate", self.duplicate),
-            ("stale", self.stale),
-            ("farther", self.farther),
-            ("future", self.future),
-            ("unknown_accuser", self.unknown_accuser),
-            ("ring_disabled", self.ring_disabled),
-            ("not_accusable", self.not_accusable),
-            ("blocked", self.blocked),
-            ("foreign", self.foreign),
-            ("malformed", self.malformed),
-            ("bad_signature", self.bad_signature),
-        ]
+counts! {
+    /// Counts of received accusations. Each accusation is counted once, under its outcome.
+    pub struct AccusationCounts {
+        /// New accusations that were stored; they may only become valid later.
+        pub accepted: u64,
+        /// New accusations against this member.
+        pub of_self: u64,
+        /// Accusations that were already stored.
+        pub duplicate: u64,
+        /// Accusations that were already rebutted: their epoch is older than that of the stored note.
+        pub stale: u64,
+        /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R2).
+        pub farther: u64,
+        /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
+        pub future: u64,
+        /// Accusations from an unknown accuser. The accuser's records are requested.
+        pub unknown_accuser: u64,
+        /// Accusations on a ring that the accused has disabled (R3).
+        pub ring_disabled: u64,
+        /// Accusations against a member that is unknown or has left.
+        pub not_accusable: u64,
+        /// Accusations with a live member between the accuser and the accused (R1).
+        pub blocked: u64,
+        /// Accusations from a newer protocol version or another network.
+        pub foreign: u64,
+        /// Accusations that failed to parse.
+        pub malformed: u64,
+        /// Accusations with an invalid signature.
+        pub bad_signature: u64,
     }
 }
 
@@ -149,58 +145,39 @@ impl RoundTrips {
     }
 }
 
-/// Byte counts by category, excluding transport overhead.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Traffic {
-    /// Pings and pongs.
-    pub pings: u64,
-    /// Probes and their answers, and wills.
-    pub probes: u64,
-    /// Hello frames, which are sent first on each link.
-    pub hello: u64,
-    /// Certificates, notes and accusations.
-    pub records: u64,
-    /// Announcements of new records (R7).
-    pub announce: u64,
-    /// Requests for records, and empty responses to them.
-    pub want: u64,
-    /// Synchronisation (R13).
-    pub sync: u64,
-    /// Redirects to other members (R13, R16).
-    pub redirect: u64,
-    /// Wall-clock queries and responses (R9).
-    pub clock: u64,
-    /// Revocation lists (R14).
-    pub revocations: u64,
-    /// Values published by members (R18).
-    pub values: u64,
-    /// Application messages (R26).
-    pub messages: u64,
-    /// Unknown frames from a newer protocol version.
-    pub unknown: u64,
+counts! {
+    /// Byte counts by category, excluding transport overhead.
+    pub struct Traffic {
+        /// Pings and pongs.
+        pub pings: u64,
+        /// Probes and their answers, and wills.
+        pub probes: u64,
+        /// Hello frames, which are sent first on each link.
+        pub hello: u64,
+        /// Certificates, notes and accusations.
+        pub records: u64,
+        /// Announcements of new records (R7).
+        pub announce: u64,
+        /// Requests for records, and empty responses to them.
+        pub want: u64,
+        /// Synchronisation (R13).
+        pub sync: u64,
+        /// Redirects to other members (R13, R16).
+        pub redirect: u64,
+        /// Wall-clock queries and responses (R9).
+        pub clock: u64,
+        /// Revocation lists (R14).
+        pub revocations: u64,
+        /// Values published by members (R18).
+        pub values: u64,
+        /// Application messages (R26).
+        pub messages: u64,
+        /// Unknown frames from a newer protocol version.
+        pub unknown: u64,
+    }
 }
 
 impl Traffic {
-    /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 13] {
-        [
-            ("pings", self.pings),
-            ("probes", self.probes),
-            ("hello", self.hello),
-            ("records", self.records),
-            ("announce", self.announce),
-            ("want", self.want),
-            ("sync", self.sync),
-            ("redirect", self.redirect),
-            ("clock", self.clock),
-            ("revocations", self.revocations),
-            ("values", self.values),
-            ("messages", self.messages),
-            ("unknown", self.unknown),
-        ]
-    }
-
     pub(crate) fn datagram(&mut self, bytes: &[u8]) {
         let is_probe = bytes.first() == Some(&codes::DATAGRAM_PACKET);
         *(if is_probe { &mut self.probes } else { &mut self.pings }) += bytes.len() as u64;
@@ -232,70 +209,39 @@ impl Traffic {
     }
 }
 
-/// Counts of application notifications, by [`Notification`] variant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "each field counts the notification of the same name")]
-pub struct NotificationCounts {
-    pub joined: u64,
-    pub up: u64,
-    pub accused: u64,
-    pub rebutted: u64,
-    pub cleared: u64,
-    pub down: u64,
-    pub left: u64,
-    pub expired: u64,
-    pub revoked: u64,
-    pub root_rotated: u64,
-    pub updated: u64,
-    pub accused_myself: u64,
-    pub equivocation: u64,
-    pub identity_in_use: u64,
-    pub misbehaviour: u64,
-    pub clock_wrong: u64,
-    pub slow: u64,
-    pub epoch_overrun: u64,
-    pub seeds_unreachable: u64,
-    pub values_changed: u64,
-    pub values_equivocation: u64,
-    pub note_flood: u64,
-    pub restarted: u64,
-    pub stalled: u64,
-    pub overloaded: u64,
+counts! {
+    /// Counts of application notifications, by [`Notification`] variant.
+    #[expect(missing_docs, reason = "each field counts the notification of the same name")]
+    pub struct NotificationCounts {
+        pub joined: u64,
+        pub up: u64,
+        pub accused: u64,
+        pub rebutted: u64,
+        pub cleared: u64,
+        pub down: u64,
+        pub left: u64,
+        pub expired: u64,
+        pub revoked: u64,
+        pub root_rotated: u64,
+        pub updated: u64,
+        pub accused_myself: u64,
+        pub equivocation: u64,
+        pub identity_in_use: u64,
+        pub misbehaviour: u64,
+        pub clock_wrong: u64,
+        pub slow: u64,
+        pub epoch_overrun: u64,
+        pub seeds_unreachable: u64,
+        pub values_changed: u64,
+        pub values_equivocation: u64,
+        pub note_flood: u64,
+        pub restarted: u64,
+        pub stalled: u64,
+        pub overloaded: u64,
+    }
 }
 
 impl NotificationCounts {
-    /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 25] {
-        [
-            ("joined", self.joined),
-            ("up", self.up),
-            ("accused", self.accused),
-            ("rebutted", self.rebutted),
-            ("cleared", self.cleared),
-            ("down", self.down),
-            ("left", self.left),
-            ("expired", self.expired),
-            ("revoked", self.revoked),
-            ("root_rotated", self.root_rotated),
-            ("updated", self.updated),
-            ("accused_myself", self.accused_myself),
-            ("equivocation", self.equivocation),
-            ("identity_in_use", self.identity_in_use),
-            ("misbehaviour", self.misbehaviour),
-            ("clock_wrong", self.clock_wrong),
-            ("slow", self.slow),
-            ("epoch_overrun", self.epoch_overrun),
-            ("seeds_unreachable", self.seeds_unreachable),
-            ("values_changed", self.values_changed),
-            ("values_equivocation", self.values_equivocation),
-            ("note_flood", self.note_flood),
-            ("restarted", self.restarted),
-            ("stalled", self.stalled),
-            ("overloaded", self.overloaded),
-        ]
-    }
-
     pub(crate) fn count(&mut self, notification: &Notification) {
         let count = match notification {
             Notification::Joined { .. } => &mut self.joined,
@@ -336,30 +282,19 @@ impl NotificationCounts {
     }
 }
 
-/// Counts of links closed by this member, by [`DisconnectReason`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "each field counts the reason of the same name")]
-pub struct DisconnectCounts {
-    pub idle: u64,
-    pub misbehaviour: u64,
-    pub expired: u64,
-    pub crowded: u64,
-    pub leaving: u64,
+counts! {
+    /// Counts of links closed by this member, by [`DisconnectReason`].
+    #[expect(missing_docs, reason = "each field counts the reason of the same name")]
+    pub struct DisconnectCounts {
+        pub idle: u64,
+        pub misbehaviour: u64,
+        pub expired: u64,
+        pub crowded: u64,
+        pub leaving: u64,
+    }
 }
 
 impl DisconnectCounts {
-    /// Returns the name and value of each counter.
-    pub fn each(&self) -> [(&'static str, u64); 5] {
-        [
-            ("idle", self.idle),
-            ("misbehaviour", self.misbehaviour),
-            ("expired", self.expired),
-            ("crowded", self.crowded),
-            ("leaving", self.leaving),
-        ]
-    }
-
     pub(crate) fn count(&mut self, reason: DisconnectReason) {
         let count = match reason {
             DisconnectReason::Idle | DisconnectReason::Drained => &mut self.idle,
@@ -403,6 +338,6 @@ mod tests {
         }
         traffic.frame(&[]);
         assert_eq!((traffic.records, traffic.sync, traffic.unknown), (7, 11, 7));
-        assert_eq!(traffic.each().iter().map(|(_, bytes)| bytes).sum::<u64>(), 25);
+        assert_eq!(traffic.each().map(|(_, bytes)| bytes).sum::<u64>(), 25);
     }
 }

@@ -29,7 +29,7 @@
 //!
 //! The header comes first, followed by a check covering the member's creation. Each event is
 //! followed by its signatures and a check. The digest covers all actions drained so far, in the
-//! fixed encoding of `recorder::digest`, and the digest of the view after each event. Rejected
+//! postcard encoding, and the digest of the view after each event. Rejected
 //! events have no effect and are not recorded.
 //!
 //! A trace may be truncated at any point. The replay runs up to that point and reports what is

@@ -53,6 +53,13 @@ pub struct Accusation {
     hash: Hash,
 }
 
+/// Serialises as the signed record.
+impl serde::Serialize for Accusation {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.signed.bytes())
+    }
+}
+
 /// Error returned when parsing an accusation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccusationError {

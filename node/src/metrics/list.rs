@@ -255,7 +255,7 @@ pub const METRICS: &[Metric] = &[
             ("streams", s.node.app.stream_bytes_out),
             ("broadcasts", s.node.app.broadcast_bytes_out),
         ];
-        labelled(s.core.sent.each().into_iter().chain(application))
+        labelled(s.core.sent.each().chain(application))
     })
     .with_unit("bytes"),
     counter("received", "purpose", "Bytes received from members, by purpose", |s| {
@@ -264,7 +264,7 @@ pub const METRICS: &[Metric] = &[
             ("streams", s.node.app.stream_bytes_in),
             ("broadcasts", s.node.app.broadcast_bytes_in),
         ];
-        labelled(s.core.received.each().into_iter().chain(application))
+        labelled(s.core.received.each().chain(application))
     })
     .with_unit("bytes"),
     counter("udp", "direction", "Total UDP payload, including QUIC and TLS overhead", |s| {

@@ -96,7 +96,7 @@ fn totals(snapshot: &Snapshot<'_>) -> (u64, u64) {
     members.map(|member| snapshot.world.member(member).counters()).fold(
         (0, 0),
         |(bytes, records), counters| {
-            let sent: u64 = counters.sent.each().into_iter().map(|(_, bytes)| bytes).sum();
+            let sent: u64 = counters.sent.each().map(|(_, bytes)| bytes).sum();
             (bytes + sent, records + counters.new_records)
         },
     )

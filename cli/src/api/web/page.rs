@@ -205,7 +205,7 @@ fn purposes(sample: &MetricsSample) -> Markup {
         ("streams", sample.node.app.stream_bytes_out, sample.node.app.stream_bytes_in),
         ("broadcasts", sample.node.app.broadcast_bytes_out, sample.node.app.broadcast_bytes_in),
     ];
-    let core = sample.core.sent.each().into_iter().zip(sample.core.received.each());
+    let core = sample.core.sent.each().zip(sample.core.received.each());
     let core = core.map(|((purpose, sent), (_, received))| (purpose, sent, received));
     let rows = core.chain(application).filter(|(_, sent, received)| sent + received > 0);
     html! {
