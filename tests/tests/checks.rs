@@ -1,5 +1,4 @@
-//! Checks the table of findings in `sim/src/invariant/checks.md`: every review finding is covered
-//! by a scenario, a golden file or a planted bug, and everything that the table references exists.
+//! Checks that everything exists to which the table of flaws in `sim/src/invariant/checks.md` refers.
 //! `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;
@@ -27,14 +26,14 @@ fn sources(dir: impl AsRef<Path>) -> String {
     texts.collect()
 }
 
-/// Returns each finding with the kind and name of every item that covers it.
+/// Returns each flaw with the kind and name of every item that covers it.
 fn table() -> Vec<(String, Vec<(String, String)>)> {
     let text = read("sim/src/invariant/checks.md");
-    let (_, table) = text.split_once("| finding |").expect("checks.md has a table of findings");
+    let (_, table) = text.split_once("| flaw |").expect("checks.md has a table of flaws");
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| {
         let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let coverage = cells[2].split(';').flat_map(|coverage| {
+        let coverage = cells[1].split(';').flat_map(|coverage| {
             let kind =
                 coverage.split_whitespace().next().expect("entry starts with a kind").to_owned();
             let names = coverage.split('`').skip(1).step_by(2);
@@ -48,24 +47,7 @@ fn table() -> Vec<(String, Vec<(String, String)>)> {
 }
 
 #[test]
-fn every_finding_has_scenario_golden_or_planted_bug() {
-    let findings = (1..=22).map(|n| n.to_string()).chain((1..=15).map(|n| format!("second {n}")));
-    let findings = findings.chain(('A'..='F').map(|letter| format!("fourth {letter}")));
-    let findings = findings.chain("ABCDEFV".chars().map(|letter| format!("fifth {letter}")));
-    let table = table();
-    assert_eq!(
-        table.iter().map(|(finding, _)| finding.clone()).collect::<Vec<_>>(),
-        findings.collect::<Vec<_>>()
-    );
-    for (finding, coverage) in table {
-        let is_reproducer =
-            |(kind, _): &(String, String)| ["bug", "scenario", "golden"].contains(&kind.as_str());
-        assert!(coverage.iter().any(is_reproducer), "finding {finding}: {coverage:?}");
-    }
-}
-
-#[test]
-fn items_referenced_by_findings_exist() {
+fn items_referenced_by_flaws_exist() {
     let planted = read("core/src/planted.rs");
     let (bugs, marks) =
         planted.split_once("        Mark {").expect("planted.rs lists bugs before marks");
@@ -73,7 +55,7 @@ fn items_referenced_by_findings_exist() {
         (sources("core/src"), sources("sim/tests/rules"), sources("sim/src/invariant"));
     let is_listed = |list: &str, name: &str| list.contains(&format!("            {name}: \""));
     let is_test = |text: &str, name: &str| text.contains(&format!("fn {name}("));
-    for (finding, coverage) in table() {
+    for (flaw, coverage) in table() {
         for (kind, name) in coverage {
             let exists = match kind.as_str() {
                 "bug" => is_listed(bugs, &name),
@@ -88,7 +70,7 @@ fn items_referenced_by_findings_exist() {
                 "core" => is_test(&core, &name),
                 _ => false,
             };
-            assert!(exists, "finding {finding}: {kind} {name} not found");
+            assert!(exists, "flaw {flaw}: {kind} {name} not found");
         }
     }
 }

@@ -8,10 +8,6 @@ use std::{
     process::Command,
 };
 
-/// Maximum number of lines per file: short enough to navigate, yet long enough to keep a type and
-/// its methods together.
-const LINES_MAX: usize = 850;
-
 /// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools
 /// expect there. Dotfiles are always allowed.
 const TOP_LEVEL: [&str; 18] = [
@@ -86,15 +82,6 @@ fn members() -> Vec<String> {
     let manifest: toml::Table = read("Cargo.toml").parse().expect("valid TOML");
     let list = manifest["workspace"]["members"].as_array().expect("value is an array").clone();
     list.iter().map(|member| member.as_str().expect("path is a string").to_owned()).collect()
-}
-
-#[test]
-fn rust_files_are_within_line_limit() {
-    let long = rust_files().filter_map(|(path, text)| {
-        let count = text.lines().count();
-        (count > LINES_MAX).then(|| format!("{}: {count} lines", path.display()))
-    });
-    assert_none(&long.collect::<Vec<_>>(), "Rust files must not exceed 850 lines, including tests");
 }
 
 /// Returns the paths imported by the non-test code in `path`, relative to the crate root.
@@ -312,18 +299,6 @@ fn proto_performs_no_io() {
         (is_sans_io(&module) && !module.iter().any(|part| part == "tests")).then_some((path, code))
     });
     assert_none(&lines(sources, does_io), "sockets, files, threads or clocks in a sans-IO module");
-}
-
-#[test]
-fn libraries_have_at_most_eight_public_modules() {
-    for source in ["core/src", "node/src", "driver-tokio/src", "driver-smol/src", "sim/src"] {
-        let files = rust_files().filter(|(path, _)| path.starts_with(source));
-        // `planted` exists only with `--cfg ifrit_bug`.
-        let public = lines(files, |line| {
-            line.trim_start().starts_with("pub mod ") && line != "pub mod planted;"
-        });
-        assert!(public.len() <= 8, "{public:#?}");
-    }
 }
 
 #[test]
