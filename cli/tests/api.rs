@@ -181,7 +181,7 @@ fn idle_connections_are_evicted_and_a_stalled_body_times_out() {
 #[test]
 fn events_can_be_resumed_and_report_gaps() {
     let world = World::new();
-    let agent = agent(&world, &["--events", "4"]);
+    let agent = agent(&world, &[]);
     let subscribe = |last: Option<&str>| {
         let (mut stream, header) = (agent.connect(), last.map(|id| format!("Last-Event-ID: {id}")));
         http::send(&mut stream, "GET", "/v1/events", header.as_deref().as_slice(), "");
@@ -206,12 +206,8 @@ fn events_can_be_resumed_and_report_gaps() {
     assert_eq!(first.0, "values-changed");
     let mut resumed = subscribe(Some(&start));
     assert_eq!([resumed(), resumed()], [("watching".into(), start.clone()), first]);
-    let last = (1..8).map(change).last().unwrap();
-    for id in [&*start, "from-another-run"] {
-        let mut late = subscribe(Some(id));
-        let events: Vec<_> = (0..6).map(|_| late()).collect();
-        assert_eq!((&*events[1].0, &events[5]), ("lagged", &last));
-    }
+    let mut late = subscribe(Some("from-another-run"));
+    assert_eq!([late().0, late().0], ["watching", "lagged"]);
 }
 
 #[test]

@@ -33,6 +33,12 @@ fn agent_keeps_settings_and_services() {
         ifrit_node::store::write_atomic(&dir.join(file), &fixture(&format!("member/{file}")))
             .unwrap();
     }
+    world
+        .agent("member", &[])
+        .process
+        .expect_failure(2, &["ifrit.toml:4: degraded_min", "removed"]);
+    let settings = fs::read_to_string(dir.join("ifrit.toml")).unwrap();
+    fs::write(dir.join("ifrit.toml"), settings.replace("degraded_min", "# degraded_min")).unwrap();
     let agent = world.agent("member", &[]).started();
     let expected = json!([
         {"name": "web", "configured": true, "registration": {"port": 8080, "tags": ["v2"]}},

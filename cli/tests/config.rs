@@ -105,7 +105,7 @@ fn env_overrides_file_and_flags_override_env() {
     let world = World::new();
     let dir = world.path("node");
     fs::create_dir(&dir).unwrap();
-    write(&world, "node", "history = 1\nevents = 1\nhandlers = 1\n");
+    write(&world, "node", "name = 'a'\nhide_after = '1s'\ndrain_time = '1s'\n");
     let show = |variables: &[(&str, &str)], flags: &[&str]| {
         let mut command = ifrit();
         command.args(["config", "show", "--json", "--dir"]).arg(&dir).args(flags);
@@ -114,51 +114,31 @@ fn env_overrides_file_and_flags_override_env() {
             [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
         (output.status.code(), out, err)
     };
-    let numbers = [("IFRIT_EVENTS", "2"), ("IFRIT_HANDLERS", "2"), ("IFRIT_SEED_ADDR", "a:1,b:2")];
+    let numbers =
+        [("IFRIT_HIDE_AFTER", "2s"), ("IFRIT_DRAIN_TIME", "2s"), ("IFRIT_SEED_ADDR", "a:1,b:2")];
     // Add an empty variable (as set by Docker Compose), a misspelt variable, and a variable meant
     // for a CA in the same container.
     let others = [("IFRIT_LISTEN", ""), ("IFRIT_LISTNE", "x"), ("IFRIT_CA_LISTEN", "x")];
-    let (code, out, err) = show(&[numbers, others].concat(), &["--handlers", "3"]);
+    let (code, out, err) = show(&[numbers, others].concat(), &["--drain-time", "3s"]);
     assert_eq!(code, Some(0), "{err}");
     let settings = &json_lines(&out)[0]["settings"];
     let value = |key: &str| {
         (settings[key]["value"].to_string(), settings[key]["from"].as_str().unwrap().to_owned())
     };
-    assert!(value("history").1.ends_with("ifrit.toml:1"), "{settings:#}");
-    assert_eq!(value("events"), ("2".to_owned(), "variable IFRIT_EVENTS".to_owned()));
-    assert_eq!(value("handlers"), ("3".to_owned(), "--handlers".to_owned()));
+    assert!(value("name").1.ends_with("ifrit.toml:1"), "{settings:#}");
+    assert_eq!(value("hide_after"), ("\"2s\"".to_owned(), "variable IFRIT_HIDE_AFTER".to_owned()));
+    assert_eq!(value("drain_time"), ("\"3s\"".to_owned(), "--drain-time".to_owned()));
     assert_eq!(
         (value("seed_addr").0, value("listen").1),
         ("[\"a:1\",\"b:2\"]".to_owned(), "default".to_owned())
     );
     assert!(err.contains("did you mean `IFRIT_LISTEN`?") && err.lines().count() == 1, "{err}");
 
+    for (code, _, err) in [show(&[("IFRIT_EVENTS", "2")], &[]), show(&[], &["--handlers=2"])] {
+        assert!(code == Some(2) && err.contains("was removed"), "{err}");
+    }
     let (code, _, err) = show(&[("IFRIT_LISTEN", "here")], &[]);
     assert!(code == Some(2) && err.contains("variable IFRIT_LISTEN"), "{err}");
-}
-
-#[test]
-fn limits_from_config_file_are_applied() {
-    let world = World::new();
-    let ca = Ca::init(&world, "ca");
-    let app = format!("app = \"{}\"\n", crate::common::http::echo_url());
-    enrolled(&world, &ca, "a", &format!("handlers = 0\n{app}"));
-    enrolled(&world, &ca, "b", &format!("history = 1\n{app}"));
-    let mut a = world.agent("a", &[]).started();
-    let b = world.agent("b", &["--seed-addr", &a.addr]).started();
-    b.wait_for_live(&world, 2);
-    a.wait_for_live(&world, 2);
-    // Agent `a` rejects all messages.
-    world
-        .run(&["request", "--dir", b.dir(), &a.id, "hello"])
-        .expect_code(1)
-        .expect_stderr(&["too many concurrent requests"]);
-    assert_eq!(world.ok(&["request", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
-    // Agent `b` retains only the last of the up, accused and down events.
-    a.process.kill();
-    b.wait_for_state(&world, &a.id, "down");
-    let kept = b.query(&world, "explain", &[&a.id])[0]["history"].as_array().unwrap().len();
-    assert!(kept <= 1, "{kept} events were retained");
 }
 
 /// Creates a network with the given `ca init` flags and returns its effective configuration.
@@ -212,7 +192,7 @@ fn network_parameters_determine_intervals_and_timeouts() {
 
     // The origin of each setting is reported.
     assert_eq!(baseline["settings"]["dir"]["from"], "--dir");
-    assert_eq!(baseline["settings"]["handlers"]["from"], "default");
+    assert_eq!(baseline["settings"]["drain_time"]["from"], "default");
 }
 
 /// The Go library had a `removal_timeout` setting but never read it.

@@ -249,16 +249,6 @@ fn completions_and_man_pages_cover_subcommands() {
 }
 
 #[test]
-fn top_requires_terminal() {
-    let world = World::new();
-    let agents = network(&world, 1);
-    for args in [&["top"][..], &["top", "--json"]] {
-        let args = [args, &["--dir", agents[0].dir()]].concat();
-        world.run(&args).expect_code(2).expect_stderr(&["terminal", "ifrit members"]);
-    }
-}
-
-#[test]
 fn name_and_tags_can_change_at_runtime() {
     let world = World::new();
     Ca::init(&world, "ca").issue(&world, "node");

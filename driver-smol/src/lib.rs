@@ -26,10 +26,10 @@
 //!     let me = builder()
 //!         .data_dir("hello-data")
 //!         .invite(invite)
-//!         .on_request(|context, body| async move {
+//!         .handlers(ifrit_smol::Handlers::new().on_request(|context, body| async move {
 //!             println!("{} says {body:?}", context.from);
 //!             Ok("hello to you")
-//!         })
+//!         }))
 //!         .start()
 //!         .await?;
 //!     let mut events = me.events();

@@ -5,7 +5,7 @@
 //!
 //! # smol::block_on(async {
 //! let network = testing::network_with(3, |n, builder| {
-//!     builder.on_request(move |_, _| async move { Ok(format!("I am {n}")) })
+//!     builder.handlers(ifrit_smol::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
 //! })
 //! .await?;
 //! let [first, second, _] = network.members() else { unreachable!() };

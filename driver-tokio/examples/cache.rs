@@ -1,9 +1,11 @@
 // A sharded cache. Run `cache DIR`, then enter KEY=VALUE to store or KEY to read, on any member.
 // Each key is stored on the member that owns it and migrates as members join and leave. The entries
 // of a crashed member are lost; use `owners(key, 2)` for replication.
-use ifrit_tokio::{Bytes, Client, Context, Failure, builder};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use ifrit_tokio::{Bytes, Client, Context, Failure, Handlers, builder};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -77,7 +79,12 @@ async fn main() -> Result<(), Error> {
             shard.handle(text, is_migration)
         }
     };
-    let me = builder().data_dir(dir).invite(invite).on_request(handler).start().await?;
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .handlers(Handlers::new().on_request(handler))
+        .start()
+        .await?;
     me.joined().await?;
     println!("{} is ready", me.id());
     let (mut watch, mut lines) = (me.watch().await?, BufReader::new(stdin()).lines());

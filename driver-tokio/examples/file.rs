@@ -1,11 +1,13 @@
 // File transfer over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends a file and
 // verifies that it arrived intact.
-use ifrit_tokio::{MemberId, MessageStream, builder};
+use ifrit_tokio::{Handlers, MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
-use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::{
+    fs::File,
+    io::{AsyncReadExt, AsyncWriteExt},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -33,7 +35,12 @@ async fn main() -> Result<(), Error> {
             }
         }
     };
-    let me = builder().data_dir(dir).invite(invite).on_stream(handler).start().await?;
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .handlers(Handlers::new().on_stream(handler))
+        .start()
+        .await?;
     me.joined().await?;
     let Some((to, file)) = transfer else {
         tokio::fs::create_dir_all(&inbox).await?;

@@ -1,16 +1,13 @@
-use ifrit_tokio::{Event, builder};
+use ifrit_tokio::{Event, Handlers, builder};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::args().nth(1).ok_or("usage: first DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // only needed on first start
-    let me = builder()
-        .data_dir(dir)
-        .invite(invite)
-        .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) })
-        .start()
-        .await
-        .map_err(|error| error.to_string())?; // the error message suggests a fix
+    let handlers = Handlers::new()
+        .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) });
+    let started = builder().data_dir(dir).invite(invite).handlers(handlers).start().await;
+    let me = started.map_err(|error| error.to_string())?; // the error message suggests a fix
     let mut events = me.events();
     println!("waiting for peers");
     me.joined().await?;

@@ -2,10 +2,14 @@
 // member. hyper treats a stream like any other connection, but both ends are authenticated by
 // certificate, so no login is needed.
 use http_body_util::{BodyExt, Empty};
-use hyper::body::{Bytes, Incoming};
-use hyper::{Request, Response, client, server, service::service_fn};
+use hyper::{
+    Request, Response,
+    body::{Bytes, Incoming},
+    client, server,
+    service::service_fn,
+};
 use hyper_util::rt::TokioIo;
-use ifrit_tokio::{Context, MemberId, MessageStream, builder};
+use ifrit_tokio::{Context, Handlers, MemberId, MessageStream, builder};
 use std::convert::Infallible;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -28,7 +32,12 @@ async fn main() -> Result<(), Error> {
         _ => return Err("usage: hyper DIR [MEMBER]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
-    let me = builder().data_dir(dir).invite(invite).on_stream(serve).start().await?;
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .handlers(Handlers::new().on_stream(serve))
+        .start()
+        .await?;
     me.joined().await?;
     let Some(to) = member else {
         println!("{} is serving", me.id());

@@ -1,10 +1,12 @@
 // A crash-tolerant work queue. `jobs DIR` starts a worker. `jobs DIR FILE...` distributes the files
 // to the workers for hashing, one job per worker at a time. If a worker goes down, its job is
 // reassigned.
-use ifrit_tokio::{Bytes, Change, Client, Context, MemberId, RequestError, builder};
+use ifrit_tokio::{Bytes, Change, Client, Context, Handlers, MemberId, RequestError, builder};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    path::PathBuf,
+};
 use tokio::task::{AbortHandle, JoinSet};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -22,8 +24,13 @@ async fn main() -> Result<(), Error> {
         Ok(Sha256::digest(&body).to_vec())
     };
     let role = if files.is_empty() { "worker" } else { "boss" };
-    let me =
-        builder().data_dir(dir).invite(invite).tag("role", role).on_request(work).start().await?;
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .tag("role", role)
+        .handlers(Handlers::new().on_request(work))
+        .start()
+        .await?;
     me.joined().await?;
     if files.is_empty() {
         println!("{} is waiting for jobs", me.id());

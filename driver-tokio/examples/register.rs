@@ -1,9 +1,11 @@
 // A replicated register. Run `register DIR`, then enter KEY=VALUE to write or KEY to read, on any
 // member. Writes are broadcast, and the last write wins regardless of arrival order. A member that
 // missed writes fetches the full state from a peer.
-use ifrit_tokio::{Broadcast, Client, MemberId, builder};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use ifrit_tokio::{Broadcast, Client, Handlers, MemberId, builder};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -64,7 +66,7 @@ async fn main() -> Result<(), Error> {
     let send_snapshot = move |_, _| std::future::ready(Ok(all.lines()));
     // Applying a write twice is harmless, and a snapshot may lack the latest ones.
     let builder = builder().data_dir(dir).invite(invite).broadcast_history(true);
-    let me = builder.on_request(send_snapshot).start().await?;
+    let me = builder.handlers(Handlers::new().on_request(send_snapshot)).start().await?;
     let mut writes = me.broadcasts(); // subscribe before `catch_up`, so that no write is missed
     me.joined().await?;
     catch_up(&me, &register).await?;

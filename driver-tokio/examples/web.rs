@@ -1,11 +1,17 @@
 // A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request by
 // forwarding it to the member that owns the visitor's counter.
 //   curl http://127.0.0.1:8080/visit/alice    curl http://127.0.0.1:8080/members
-use axum::extract::{Path, State};
-use axum::{Json, Router, http::StatusCode, routing::get};
-use ifrit_tokio::{Bytes, Client, Member, builder};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use axum::{
+    Json, Router,
+    extract::{Path, State},
+    http::StatusCode,
+    routing::get,
+};
+use ifrit_tokio::{Bytes, Client, Handlers, Member, builder};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type HttpError = (StatusCode, String);
@@ -50,8 +56,13 @@ async fn main() -> Result<(), Error> {
         *count += 1;
         std::future::ready(Ok(count.to_string()))
     };
-    let me =
-        builder().data_dir(dir).invite(invite).tag("http", addr).on_request(count).start().await?;
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .tag("http", addr)
+        .handlers(Handlers::new().on_request(count))
+        .start()
+        .await?;
     me.joined().await?;
     let app = Router::new()
         .route("/visit/{name}", get(visit))

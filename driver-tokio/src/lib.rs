@@ -20,20 +20,20 @@
 //!
 //! | to send | use | size | delivery |
 //! |---|---|---|---|
-//! | a question to one member | [`Client::request`], [`Builder::on_request`] | 1 MiB | a reply or a [`RequestError`]; unordered |
-//! | events to one member | [`Client::send`], [`Builder::on_message`] | 64 KiB | at most once, in order, confirmed |
-//! | bulk data or a connection, as for hyper | [`Client::open_stream`], [`Builder::on_stream`] | any | in order, both ways, with back-pressure |
-//! | events to all current members | [`Client::broadcast`], [`Builder::on_broadcast`] | 64 KiB | once, in order for each author and name |
+//! | a question to one member | [`Client::request`], [`Handlers::on_request`] | 1 MiB | a reply or a [`RequestError`]; unordered |
+//! | events to one member | [`Client::send`], [`Handlers::on_message`] | 64 KiB | at most once, in order, confirmed |
+//! | bulk data or a connection, as for hyper | [`Client::open_stream`], [`Handlers::on_stream`] | any | in order, both ways, with back-pressure |
+//! | events to all current members | [`Client::broadcast`], [`Handlers::on_broadcast`] | 64 KiB | once, in order for each author and name |
 //! | state to all members, also future ones | [`Client::values`] | 16 KiB per member | the latest value; updates are rate-limited |
 //! | labels that rarely change | [`Client::set_tags`] | 512 B | with the membership itself |
-//! | your own anti-entropy protocol | [`Client::set_gossip`], [`Builder::on_gossip`] | 64 KiB | periodically, to ring neighbours; may be lost |
+//! | your own anti-entropy protocol | [`Client::set_gossip`], [`Handlers::on_gossip`] | 64 KiB | periodically, to ring neighbours; may be lost |
 //!
 //! The sender is always authenticated by its certificate.
 //!
 //! - [`builder`] takes a data directory and, on first start, an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
 //! - [`Client::peers`] lists the live members, [`Client::watch`] tracks changes to that list, and [`Client::events`] streams membership events. [`Client::explain`] returns the signed evidence for a member's state.
 //! - [`Client::owner`] returns the member responsible for a key, consistently across members.
-//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::named`]. [`Service`] combines handlers in one type. Each handler receives a [`Context`].
+//! - [`Client::register`] adds [`Handlers`] at any time, under a name that callers address with [`Client::named`]. Each handler receives a [`Context`].
 //! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
 //! - If your application uses rustls with its default provider, disable the default features of every Ifrit dependency and enable `rustls-aws-lc-rs`. With two providers, rustls has no default, and `ClientConfig::builder()` panics.
 //! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.

@@ -6,7 +6,7 @@
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let network = testing::network_with(3, |n, builder| {
-//!     builder.on_request(move |_, _| async move { Ok(format!("I am {n}")) })
+//!     builder.handlers(ifrit_tokio::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
 //! })
 //! .await?;
 //! let [first, second, _] = network.members() else { unreachable!() };

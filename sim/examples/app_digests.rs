@@ -2,7 +2,7 @@
 //! show that a refactoring of `ifrit-node` or its driver does not change behaviour.
 
 use ifrit_node::{
-    client::{Builder, Bytes, Client, Failure, StartError},
+    client::{Builder, Bytes, Client, Failure, Handlers, StartError},
     driver::Runtime,
 };
 use ifrit_sim::app::Network;
@@ -34,24 +34,26 @@ fn main() {
 }
 
 async fn service<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
-    let builder = builder
-        .on_request(|_, body| async {
-            tokio::time::sleep(Duration::from_millis(30)).await;
-            if body == "fail" { Err(Failure::new(400, "as requested")) } else { Ok(body) }
-        })
-        .on_gossip(|_, content| async { Ok(content) })
-        .on_stream(|_, mut stream| async move {
-            while let Ok(Some(message)) = stream.recv().await {
-                if message == "reset" {
-                    return stream.reset(7);
+    let builder = builder.handlers(
+        Handlers::new()
+            .on_request(|_, body| async {
+                tokio::time::sleep(Duration::from_millis(30)).await;
+                if body == "fail" { Err(Failure::new(400, "as requested")) } else { Ok(body) }
+            })
+            .on_gossip(|_, content| async { Ok(content) })
+            .on_stream(|_, mut stream| async move {
+                while let Ok(Some(message)) = stream.recv().await {
+                    if message == "reset" {
+                        return stream.reset(7);
+                    }
+                    if stream.send(message).await.is_err() {
+                        return;
+                    }
                 }
-                if stream.send(message).await.is_err() {
-                    return;
-                }
-            }
-            // Ignore the result, which is already reflected in the packet digest.
-            let _ = stream.finish().await;
-        });
+                // Ignore the result, which is already reflected in the packet digest.
+                let _ = stream.finish().await;
+            }),
+    );
     let member = builder.start().await?;
     member.joined().await.expect("the member joins");
     Ok(member)

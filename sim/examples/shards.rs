@@ -9,7 +9,7 @@
 //! the new owner has already applied.
 
 use ifrit_node::{
-    client::{Builder, Bytes, Client, Context, Failure, Stopped},
+    client::{Builder, Bytes, Client, Context, Failure, Handlers, Stopped},
     driver::Runtime,
 };
 use ifrit_sim::app::Network;
@@ -84,7 +84,9 @@ async fn serve<R: Runtime>(
     let counters = Counters::default();
     let handler = counters.clone();
     let client = builder
-        .on_request(move |context, body| handler.clone().handle(context, body))
+        .handlers(
+            Handlers::new().on_request(move |context, body| handler.clone().handle(context, body)),
+        )
         .start()
         .await?;
     client.joined().await?;

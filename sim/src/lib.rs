@@ -76,43 +76,7 @@
 //! Any new record type must be added to [`search`].
 //!
 //! # Use several machines
-//! `--shard I/N` runs one of N shards of a sweep. `--results` reads the shards' output, executes
-//! any missing runs, and prints the combined summary. With ssh:
-//!
-//! ```text
-//! for i in 0 1 2 3; do
-//!     ssh "host$i" ifrit-sim sweep --generated --seeds 10000 --shard "$i/4" --json > "$i.jsonl" &
-//! done; wait
-//! ifrit-sim sweep --generated --seeds 10000 --results ?.jsonl
-//! ```
-//!
-//! The same sweep can run as a Kubernetes job, using an image that contains `ifrit-sim`. A shard
-//! exits with status 1 if a check fails, and the job must not retry it in that case.
-//!
-//! ```yaml
-//! apiVersion: batch/v1
-//! kind: Job
-//! metadata: { name: sweep }
-//! spec:
-//!   completionMode: Indexed
-//!   completions: 8
-//!   parallelism: 8
-//!   template:
-//!     spec:
-//!       restartPolicy: Never
-//!       containers:
-//!         - name: sweep
-//!           image: registry.example/ifrit-sim
-//!           command: [sh, -c]
-//!           args:
-//!             - ifrit-sim sweep --generated --seeds 10000 --shard $JOB_COMPLETION_INDEX/8 --json || [ $? -eq 1 ]
-//! ```
-//!
-//! ```text
-//! kubectl wait --for=condition=complete --timeout=24h job/sweep
-//! kubectl logs -l job-name=sweep --tail=-1 --max-log-requests=8 > all.jsonl
-//! ifrit-sim sweep --generated --seeds 10000 --results all.jsonl
-//! ```
+//! `--shard I/N` runs one of N shards of a sweep. It exits with status 1 if a check fails.
 //!
 //! # Add an invariant
 //! Create a file in `sim/src/invariant/` with a type that implements

@@ -3,8 +3,8 @@
 
 use ifrit_node::{
     client::{
-        Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Health, ServiceDefinition,
-        ShutdownError, StartError, State,
+        Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Handlers, Health,
+        ServiceDefinition, ShutdownError, StartError, State,
     },
     driver::Runtime,
 };
@@ -22,15 +22,18 @@ const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
     let member = builder
-        .on_request(|_, body| async {
-            tokio::time::sleep(Duration::from_millis(30)).await;
-            Ok(body)
-        })
-        .on_stream(|_, mut stream| async move {
-            while let Ok(Some(message)) = stream.recv().await {
-                stream.send(message).await.expect("peer is still reading");
-            }
-        })
+        .handlers(
+            Handlers::new()
+                .on_request(|_, body| async {
+                    tokio::time::sleep(Duration::from_millis(30)).await;
+                    Ok(body)
+                })
+                .on_stream(|_, mut stream| async move {
+                    while let Ok(Some(message)) = stream.recv().await {
+                        stream.send(message).await.expect("peer is still reading");
+                    }
+                }),
+        )
         .start()
         .await?;
     member.joined().await.expect("member is running");

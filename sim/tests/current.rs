@@ -3,8 +3,8 @@
 
 use ifrit_core::MemberId;
 use ifrit_node::client::{
-    Bytes, Client, Event, Events, Failure, Limits, Live, Member, RequestError, ShutdownError,
-    State, ValueChange, ValueWatch, Watch,
+    Bytes, Client, Event, Events, Failure, Handlers, Limits, Live, Member, RequestError,
+    ShutdownError, State, ValueChange, ValueWatch, Watch,
 };
 use ifrit_sim::app::Network;
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -218,11 +218,14 @@ proptest! {
 fn joined(net: &mut Network, count: usize) -> Vec<Client> {
     let members = net.start(count, |builder| {
         builder
-            .on_request(|_, _| pending::<Result<Bytes, Failure>>())
-            .on_stream(|_, stream| async move {
-                let _open = stream;
-                pending().await
-            })
+            .handlers(
+                Handlers::new().on_request(|_, _| pending::<Result<Bytes, Failure>>()).on_stream(
+                    |_, stream| async move {
+                        let _open = stream;
+                        pending().await
+                    },
+                ),
+            )
             .start()
     });
     for member in &members {
@@ -297,7 +300,9 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
 
 fn panic_in_handler(net: &mut Network) {
     let members = net.start(1, |builder| {
-        builder.on_request(|_, body: Bytes| async move { Ok(vec![body[0]]) }).start()
+        builder
+            .handlers(Handlers::new().on_request(|_, body: Bytes| async move { Ok(vec![body[0]]) }))
+            .start()
     });
     assert!(net.run(members[0].request(members[0].id(), "")).is_err());
 }

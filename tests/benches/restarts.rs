@@ -16,6 +16,7 @@ use ifrit_node::{
     driver::Runtime,
     pki::{Authority, Identity, generate_key},
 };
+use ifrit_tokio::Handlers;
 use std::{
     fs,
     time::{Duration, Instant, SystemTime},
@@ -58,8 +59,9 @@ async fn run_cycle<R: Runtime>(runtime: R, dir: &std::path::Path, server: &Clien
 
 async fn measure<R: Runtime>(name: &str, runtime: R, starts: usize, tasks: impl Fn() -> usize) {
     let [first, second] = identities();
-    let server =
-        Builder::new(runtime.clone()).identity(first).on_request(|_, body| async { Ok(body) });
+    let server = Builder::new(runtime.clone())
+        .identity(first)
+        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }));
     let server = server.start().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     second.save(dir.path()).unwrap();

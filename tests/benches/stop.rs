@@ -15,6 +15,7 @@ use ifrit_node::{
     driver::Runtime,
     pki::{Authority, Identity, generate_key},
 };
+use ifrit_tokio::Handlers;
 use std::{
     future::pending,
     time::{Duration, Instant, SystemTime},
@@ -45,12 +46,13 @@ fn identities() -> [Identity; 2] {
 }
 
 async fn start<R: Runtime>(runtime: &R, identity: Identity, other: Option<&Client>) -> Client {
-    let builder =
-        Builder::new(runtime.clone()).identity(identity).on_stream(|_, stream| discard(stream));
-    let builder = builder.on_request(|_, body| async move {
+    let builder = Builder::new(runtime.clone())
+        .identity(identity)
+        .handlers(Handlers::new().on_stream(|_, stream| discard(stream)));
+    let builder = builder.handlers(Handlers::new().on_request(|_, body| async move {
         // Empty requests never get a response.
         if body.is_empty() { pending().await } else { Ok(body) }
-    });
+    }));
     other
         .into_iter()
         .fold(builder, |builder, other| builder.seed_addr(other.local_addr()))

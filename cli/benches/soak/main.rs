@@ -29,7 +29,7 @@ use clap::Parser;
 use common::{Agent, Process, ifrit, kill, pause, wait_with_context};
 use hosts::{Faults, addr};
 use ifrit_core::{Rng, RngSeed};
-use ifrit_tokio::{Context, builder};
+use ifrit_tokio::{Context, Handlers, builder};
 use serde_json::Value;
 use site::Site;
 use std::{
@@ -183,8 +183,13 @@ async fn broadcaster(dir: &str, addr: &str, invite: &str) -> ExitCode {
         Ok(context.client()?.broadcast(body).await?.to_string())
     };
     let addr = addr.parse().expect("invalid address");
-    let member =
-        builder().data_dir(dir).invite(invite).bind(addr).on_request(handler).start().await;
+    let member = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .bind(addr)
+        .handlers(Handlers::new().on_request(handler))
+        .start()
+        .await;
     let member = member.expect("failed to start the member");
     println!("{}", member.id());
     std::future::pending().await

@@ -18,7 +18,6 @@ mod plan;
 mod request;
 mod revocations;
 mod services;
-mod top;
 mod watch;
 mod web;
 
@@ -110,8 +109,6 @@ pub(crate) enum Command {
     Watch(watch::WatchArgs),
     /// Print events as they happen.
     Monitor(monitor::MonitorArgs),
-    /// Watch members, events and traffic in the terminal.
-    Top(top::TopArgs),
     /// Print the URL of an agent's web page.
     Web(web::WebArgs),
     /// Print an agent's metrics.
@@ -156,7 +153,6 @@ impl Command {
             Self::Revocations(args) => revocations::run(&args, out),
             Self::Leave(args) => leave::run(&args, out),
             Self::Ping(args) => ping::run(&args, out),
-            Self::Top(args) => top::run(&args, out),
             Self::Metrics(args) => metrics::run(&args, out),
             Self::Web(args) => web::run(&args, out),
             Self::Debug(debug::DebugCommand::Bundle(args)) => debug::bundle(&args, out),

@@ -5,16 +5,14 @@ use super::{
     service::ServiceSetting,
     tags::{self, Name, Tag},
     values::{
-        Domain, Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Size,
-        Span, ip_port,
+        Domain, Endpoint, HostName, HostPort, HttpUrl, LogFilter, LogFormat, Mode, Secret, Span,
+        ip_port,
     },
 };
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
-use ifrit_core::RecoveryPolicy;
 use ifrit_node::{
     Tags,
-    limits::Limits,
     pki::{Invite, PlatformToken},
     store::read_trusted,
 };
@@ -206,38 +204,6 @@ pub(crate) struct AgentSettings {
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
     pub(crate) supervisor: bool,
-    /// Time for which a member that keeps going down must stay healthy before it is listed again
-    ///
-    /// Doubles with each recurrence, up to --degraded-max.
-    #[arg(long, value_name = "TIME", help_heading = "Behaviour",
-        default_value_t = Span(RecoveryPolicy::default().first))]
-    pub(crate) degraded_min: Span,
-    /// Maximum time for which a member that keeps going down must stay healthy
-    #[arg(long, value_name = "TIME", help_heading = "Behaviour",
-        default_value_t = Span(RecoveryPolicy::default().longest))]
-    pub(crate) degraded_max: Span,
-
-    /// Maximum number of requests handled concurrently; 0 rejects all
-    #[arg(long, value_name = "COUNT", help_heading = "Limits", default_value_t = Limits::default().handlers)]
-    pub(crate) handlers: usize,
-    /// Number of events buffered for each slow subscriber, such as a tool or the log
-    ///
-    /// On overflow, the oldest events are dropped and the subscriber is notified of the count.
-    #[arg(long, value_name = "COUNT", help_heading = "Limits", default_value_t = Limits::default().events)]
-    pub(crate) events: usize,
-    /// Total size of broadcasts buffered for each slow subscriber
-    #[arg(long, value_name = "SIZE", help_heading = "Limits",
-        default_value_t = Size(Limits::default().event_bytes))]
-    pub(crate) event_size: Size,
-    /// Total size of broadcasts retained for members that join late
-    ///
-    /// Broadcasts are retained for up to 10 minutes, with a limit of 4 MiB per author.
-    #[arg(long, value_name = "SIZE", help_heading = "Limits",
-        default_value_t = Size(Limits::default().broadcast_bytes))]
-    pub(crate) broadcast_size: Size,
-    /// Number of membership events retained for `ifrit explain`, about 1 kB each
-    #[arg(long, value_name = "COUNT", help_heading = "Limits", default_value_t = Limits::default().history)]
-    pub(crate) history: usize,
 }
 
 impl Default for AgentSettings {
@@ -257,6 +223,16 @@ impl Settings for AgentSettings {
         "log",
         "leave_on_stop",
         "drain_time",
+    ];
+
+    const REMOVED: &'static [&'static str] = &[
+        "handlers",
+        "events",
+        "event_size",
+        "broadcast_size",
+        "history",
+        "degraded_min",
+        "degraded_max",
     ];
 
     fn directory(&self) -> Option<&Path> {
@@ -322,19 +298,5 @@ impl AgentSettings {
     /// Returns the advertised name and tags.
     pub(crate) fn name_and_tags(&self) -> Tags {
         tags::combine(self.name.as_ref(), &self.tags)
-    }
-
-    pub(crate) fn limits(&self) -> Limits {
-        let mut limits = Limits::default();
-        limits.handlers = self.handlers;
-        limits.events = self.events;
-        limits.event_bytes = self.event_size.0;
-        limits.broadcast_bytes = self.broadcast_size.0;
-        limits.history = self.history;
-        limits
-    }
-
-    pub(crate) fn recovery(&self) -> RecoveryPolicy {
-        RecoveryPolicy { first: self.degraded_min.0, longest: self.degraded_max.0 }
     }
 }

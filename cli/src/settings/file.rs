@@ -1,7 +1,7 @@
 //! Config file loading.
 
 use super::{
-    flags::{Settings, arguments},
+    flags::{REMOVED, Settings, arguments},
     service::advise,
 };
 use crate::output::error::bad_input;
@@ -109,6 +109,8 @@ fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
     let known: Vec<_> = arguments.iter().map(|arg| arg.get_id().as_str()).collect();
     if known.contains(&key) {
         None
+    } else if S::REMOVED.contains(&key) {
+        Some(REMOVED.to_owned())
     } else if NETWORK_KEYS.contains(&key) {
         Some("network-wide parameter; set it with `ifrit ca init`".to_owned())
     } else if let Some(suggestion) = nearest(key, known.iter().copied()) {

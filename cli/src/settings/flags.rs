@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(super) const REMOVED: &str = "this setting was removed in version 0.2.0: delete it";
+
 /// All settings of one command.
 pub(crate) trait Settings:
     clap::Args + Default + Clone + Serialize + DeserializeOwned
@@ -16,6 +18,9 @@ pub(crate) trait Settings:
     const PREFIX: &'static str;
     /// Settings that are reloaded on SIGHUP. All other settings require a restart.
     const LIVE: &'static [&'static str];
+
+    /// Settings of earlier versions.
+    const REMOVED: &'static [&'static str] = &[];
 
     fn directory(&self) -> Option<&Path>;
 
@@ -80,7 +85,13 @@ impl<S: Settings> clap::Args for Flags<S> {
             let arg = arg.display_order(None::<usize>).hide_env_values(true);
             if is_empty { arg } else { arg.env(name) }
         };
-        command.args([config].into_iter().chain(arguments::<S>()).map(with_variable))
+        let removed = S::REMOVED.iter().map(|key| {
+            Arg::new(key)
+                .long(key.replace('_', "-"))
+                .hide(true)
+                .value_parser(|_: &str| Err::<(), _>(REMOVED))
+        });
+        command.args([config].into_iter().chain(arguments::<S>()).chain(removed).map(with_variable))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -23,12 +23,11 @@ fn with_file(text: &str) -> (tempfile::TempDir, String) {
 
 #[test]
 fn flags_override_file_and_file_overrides_defaults() {
-    let (_dir, path) =
-        with_file("# mine\nhistory = 7\nevents = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
+    let (_dir, path) = with_file("# mine\ndns = 7\napi = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
     let loaded = load(&[
         "--dir",
         &path,
-        "--events=9",
+        "--api=9",
         "--leave-on-stop=false",
         "--tags=a=b,c=d",
         "--tags",
@@ -36,14 +35,21 @@ fn flags_override_file_and_file_overrides_defaults() {
     ]);
     let loaded = loaded.expect("valid settings");
     let settings = &loaded.settings;
-    assert_eq!((settings.history, settings.events, settings.seed_addr.len()), (7, 9, 1));
+    assert_eq!(
+        (
+            settings.dns.expect("set").0.port(),
+            settings.api.expect("set").0.port(),
+            settings.seed_addr.len()
+        ),
+        (7, 9, 1)
+    );
     assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, false));
-    assert_eq!(settings.handlers, ifrit_node::limits::Limits::default().handlers);
+    assert_eq!(settings.drain_time.0.as_secs(), 5);
     assert_eq!(settings.web.expect("web is set").0, ([127, 0, 0, 1], 8391).into());
     let origin = |key: &str| loaded.origins[key].as_str();
-    assert_eq!(origin("history"), format!("{path}/ifrit.toml:2"));
-    assert_eq!((origin("events"), origin("handlers")), ("--events", "default"));
-    assert_eq!(loaded.overridden.keys().collect::<Vec<_>>(), ["events"]);
+    assert_eq!(origin("dns"), format!("{path}/ifrit.toml:2"));
+    assert_eq!((origin("api"), origin("metrics")), ("--api", "default"));
+    assert_eq!(loaded.overridden.keys().collect::<Vec<_>>(), ["api"]);
 }
 
 #[test]
@@ -54,12 +60,12 @@ fn errors_include_file_line_key_and_suggestion() {
             "[something_else]",
             &["ifrit.toml:1: something_else: unknown key; expected one of: dir, join"],
         ),
-        ("history = 1\nlisten = \"here\"", &["ifrit.toml:2: listen: ", "socket address"]),
+        ("dns = 1\nlisten = \"here\"", &["ifrit.toml:2: listen: ", "socket address"]),
         ("seed_addr = [\"here\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
         ("log_format = \"jsom\"", &["log_format: ", "`json`"]),
         ("leave_on_stop = 1", &["leave_on_stop: ", "boolean"]),
         ("[service]\nname = \"a\"", &["ifrit.toml:1: service: write [[service]]"]),
-        ("history = ", &["ifrit.toml:1: "]),
+        ("dns = ", &["ifrit.toml:1: "]),
         ("patience = \"1s\"", &["patience: network-wide parameter", "ifrit ca init"]),
     ] {
         let (_dir, path) = with_file(text);
@@ -123,7 +129,7 @@ fn reload_applies_each_live_setting_change_once() {
         reload.read().map(|(_, keys)| keys)
     };
     assert_eq!(changed(""), Some(vec![]));
-    let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = false\n";
+    let text = "name = \"one\"\nmetrics = 7\nleave_on_stop = false\n";
     assert_eq!(changed(text), Some(vec!["leave_on_stop", "name"]));
     assert_eq!(changed(text), Some(vec![]));
     assert_eq!(
@@ -132,26 +138,6 @@ fn reload_applies_each_live_setting_change_once() {
         "removing a key counts as a change"
     );
     assert_eq!(changed("nmae = \"one\"\n"), None);
-}
-
-#[test]
-fn settings_determine_limits() {
-    let args = [
-        "--handlers=11",
-        "--events=15",
-        "--event-size=16KiB",
-        "--broadcast-size=17MiB",
-        "--history=18",
-    ];
-    let settings = load(&args).expect("valid settings").settings;
-    let limits = settings.limits();
-    assert_eq!((limits.handlers, limits.events, limits.history), (11, 15, 18));
-    assert_eq!((limits.event_bytes, limits.broadcast_bytes), (16 << 10, 17 << 20));
-    assert_eq!(AgentSettings::default().limits(), ifrit_node::limits::Limits::default());
-    let settings =
-        load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("valid settings").settings;
-    let recovery = settings.recovery();
-    assert_eq!([recovery.first, recovery.longest].map(|time| time.as_secs()), [19, 20]);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::tags::{Name, Tag};
 use axum::http::Uri;
-use bytesize::ByteSize;
 use clap::ValueEnum;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{
@@ -86,16 +85,6 @@ impl utoipa::PartialSchema for Span {
 }
 
 impl utoipa::ToSchema for Span {}
-
-/// A number of bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Size(pub(crate) usize);
-text_value!(
-    Size,
-    |text| text.parse::<ByteSize>().ok()?.0.try_into().ok().map(Size),
-    "expected a size such as 64 KiB or 1 MB",
-    |size| ByteSize(size.0 as u64).to_string()
-);
 
 /// Parses a socket address. Unlike the standard library's error, the message states the expected
 /// format.

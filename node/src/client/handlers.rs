@@ -1,9 +1,6 @@
 //! Application handlers, and the names to which they are bound.
 
-use super::{
-    Broadcast, Bytes, Client, Context, MessageStream, Service, WeakClient, context::ClientSlot,
-    service::CODE_NOT_IMPLEMENTED,
-};
+use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, context::ClientSlot};
 use crate::{
     driver::inbox::{AsyncFn, Call, HandlerError, HandlerResult, Message, Registration},
     proto::{CODE_BUSY, CODE_ERROR, CODE_NO_HANDLER, Failure},
@@ -58,18 +55,16 @@ impl Handlers {
     /// [`CODE_ERROR`].
     ///
     /// ```
-    /// use ifrit_node::client::{Builder, Bytes, Context, Failure};
+    /// use ifrit_node::client::{Bytes, Context, Failure, Handlers};
     ///
-    /// # fn configure<R: ifrit_node::driver::Runtime>(builder: Builder<R>) -> Builder<R> {
-    /// builder.on_request(|context: Context, body: Bytes| async move {
+    /// let handlers = Handlers::new().on_request(|context: Context, body: Bytes| async move {
     ///     let me = context.client()?; // for sending requests or inspecting the view
     ///     let others = me.peers().await?.len();
     ///     match &body[..] {
     ///         b"count" => Ok(others.to_string()),
     ///         _ => Err(Failure::new(400, "unknown request")),
     ///     }
-    /// })
-    /// # }
+    /// });
     /// ```
     ///
     /// A [`Client`] captured by the handler keeps the member running, so use the [`Context`]
@@ -168,29 +163,6 @@ impl Handlers {
         self
     }
 
-    /// Sets the handlers for requests, streams and broadcasts from a [`Service`]. For the default
-    /// name, also sets those for gossip and gossip replies.
-    pub fn service(self, service: impl Service) -> Self {
-        let service = Arc::new(service);
-        macro_rules! delegate {
-            ($method:ident) => {{
-                let service = Arc::clone(&service);
-                move |context, input| {
-                    let service = Arc::clone(&service);
-                    async move { service.$method(context, input).await }
-                }
-            }};
-        }
-        let handlers = self
-            .on_request(delegate!(request))
-            .on_stream(delegate!(stream))
-            .on_broadcast(delegate!(broadcast));
-        if !handlers.name().is_default() {
-            return handlers;
-        }
-        handlers.on_gossip(delegate!(gossip)).on_gossip_reply(delegate!(gossip_reply))
-    }
-
     /// Returns the name. An invalid one is reported on registration.
     fn name(&self) -> Name {
         self.name.clone().unwrap_or_default()
@@ -242,11 +214,9 @@ impl fmt::Debug for Handlers {
 /// Replaces the codes that tell a caller that no handler ran, which a handler may have received
 /// from a request of its own.
 fn handler_failure(mut failure: Failure) -> Failure {
-    failure.code = match failure.code {
-        CODE_BUSY | CODE_NO_HANDLER => CODE_ERROR,
-        CODE_NOT_IMPLEMENTED => CODE_NO_HANDLER,
-        code => code,
-    };
+    if matches!(failure.code, CODE_BUSY | CODE_NO_HANDLER) {
+        failure.code = CODE_ERROR;
+    }
     failure
 }
 

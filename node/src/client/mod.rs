@@ -16,7 +16,6 @@ mod metrics;
 mod named;
 mod note;
 mod owners;
-mod service;
 mod services;
 mod shutdown;
 mod stream;
@@ -32,7 +31,6 @@ pub use self::{
     handlers::Handlers,
     named::Named,
     owners::Among,
-    service::Service,
     services::{LookupError, ServiceWatch, Services},
     stream::{MessageStream, STREAM_OPEN_TIMEOUT, StreamReceiver, StreamSender},
     values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},

@@ -16,7 +16,7 @@ pub use action::{Action, At, Contacts, Selector};
 pub use bundled::{BUNDLED, description};
 pub use document::Error;
 pub use expect::Expect;
-pub use generate::{FEATURES, generate, generated_name, generated_seed};
+pub use generate::{generate, generated_name, generated_seed};
 pub use shrink::{Failures, ShrinkResult, shrink};
 
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};

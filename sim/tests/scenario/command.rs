@@ -110,9 +110,7 @@ fn exit_codes_distinguish_failure_from_bad_input() {
 }
 
 #[test]
-fn sweep_shards_cover_all_seeds_and_results_are_reused() {
-    let dir = std::env::temp_dir().join(format!("ifrit-sim-shards-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).unwrap();
+fn sweep_shards_cover_all_seeds() {
     let file = scenario("leave.toml");
     let sweep = |more: &[&str]| {
         let all = ["sweep", &file, "--seeds", "5", "--members", "6", "--json"];
@@ -122,24 +120,10 @@ fn sweep_shards_cover_all_seeds_and_results_are_reused() {
         |outcomes: &[Outcome]| outcomes.iter().map(|outcome| outcome.seed).collect::<Vec<_>>();
     let (even, odd) = (sweep(&["--shard", "0/2"]), sweep(&["--shard", "1/2"]));
     assert_eq!((seeds(&even), seeds(&odd)), (vec![0, 2, 4], vec![1, 3]));
-    let results = dir.join("results");
-    let text: String = odd.iter().chain(&even[1..]).map(|outcome| outcome.line() + "\n").collect();
-    std::fs::write(&results, text).unwrap();
-    let all = sweep(&["--results", results.to_str().unwrap()]);
-    assert_eq!(seeds(&all), [0, 1, 2, 3, 4]);
-    assert_eq!(
-        (&all[1], &all[2], &all[4]),
-        (&odd[0], &even[1], &even[2]),
-        "reused results should keep their wall time"
-    );
-    assert_eq!(all[0].digest, even[0].digest, "missing run should be executed");
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[test]
-fn sweep_reports_every_run_and_compare_finds_regressions() {
-    let dir = std::env::temp_dir().join(format!("ifrit-sim-compare-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).unwrap();
+fn sweep_reports_every_run() {
     let swept = ifrit_sim(&[
         "sweep",
         &scenario("leave.toml"),
@@ -151,35 +135,6 @@ fn sweep_reports_every_run_and_compare_finds_regressions() {
     ]);
     let outcomes = lines(&swept);
     assert_eq!(outcomes.iter().map(|outcome| outcome.seed).collect::<Vec<_>>(), [5, 6, 7]);
-    let (before, after) = (dir.join("before"), dir.join("after"));
-    std::fs::write(&before, &swept.stdout).unwrap();
-    let mut worse = outcomes;
-    worse[1].false_removals.pairs += 1;
-    std::fs::write(&after, worse.iter().map(|outcome| outcome.line() + "\n").collect::<String>())
-        .unwrap();
-    let compare = |a: &PathBuf, b: &PathBuf| {
-        ifrit_sim(&["compare", a.to_str().unwrap(), b.to_str().unwrap()]).status.code()
-    };
-    assert_eq!(compare(&before, &before), Some(0));
-    assert_eq!(compare(&before, &after), Some(1));
-    assert_eq!(compare(&after, &before), Some(0), "an improvement is not a regression");
-    assert_eq!(compare(&before, &dir.join("nothing")), Some(2));
-    std::fs::write(
-        &after,
-        worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>(),
-    )
-    .unwrap();
-    assert_eq!(compare(&after, &before), Some(0), "additional runs are not a regression");
-    worse[1].false_removals.pairs -= 1;
-    std::fs::write(
-        &after,
-        worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>(),
-    )
-    .unwrap();
-    assert_eq!(compare(&before, &after), Some(1), "a missing run is a regression");
-    std::fs::write(&after, "").unwrap();
-    assert_eq!(compare(&before, &after), Some(2), "empty input is an error");
-    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 /// Runs the command in `dir`, checks that it succeeds, and returns its output.

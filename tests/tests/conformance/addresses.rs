@@ -1,6 +1,7 @@
 //! Addressing: IPv6, dual-stack sockets, and host names that resolve to both families.
 
 use crate::{cluster::Cluster, driver::Driver};
+use ifrit_node::client::Handlers;
 use std::{
     io::Write,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
@@ -24,7 +25,9 @@ pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
     let any_port = SocketAddr::from((Ipv6Addr::LOCALHOST, 0));
     for _ in 0..3 {
         let echo = |_from, body| async move { Ok(body) };
-        let member = cluster.add::<D>(|builder| builder.bind(any_port).on_request(echo)).await;
+        let member = cluster
+            .add::<D>(|builder| builder.bind(any_port).handlers(Handlers::new().on_request(echo)))
+            .await;
         assert!(member.local_addr().is_ipv6());
     }
     cluster.converge::<D>().await;

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use ifrit_core::{MemberId, limits::BROADCAST_MAX};
 use ifrit_node::{
     BroadcastError,
-    client::{Broadcast, Broadcasts, Bytes, Client},
+    client::{Broadcast, Broadcasts, Bytes, Client, Handlers},
     limits::BROADCAST_BURST,
 };
 
@@ -139,7 +139,7 @@ pub(crate) async fn broadcast_handler_runs_sequentially_despite_panics<D: Driver
         }
     };
     let author = cluster.add::<D>(|builder| builder).await;
-    cluster.add::<D>(|builder| builder.on_broadcast(handler)).await;
+    cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_broadcast(handler))).await;
     cluster.converge::<D>().await;
     for n in 0..6u64 {
         assert_eq!(author.broadcast("hello").await, Ok(n));

@@ -114,7 +114,10 @@ pub(crate) async fn large_responses_are_never_dropped<D: Driver>() {
             if body.is_empty() { largest.clone() } else { vec![7; REQUEST_MAX + 1].into() };
         async move { Ok(response) }
     };
-    let server = cluster.add::<D>(|builder| builder.on_request(handler)).await.id();
+    let server = cluster
+        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler)))
+        .await
+        .id();
     cluster.converge::<D>().await;
     let request = |n: usize, body| clients[n].request_with(server, body, Duration::from_secs(60));
     for response in join_all((0..90).map(|n| request(n % 5, ""))).await {
@@ -191,10 +194,11 @@ pub(crate) async fn clean_restart_does_not_redeliver_broadcasts<D: Driver>() {
     author.broadcast("while stopped").await.expect("broadcast succeeds");
 
     let (sender, received) = bounded(8);
-    let builder = cluster.builder::<D>(2).on_broadcast(move |_, broadcast| {
-        _ = sender.try_send(broadcast);
-        async {}
-    });
+    let builder =
+        cluster.builder::<D>(2).handlers(Handlers::new().on_broadcast(move |_, broadcast| {
+            _ = sender.try_send(broadcast);
+            async {}
+        }));
     cluster.members.push(builder.start().await.expect("member restarts"));
     let first = D::within("broadcast", received.recv()).await;
     assert!(
@@ -231,7 +235,8 @@ pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
 pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {
     let mut cluster = Cluster::new();
     let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(ifrit_node::CODE_BUSY, "forwarded")) };
-    let member = cluster.add::<D>(|builder| builder.on_request(proxy)).await;
+    let member =
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(proxy))).await;
     assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));
     cluster.stop::<D>().await;
 }

@@ -7,7 +7,7 @@ use crate::{
     renewal::{invite, start_ca},
 };
 use ifrit_core::MemberId;
-use ifrit_node::pki::Identity;
+use ifrit_node::{client::Handlers, pki::Identity};
 use ifrit_tokio::{Client, RequestError};
 use std::{
     io::{BufRead, BufReader},
@@ -112,7 +112,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let mut cluster = Cluster::new();
     for _ in 0..2 {
         let handler = |_, _| async { Ok(b"a member on a driver".to_vec()) };
-        cluster.add::<D>(|builder| builder.on_request(handler)).await;
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
     }
     let index = cluster.enrol();
     let dir = cluster.dirs[index].path().to_owned();

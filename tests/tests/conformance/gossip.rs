@@ -4,7 +4,7 @@ use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
 use ifrit_core::{MemberId, Refused};
 use ifrit_node::{
-    client::{Bytes, ClientError, Context, Failure},
+    client::{Bytes, ClientError, Context, Failure, Handlers},
     limits::GOSSIP_MAX,
 };
 use std::collections::BTreeSet;
@@ -26,7 +26,11 @@ async fn add_gossip_member<D: Driver>(cluster: &mut Cluster) -> (Inbox, Inbox) {
         _ = reply_tx.try_send((context.from, body));
         async {}
     };
-    cluster.add::<D>(|builder| builder.on_gossip(on_gossip).on_gossip_reply(on_reply)).await;
+    cluster
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_gossip(on_gossip).on_gossip_reply(on_reply))
+        })
+        .await;
     (content, replies)
 }
 
@@ -106,7 +110,7 @@ pub(crate) async fn gossip_reaches_neighbours_and_replies_return<D: Driver>() {
 pub(crate) async fn unresponsive_neighbour_does_not_delay_gossip<D: Driver>() {
     let mut cluster = Cluster::new();
     let silent = |_, _| std::future::pending::<Result<Bytes, Failure>>();
-    cluster.add::<D>(|builder| builder.on_gossip(silent)).await;
+    cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_gossip(silent))).await;
     let (_, replies) = add_gossip_member::<D>(&mut cluster).await;
     let (_content, _) = add_gossip_member::<D>(&mut cluster).await;
     cluster.converge::<D>().await;

@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open},
 };
 use futures_util::{StreamExt, future::BoxFuture};
-use ifrit_node::client::{Client, Event};
+use ifrit_node::client::{Client, Event, Handlers};
 use std::{process::Command, sync::mpsc, thread, time::Duration};
 
 /// Starts a member on a runtime whose only thread then blocks, and checks that it stays live while
@@ -73,9 +73,9 @@ fn smol_handlers_run_on_the_executor_of_the_application() {
             (std::sync::Arc::new(smol::Executor::new()), std::thread::current().id());
         let builder = ifrit_smol::builder_on(executor.clone()).single_runtime(is_single_runtime);
         let builder =
-            builder.identity(Cluster::new().identity()).on_request(move |_, _| async move {
-                Ok(format!("{}", std::thread::current().id() == thread))
-            });
+            builder.identity(Cluster::new().identity()).handlers(Handlers::new().on_request(
+                move |_, _| async move { Ok(format!("{}", std::thread::current().id() == thread)) },
+            ));
         smol::block_on(executor.run(async {
             let me = builder.start().await.expect("member starts");
             me.joined().await.expect("member is running");
@@ -114,10 +114,12 @@ fn stream_is_reset_if_its_handlers_runtime_shuts_down() {
     D::run(async {
         let mut cluster = Cluster::joined::<D>(1).await;
         let index = cluster.enrol();
-        let builder = cluster.builder::<D>(index).on_stream(|_, mut stream| async move {
-            _ = stream.send("the first half").await;
-            hold_open(stream).await;
-        });
+        let builder = cluster.builder::<D>(index).handlers(Handlers::new().on_stream(
+            |_, mut stream| async move {
+                _ = stream.send("the first half").await;
+                hold_open(stream).await;
+            },
+        ));
         let server =
             application.spawn(builder.start()).await.expect("no panic").expect("member starts");
         cluster.wait_for_all::<D>("join", |view| view.live() == 2).await;

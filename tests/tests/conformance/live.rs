@@ -3,7 +3,9 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
-use ifrit_node::client::{Bytes, Change, Client, Context, Event, Failure, Member, RequestError};
+use ifrit_node::client::{
+    Bytes, Change, Client, Context, Event, Failure, Handlers, Member, RequestError,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -56,7 +58,8 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
             _ => std::future::pending().await,
         }
     };
-    let one = cluster.add::<D>(|builder| builder.on_request(handler)).await;
+    let one =
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
     let (id, second) = (one.id(), Duration::from_secs(1));
     assert_eq!(one.request(id, "who").await, Ok(format!("{id} asks {id}").into()));
     let Err(RequestError::Remote(Failure { text, .. })) = one.request(id, "number").await else {
@@ -74,7 +77,7 @@ pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
         Ok(context.client()?.owns(key).await?.to_string())
     };
     for _ in 0..4 {
-        cluster.add::<D>(|builder| builder.on_request(handler)).await;
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
     }
     cluster.converge::<D>().await;
     let mut owners = BTreeMap::new();
@@ -120,7 +123,11 @@ pub(crate) async fn request_each_returns_per_member_results<D: Driver>() {
         let handler = move |_, _| async move {
             if n == 1 { Err(Failure::new(7, "not today")) } else { Ok("yes") }
         };
-        cluster.add::<D>(|builder| builder.tag("number", n.to_string()).on_request(handler)).await;
+        cluster
+            .add::<D>(|builder| {
+                builder.tag("number", n.to_string()).handlers(Handlers::new().on_request(handler))
+            })
+            .await;
     }
     cluster.converge::<D>().await;
     let ids: Vec<_> = cluster.members.iter().map(Client::id).collect();

@@ -144,7 +144,6 @@ on_both_drivers![
     streams::open_stream_to_unknown_or_down_member_fails_fast,
     streams::streams_end_when_either_member_stops,
     streams::stream_does_not_keep_member_running,
-    streams::service_rejects_unimplemented_methods,
     connections::messages_pass_through_stream_and_sink,
     connections::bytes_arrive_in_order_until_either_side_closes,
     connections::message_and_byte_reads_can_be_interleaved,

@@ -59,8 +59,11 @@ pub(crate) async fn message_reaches_every_member_neighbour_or_not<D: Driver>() {
 pub(crate) async fn slow_message_handler_blocks_sender_but_not_requests<D: Driver>() {
     let mut cluster = Cluster::new();
     let sender = cluster.add::<D>(|builder| builder).await;
-    let recipient =
-        cluster.add::<D>(|builder| builder.on_request(|_, body| async { Ok(body) })).await;
+    let recipient = cluster
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_request(|_, body| async { Ok(body) }))
+        })
+        .await;
     cluster.converge::<D>().await;
     let inbox = inbox(&recipient).await;
     // More than all buffers between the two applications can hold.

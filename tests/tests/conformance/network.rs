@@ -12,7 +12,9 @@ use ifrit_core::{
 };
 use ifrit_node::{
     Node, RequestError,
-    client::{Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure},
+    client::{
+        Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
+    },
     limits::{Limits, REQUESTS_PER_PEER},
 };
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
@@ -41,9 +43,9 @@ async fn wait_for_event<D: Driver>(
 async fn add_echo_member<D: Driver>(cluster: &mut Cluster) -> Client {
     cluster
         .add::<D>(|builder| {
-            builder.on_request(|context, body| async move {
+            builder.handlers(Handlers::new().on_request(|context, body| async move {
                 Ok([context.from.to_string().as_bytes(), b" ", &body[..]].concat())
-            })
+            }))
         })
         .await
 }
@@ -107,7 +109,8 @@ pub(crate) async fn request_handler_panic_is_isolated<D: Driver>() {
         assert!(body != "panic", "intentional panic");
         Ok(body)
     };
-    let panicking = cluster.add::<D>(|builder| builder.on_request(panicking)).await;
+    let panicking =
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(panicking))).await;
     let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;
     let response = D::within("response", client.request(panicking.id(), "panic")).await;
@@ -127,7 +130,11 @@ pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
     server_limits.handlers_per_member = 3;
     server_limits.handler_timeout = Duration::MAX;
     client_limits.requests = 4;
-    let busy = cluster.add::<D>(|builder| builder.on_request(stuck).limits(server_limits)).await;
+    let busy = cluster
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_request(stuck)).limits(server_limits)
+        })
+        .await;
     let client = cluster.add::<D>(|builder| builder.limits(client_limits)).await;
     cluster.converge::<D>().await;
     // The client allows four requests in flight, so it rejects the fifth locally. The server runs
@@ -176,7 +183,7 @@ pub(crate) async fn ten_thousand_concurrent_requests_succeed<D: Driver>() {
     let mut cluster = Cluster::new();
     let echo = |_, body| async move { Ok(body) };
     for _ in 0..3 {
-        cluster.add::<D>(|builder| builder.on_request(echo)).await;
+        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(echo))).await;
     }
     cluster.converge::<D>().await;
     let (client, others) = cluster.members.split_first().expect("cluster has three members");
@@ -204,7 +211,9 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     let mut limits = Limits::default();
     limits.handlers = usize::MAX;
     limits.handlers_per_member = usize::MAX;
-    let stuck = cluster.add::<D>(|builder| builder.on_request(stuck).limits(limits)).await;
+    let stuck = cluster
+        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(stuck)).limits(limits))
+        .await;
     let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;
     // Exceed the in-flight limit with requests that will not time out during the test.

@@ -3,7 +3,7 @@
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_node::{
     METRICS, Metric,
-    client::Client,
+    client::{Client, Handlers},
     driver::Runtime,
     prometheus_client::{encoding::text::encode, registry::Registry},
 };
@@ -68,7 +68,9 @@ pub(crate) async fn log_lines_identify_member<D: Driver>() {
             tracing::info!("a handler runs");
             Ok("")
         };
-        cluster.add::<D>(|builder| builder.name(name).on_request(handler)).await;
+        cluster
+            .add::<D>(|builder| builder.name(name).handlers(Handlers::new().on_request(handler)))
+            .await;
     }
     cluster.converge::<D>().await;
     let [one, two] = &cluster.members[..] else { panic!("expected two members") };

@@ -7,7 +7,7 @@ use crate::{
 use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
 use ifrit_node::{
     ca::{self, Server, wall},
-    client::{Client, ClientError, Event, MessageStream},
+    client::{Client, ClientError, Event, Handlers, MessageStream},
 };
 use std::time::Duration;
 use tempfile::TempDir;
@@ -54,7 +54,7 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
     let two = D::builder()
         .data_dir(dirs[1].path())
         .invite(invite(&ca).await)
-        .on_stream(|_, stream| echo(stream));
+        .handlers(Handlers::new().on_stream(|_, stream| echo(stream)));
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let (first, second) = (one.id(), two.id());
     for (member, other) in [(&one, second), (&two, first)] {
@@ -113,7 +113,7 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
     let two = D::builder()
         .data_dir(dirs[1].path())
         .invite(invite(&ca).await)
-        .on_stream(|_, stream| echo(stream));
+        .handlers(Handlers::new().on_stream(|_, stream| echo(stream)));
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let second = two.id();
     let is_live =

@@ -7,7 +7,7 @@ use crate::{
 use ifrit_core::certificate::Grant;
 use ifrit_node::{
     RequestError, ca,
-    client::{CODE_FORBIDDEN, Readiness},
+    client::{CODE_FORBIDDEN, Handlers, Readiness},
 };
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
             .tags([("role", "admin")])
             .name("admin-1")
             .renew(name != "admin")
-            .on_request(|context, body| async move {
+            .handlers(Handlers::new().on_request(|context, body| async move {
                 context.require_role("admin")?;
                 Ok(body)
-            });
+            }));
         builder.start().await.expect("enrolment succeeds")
     };
     let liar = start("liar", Grant::default()).await;

@@ -10,19 +10,15 @@ use futures_util::{
 };
 use ifrit_core::{MemberId, view::State};
 use ifrit_node::{
-    Failure, StreamError,
+    StreamError,
     client::{
-        Bytes, CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client,
-        Context, MessageStream, Service,
+        CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Handlers,
+        MessageStream,
     },
     limits::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, STREAMS_PER_PEER},
 };
 use std::{
     future::{Future, pending},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
     time::Duration,
 };
 
@@ -34,8 +30,12 @@ where
 {
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
-    let handler_id =
-        cluster.add::<D>(|builder| builder.on_stream(move |_, stream| handler(stream))).await.id();
+    let handler_id = cluster
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_stream(move |_, stream| handler(stream)))
+        })
+        .await
+        .id();
     cluster.converge::<D>().await;
     (cluster, opener, handler_id)
 }
@@ -253,7 +253,12 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let mut others = Vec::new();
     for _ in 0..2 {
         others.push(
-            cluster.add::<D>(|builder| builder.on_stream(|_, stream| echo(stream))).await.id(),
+            cluster
+                .add::<D>(|builder| {
+                    builder.handlers(Handlers::new().on_stream(|_, stream| echo(stream)))
+                })
+                .await
+                .id(),
         );
     }
     cluster.converge::<D>().await;
@@ -479,7 +484,7 @@ pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
     let mut restarted = cluster
         .builder::<D>(1)
-        .on_stream(|_, stream| echo(stream))
+        .handlers(Handlers::new().on_stream(|_, stream| echo(stream)))
         .start()
         .await
         .expect("data directory is unlocked");
@@ -520,40 +525,5 @@ pub(crate) async fn stream_does_not_keep_member_running<D: Driver>() {
         }
     };
     assert_eq!(D::within("end of stream", end).await, StreamError::Stopped);
-    cluster.stop::<D>().await;
-}
-
-/// Service that counts requests and does not handle streams.
-struct Counting(Arc<AtomicUsize>);
-
-impl Service for Counting {
-    async fn request(&self, context: Context, _body: Bytes) -> Result<Bytes, Failure> {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        Ok(context.from.to_string().into())
-    }
-}
-
-/// Service that only handles streams.
-struct Echoing;
-
-impl Service for Echoing {
-    async fn stream(&self, _context: Context, stream: MessageStream) {
-        echo(stream).await;
-    }
-}
-
-pub(crate) async fn service_rejects_unimplemented_methods<D: Driver>() {
-    let mut cluster = Cluster::new();
-    let count = Arc::new(AtomicUsize::new(0));
-    let counting = Counting(count.clone());
-    let client = cluster.add::<D>(|builder| builder.service(Echoing)).await;
-    let to = cluster.add::<D>(|builder| builder.service(counting)).await;
-    cluster.converge::<D>().await;
-    let response = D::within("response", client.request(to.id(), "who am I")).await;
-    assert_eq!(response, Ok(client.id().to_string().into()));
-    assert_eq!(count.load(Ordering::Relaxed), 1);
-    let mut stream = open::<D>(&client, to.id()).await;
-    assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_NO_HANDLER }));
-    assert_echoes::<D>(&to, client.id()).await;
     cluster.stop::<D>().await;
 }

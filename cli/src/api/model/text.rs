@@ -86,11 +86,6 @@ pub(crate) fn event(row: &EventRow) -> String {
     format!("{} {member:<SHORT$} {}{}", paint(DIM, at), event_summary(row), paint(DIM, who))
 }
 
-/// Like [`event`], but without colours.
-pub(crate) fn plain_event(row: &EventRow) -> String {
-    anstream::adapter::strip_str(&event(row)).to_string()
-}
-
 /// Returns the words before an accuser's name. An accuser only causes the test that a down member fails.
 pub(crate) fn evidence_prefix(row: &EventRow) -> &'static str {
     if row.event == "down" { "(no answer to probes), accused by" } else { "by" }

@@ -166,7 +166,7 @@ async fn run_agent(
             "this is an open network, so any member can offer any service, with any tags"
         );
     }
-    let (page, log) = (servers.page(), EventLog::new(settings.events));
+    let (page, log) = (servers.page(), EventLog::new(ifrit_tokio::Limits::default().events));
     let (updates, current) = watch::channel(settings.clone());
     let (leave, mut leaves) = mpsc::channel(1);
     let running = Running {
@@ -295,11 +295,7 @@ async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client
 }
 
 fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
-    let mut builder = ifrit_tokio::builder()
-        .data_dir(settings.dir())
-        .bind(settings.listen)
-        .limits(settings.limits())
-        .recovery(settings.recovery());
+    let mut builder = ifrit_tokio::builder().data_dir(settings.dir()).bind(settings.listen);
     if let Some(url) = &settings.app {
         builder = builder.handlers(app::handlers(url));
     }

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use ifrit_core::MemberId;
-use ifrit_tokio::Client;
+use ifrit_tokio::{Client, Handlers};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -34,7 +34,10 @@ impl Peer {
             .data_dir(&self.dir)
             .bind(self.addr)
             .invite(invite)
-            .on_request(|context, body| async move { Ok(reply(context.from, &body)) })
+            .handlers(
+                Handlers::new()
+                    .on_request(|context, body| async move { Ok(reply(context.from, &body)) }),
+            )
             .start()
             .await
             .with_context(|| format!("failed to start a member in {}", self.dir.display()))?;

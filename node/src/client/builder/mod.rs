@@ -3,22 +3,18 @@
 mod startup;
 
 use self::startup::{JoinMethod, StateSource};
-use super::{
-    Broadcast, Bytes, Client, Context, Handlers, MessageStream, Service, ValueUpdate, WeakClient,
-    error::StartError,
-};
+use super::{Client, Handlers, ValueUpdate, error::StartError};
 use crate::{
     driver::Runtime,
     limits::Limits,
     pki::identity::Identity,
-    proto::Failure,
     types::{
         service::{Health, ServiceDefinition},
         tags::Tags,
     },
 };
 use ifrit_core::RecoveryPolicy;
-use std::{fmt, future::Future, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
 
 /// A builder for configuring and starting a member. The driver crates supply the runtime.
@@ -238,67 +234,6 @@ impl<R: Runtime> Builder<R> {
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags = self.tags.tag(key, value);
         self
-    }
-
-    /// Adds a handler for the default name; see [`Handlers::on_request`].
-    pub fn on_request<F, Fut, Reply>(self, handler: F) -> Self
-    where
-        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
-        Reply: Into<Bytes> + 'static,
-    {
-        self.handlers(Handlers::new().on_request(handler))
-    }
-
-    /// Adds a handler for the default name; see [`Handlers::on_gossip`].
-    pub fn on_gossip<F, Fut, Reply>(self, handler: F) -> Self
-    where
-        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
-        Reply: Into<Bytes> + 'static,
-    {
-        self.handlers(Handlers::new().on_gossip(handler))
-    }
-
-    /// Adds a handler for the default name; see [`Handlers::on_gossip_reply`].
-    pub fn on_gossip_reply<F, Fut>(self, handler: F) -> Self
-    where
-        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
-    {
-        self.handlers(Handlers::new().on_gossip_reply(handler))
-    }
-
-    /// Adds a handler for the default name; see [`Handlers::on_broadcast`].
-    pub fn on_broadcast<F, Fut>(self, handler: F) -> Self
-    where
-        F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
-    {
-        self.handlers(Handlers::new().on_broadcast(handler))
-    }
-
-    /// Adds a handler for the default name; see [`Handlers::on_stream`].
-    pub fn on_stream<F, Fut>(self, handler: F) -> Self
-    where
-        F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
-    {
-        self.handlers(Handlers::new().on_stream(handler))
-    }
-
-    /// Adds a handler for one-way messages; see [`Handlers::on_message`].
-    pub fn on_message<F, Fut>(self, handler: F) -> Self
-    where
-        F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = ()> + Send + 'static,
-    {
-        self.handlers(Handlers::new().on_message(handler))
-    }
-
-    /// Adds a [`Service`] for the default name; see [`Handlers::service`].
-    pub fn service(self, service: impl Service) -> Self {
-        self.handlers(Handlers::new().service(service))
     }
 
     /// Adds handlers, which are in place before the member accepts any traffic. Starting fails if

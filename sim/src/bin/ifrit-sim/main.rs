@@ -19,7 +19,6 @@ Examples:
   ifrit-sim search --for 5m --seed 1
   ifrit-sim replay member.trace
   ifrit-sim shrink my-scenario.toml --seed 7 --out small.toml
-  ifrit-sim compare before.jsonl after.jsonl
 
 Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
 
@@ -46,8 +45,6 @@ enum Command {
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),
-    /// Compare two files of `--json` results
-    Compare(commands::compare::Args),
     /// Generate an HTML report from a trace
     Report(commands::report::Args),
 }
@@ -60,7 +57,6 @@ fn main() -> ExitCode {
         Command::Search(args) => commands::search::run(&args),
         Command::Replay(args) => commands::replay::run(&args),
         Command::Shrink(args) => commands::shrink::run(&args),
-        Command::Compare(args) => commands::compare::run(&args),
         Command::Report(args) => commands::report::run(&args),
     };
     match result {

@@ -10,7 +10,7 @@ use ifrit_core::params::Preset;
 type Feature = (&'static str, fn(&Scenario) -> bool);
 
 /// All features.
-pub const FEATURES: &[Feature] = &[
+const FEATURES: &[Feature] = &[
     ("3 to 5 members", |scenario| scenario.members <= 5),
     ("6 to 12 members", |scenario| (6..=12).contains(&scenario.members)),
     ("13 to 30 members", |scenario| (13..=30).contains(&scenario.members)),

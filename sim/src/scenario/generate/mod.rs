@@ -1,10 +1,9 @@
 //! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and
 //! adversaries.
 
+#[cfg(test)]
 mod features;
 mod themes;
-
-pub use features::FEATURES;
 
 use crate::{
     adversary::STRATEGIES,
@@ -30,7 +29,7 @@ const NAME: &str = "generated:";
 /// Generates the text of the scenario for `seed`.
 ///
 /// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme,
-/// which combines conditions that independent sampling would rarely produce together. [`FEATURES`]
+/// which combines conditions that independent sampling would rarely produce together. `features.rs`
 /// classifies the resulting scenarios.
 ///
 /// Generated scenarios stay within the protocol's guarantees: they have no expectations about

@@ -3,17 +3,7 @@
 use crate::{Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{
-    Client, Context, Identity, MemberId, MessageStream, builder,
-    ifrit_node::{
-        ifrit_core::{
-            NetworkId, Wall,
-            crypto::Signer,
-            params::{NetworkSpec, Preset},
-        },
-        pki::{Authority, generate_key},
-    },
-};
+use ifrit_tokio::{Client, Context, Identity, MemberId, MessageStream, builder, ifrit_node::{ifrit_core::{NetworkId, Wall, crypto::Signer, params::{NetworkSpec, Preset}}, pki::{Authority, generate_key}}, Handlers};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -45,8 +35,8 @@ pub async fn start() -> Result<Ours> {
     };
     let server = builder()
         .identity(identity(2)?)
-        .on_request(|_, body| async { Ok(body) })
-        .on_stream(count_bytes);
+        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) })
+        .on_stream(count_bytes));
     let server = server.start().await?;
     let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
     client.wait_for(|view| view.joined() && view.live() == 2).await?;

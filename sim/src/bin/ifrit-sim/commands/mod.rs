@@ -1,6 +1,5 @@
 //! Subcommands, one per file.
 
-pub(crate) mod compare;
 mod file;
 mod jobs;
 pub(crate) mod list;

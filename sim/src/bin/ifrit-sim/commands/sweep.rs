@@ -2,7 +2,6 @@
 
 use super::{
     CommandResult,
-    compare::{self, Key},
     jobs::{self, Job},
 };
 use anstream::println;
@@ -35,9 +34,6 @@ pub(crate) struct Args {
     /// Run only one of N shards (0/N, 1/N and so on), to split a sweep across machines
     #[arg(long, value_name = "I/N", value_parser = shard)]
     shard: Option<Shard>,
-    /// Files with the JSON output of all shards. Only runs missing from these files are executed
-    #[arg(long, value_name = "FILE", num_args = 1..)]
-    results: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,32 +86,19 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     if let Some(Shard { index, of }) = args.shard {
         all = all.into_iter().skip(index).step_by(of).collect();
     }
-    let mut known = BTreeMap::new();
-    for file in &args.results {
-        known.extend(compare::read(file)?);
-    }
-    let outcome = |job: &Job| known.get(&key(job)?).cloned().map_or_else(|| job.outcome(), Ok);
     let concurrency =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
     let mut runs = Vec::new();
-    jobs::run(&all, concurrency, outcome, |job, outcome| {
+    jobs::run(&all, concurrency, Job::outcome, |job, outcome| {
         if args.json {
             println!("{}", outcome.line());
         }
         runs.push((job.clone(), outcome));
     })?;
     if !args.json {
-        if args.generated {
-            distribution(&runs)?;
-        }
         summary(&runs);
     }
     Ok(runs.iter().all(|(_, outcome)| outcome.passed()))
-}
-
-fn key(job: &Job) -> Result<Key, String> {
-    let scenario = Scenario::read(&job.file, job.members).map_err(|error| error.to_string())?;
-    Ok((scenario.name, scenario.members, job.seed))
 }
 
 /// Name, accessor (higher is worse) and unit of a metric whose worst run is printed.
@@ -137,20 +120,6 @@ const METRICS: &[Metric] = &[
     ),
     ("highest traffic", |outcome| Some(outcome.traffic.bytes_per_member_per_s.max), "B/s"),
 ];
-
-/// Prints the number of runs that used each feature.
-fn distribution(runs: &[(Job, Outcome)]) -> Result<(), String> {
-    let read = |(job, _): &(Job, _)| {
-        Scenario::read(&job.file, job.members).map_err(|error| error.to_string())
-    };
-    let scenarios = runs.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    println!("runs with");
-    for (name, has) in scenario::FEATURES {
-        let count = scenarios.iter().filter(|scenario| has(scenario)).count();
-        println!("{count:7} {:3} %  {name}", count * 100 / runs.len().max(1));
-    }
-    Ok(())
-}
 
 fn summary(runs: &[(Job, Outcome)]) {
     let failed: Vec<_> = runs.iter().filter(|(_, outcome)| !outcome.passed()).collect();
