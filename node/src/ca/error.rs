@@ -60,7 +60,7 @@ pub enum CaError {
     TooManyInvites,
     /// The CA has never issued a certificate to this member.
     #[error(
-        "no certificate found for member {0}: the CA knows only IDs and attested names, not names set with `agent --name`; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`"
+        "no certificate found for member {0}: the CA knows only IDs and attested names, not names set with `agent --name`; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`; `ifrit ca revoke --unknown` accepts any full ID"
     )]
     NoMember(String),
     /// The ID prefix matches more than one member.
@@ -155,6 +155,9 @@ pub enum Refusal {
         "this member enrolled with a platform's token, and needs a fresh one to renew: set --token-file"
     )]
     NeedsToken,
+    /// The operator has revoked the matching trust rule.
+    #[error("{0} has been revoked: to admit workloads again, give the rule another id")]
+    RevokedRule(String),
     /// The workload is bound to another key.
     #[error(
         "this workload has already enrolled with another key: if that key is lost, replace the workload"

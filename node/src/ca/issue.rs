@@ -142,7 +142,7 @@ impl Ca {
         let write = self.begin()?;
         let last = last_issued(&write, key)?;
         let known = last.as_ref().map(CertificateRecord::id).transpose()?;
-        let id = self.identify(
+        let (id, is_new) = self.identify(
             &write,
             workload,
             key,
@@ -168,7 +168,10 @@ impl Ca {
         if last
             .is_none_or(|last| last.grant.name != grant.name || last.not_after().ok() < Some(now))
         {
-            self.supersede(&write, &id, &grant, workload.issued, now)?;
+            // A workload that returns after a pause must not supersede its own replacement.
+            if is_new {
+                self.supersede(&write, &id, &grant, workload.issued, now)?;
+            }
             self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
                 CaError::NameOfMember { name, .. } | CaError::NameOfInvite { name, .. } => {
                     Refusal::NameTaken(name)
@@ -176,7 +179,7 @@ impl Ca {
                 error => error.into(),
             })?;
         }
-        let member = Subject { id, key, invite: Some(format!("rule:{}", workload.rule)), grant };
+        let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
         let action = if known.is_some() { "renew" } else { "enrol" };
         let certificate = self.issue_in(&write, member, (action, from), now)?;
         if let Some(addr) = addr {

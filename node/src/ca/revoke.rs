@@ -62,7 +62,7 @@ impl Ca {
         self.revoke_member(id, reason, true, now)
     }
 
-    /// Withdraws an invite, and revokes all members that it has admitted. Returns those that were not
+    /// Withdraws an invite or, given `rule:ID`, a trust rule, and revokes all members that it has admitted. Returns those that were not
     /// revoked before.
     ///
     /// # Errors
@@ -81,6 +81,9 @@ impl Ca {
         // Certificates outlive the record of their invite.
         if admitted.is_empty() || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
             withdrawn?;
+        }
+        if invite.starts_with("rule:") {
+            write.open_table(META)?.insert(&*invite.to_ascii_lowercase(), &[][..])?;
         }
         let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
         let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;

@@ -369,7 +369,9 @@ impl From<Refusal> for Response {
             Refusal::Token(TokenError::UnknownKey) | Refusal::Ca(super::CaError::Restored) => {
                 (403, Code::NotYet)
             }
-            Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
+            Refusal::Token(_) | Refusal::NeedsToken | Refusal::RevokedRule(_) => {
+                (403, Code::BadToken)
+            }
             Refusal::OtherKey => (403, Code::OtherKey),
             Refusal::NameTaken(_) => (403, Code::NameTaken),
             Refusal::OtherWorkload => (403, Code::OtherWorkload),

@@ -116,6 +116,7 @@ pub(super) struct Workload {
     /// Hash of the issuer and the workload's claim.
     pub(super) tag: [u8; 16],
     pub(super) issued: Wall,
+    /// `rule:ID`, which stands in for an invite's id.
     pub(super) rule: String,
     pub(super) grant: Grant,
 }
@@ -129,7 +130,7 @@ impl Trust {
         for (at, rule) in rules.iter().enumerate() {
             let problem = match rule.grant(&|_| Ok("x")) {
                 Err(error) => error.to_string(),
-                _ if rules[..at].iter().any(|other| other.id == rule.id) => {
+                _ if rules[..at].iter().any(|other| other.id.eq_ignore_ascii_case(&rule.id)) => {
                     "it is defined twice".into()
                 }
                 _ if rule.claims.is_empty() => {
@@ -196,7 +197,7 @@ impl Trust {
         Ok(Workload {
             tag: digest(&[&rule.issuer, workload]),
             issued,
-            rule: rule.id.clone(),
+            rule: format!("rule:{}", rule.id.to_ascii_lowercase()),
             grant: rule.grant(&claim)?,
         })
     }

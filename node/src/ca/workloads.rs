@@ -4,7 +4,7 @@
 //! workload in a certificate or a revocation. The first half is random.
 
 use super::{
-    database::Ca,
+    database::{Ca, read_meta},
     error::{CaError, Refusal},
     revoke::{REVOKED_TAGS, is_revoked, records},
     rows::CertificateRecord,
@@ -22,7 +22,8 @@ const WORKLOADS: TableDefinition<'_, &[u8], Binding> = TableDefinition::new("wor
 type Binding = ([u8; 32], [u8; 65], u64);
 
 impl Ca {
-    /// Returns the workload's id, and binds it to `key`. `known` is the id that the key already has.
+    /// Returns the workload's id and whether that is new, and binds it to `key`.
+    /// `known` is the id that the key already has.
     pub(super) fn identify(
         &self,
         write: &WriteTransaction,
@@ -30,12 +31,15 @@ impl Ca {
         key: &PublicKey,
         known: Option<MemberId>,
         now: Wall,
-    ) -> Result<MemberId, Refusal> {
+    ) -> Result<(MemberId, bool), Refusal> {
         if known.is_some_and(|id| tag(&id) != workload.tag) {
             return Err(Refusal::OtherWorkload);
         }
         if is_tag_revoked(write, &workload.tag)? {
             return Err(Refusal::Revoked);
+        }
+        if read_meta(&self.db, &workload.rule)?.is_some() {
+            return Err(Refusal::RevokedRule(workload.rule.clone()));
         }
         let bound = binding(write, &workload.tag)?.map(|(id, ..)| MemberId(id));
         let id = match known.or(bound) {
@@ -47,7 +51,9 @@ impl Ca {
                 id
             }
         };
-        bind(write, &id, key, workload.issued)?.then_some(id).ok_or(Refusal::OtherKey)
+        bind(write, &id, key, workload.issued)?
+            .then_some((id, known.or(bound).is_none()))
+            .ok_or(Refusal::OtherKey)
     }
 
     /// Revokes the workloads that have the grant's name and scope, and only earlier tokens. A member that is not

@@ -79,11 +79,6 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     else {
         return unexpected();
     };
-    if args.invite.as_ref().is_some_and(|id| id.starts_with("rule:")) {
-        eprintln!(
-            "warning: a rule admits new workloads until it is removed from the CA's --trust file"
-        );
-    }
     let (who, revoked) = match &args.invite {
         Some(id) => (format!("{} members of {id}", members.len()), json!(members)),
         None => (format!("member {}", members.concat()), json!(members.concat())),

@@ -255,3 +255,23 @@ fn recovered_member_gets_its_name_back_from_a_workload() -> TestResult {
     assert!(ca.revocations()?.contains(&usurper.id));
     Ok(())
 }
+
+#[test]
+fn expired_workload_does_not_supersede_its_replacement() -> TestResult {
+    let (mut site, old) = (Site::new(), generate_key());
+    site.enrol(&site.token("a"), &old)?;
+    site.wait(6000);
+    site.enrol(&site.token("b"), &generate_key())?;
+    site.wait(1);
+    site.assert_refused(&site.token("a"), &old, "name-taken");
+    Ok(())
+}
+
+#[test]
+fn revoked_rule_admits_no_replacement() -> TestResult {
+    let site = Site::new();
+    let id = site.enrol(&site.token("a"), &generate_key())?.id;
+    assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
+    site.assert_refused(&site.token("b"), &generate_key(), "rule:web has been revoked");
+    Ok(())
+}
