@@ -1,6 +1,7 @@
 //! Tests that invalid input yields a clear error and the right exit code, and leaves state intact.
 
 use crate::common::{self, Ca, World, free_port, wait_with_context};
+use ifrit_client::store::save_identity;
 use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::{
@@ -121,7 +122,7 @@ fn agent_waits_for_valid_certificate() {
         [(now + DAY * 30, now + DAY * 60, "becomes valid in 29 d"), (Wall(0), Wall(1), "expired")]
     {
         let world = World::new();
-        identity(begin, end).save(&world.path("node")).unwrap();
+        save_identity(&identity(begin, end), &world.path("node")).unwrap();
         let agent = world.agent("node", &[]);
         wait_with_context(
             "the agent logs the certificate error",
@@ -129,7 +130,7 @@ fn agent_waits_for_valid_certificate() {
             || agent.process.output().concat(),
         );
         // The test cannot change the system clock, so it replaces the certificate instead.
-        identity(Wall(0), now + DAY).save(&world.path("node")).unwrap();
+        save_identity(&identity(Wall(0), now + DAY), &world.path("node")).unwrap();
         agent.started().wait_for_live(&world, 1);
     }
 }

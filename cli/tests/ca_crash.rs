@@ -6,12 +6,10 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, World, pause, wait_for};
+use ifrit_ca as ca;
+use ifrit_client::enrol::{self, EnrolError};
 use ifrit_core::Wall;
-use ifrit_node::{
-    ca,
-    enrol::{self, EnrolError},
-    pki::{Invite, generate_key},
-};
+use ifrit_node::pki::{Invite, generate_key};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{

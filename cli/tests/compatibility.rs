@@ -30,7 +30,7 @@ fn agent_keeps_settings_and_services() {
     let (ca, dir) = (Ca::init(&world, "ca"), world.path("member"));
     world.ok(&["ca", "issue", "--dir", &ca.dir, "--role", "*", "--out", dir.to_str().unwrap()]);
     for file in ["ifrit.toml", "services.json"] {
-        ifrit_node::store::write_atomic(&dir.join(file), &fixture(&format!("member/{file}")))
+        ifrit_client::store::write_atomic(&dir.join(file), &fixture(&format!("member/{file}")))
             .unwrap();
     }
     world

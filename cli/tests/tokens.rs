@@ -3,8 +3,9 @@
 
 use crate::common::{Ca, Process, World, ifrit, wait_for};
 use data_encoding::BASE64URL_NOPAD;
+use ifrit_ca::wall;
 use ifrit_core::crypto::{P256Signer, Signer};
-use ifrit_node::{ca::wall, pki::pem};
+use ifrit_node::pki::pem;
 use serde_json::json;
 use std::{
     fs,
@@ -80,7 +81,7 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
         let parts = [json!({ "alg": "ES256", "kid": n.to_string() }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         let token = format!("{text}.{}\n", BASE64URL_NOPAD.encode(&key(n).sign(text.as_bytes()).0));
-        ifrit_node::store::write_atomic(&file, token.as_bytes()).unwrap();
+        ifrit_client::store::write_atomic(&file, token.as_bytes()).unwrap();
         world.agent(
             dir,
             &[

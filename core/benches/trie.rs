@@ -9,8 +9,7 @@ use counting::{cost, live};
 use ifrit_core::{
     MemberId,
     crypto::{ShortHash, hash},
-    internals::{Prefix, Trie, WalkRequest, compare, respond},
-    limits::WALK_MAX,
+    internals::{Prefix, Trie, WALK_MAX, WalkRequest, compare, respond},
 };
 use std::hint::black_box;
 

@@ -5,8 +5,10 @@
 
 use alloc::{boxed::Box, sync::Arc};
 use core::fmt;
-use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
-use p256::ecdsa::{Signature as P256Signature, SigningKey, VerifyingKey};
+use p256::ecdsa::{
+    Signature as P256Signature, SigningKey, VerifyingKey,
+    signature::hazmat::{PrehashSigner, PrehashVerifier},
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -57,13 +57,14 @@ impl Handshakes {
     }
 
     /// Overrides the advertised minor version. Used by mixed-version tests.
+    #[cfg(feature = "testing")]
     pub(crate) fn set_minor(&mut self, minor: u16) {
         self.minor = minor;
     }
 
     /// Returns `true` if this member sends frames of a later version, which happens only in tests.
     pub(crate) fn speaks_later_version(&self) -> bool {
-        self.minor > MINOR
+        cfg!(feature = "testing") && self.minor > MINOR
     }
 
     pub(crate) fn minor(&self, peer: &MemberId) -> Option<u16> {

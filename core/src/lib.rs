@@ -41,7 +41,7 @@
 //!   example the one dialled by the lower id. Another `LinkUp` replaces the peer's previous link;
 //!   pass in no frames from that link afterwards.
 //! * **Deliver frames whole, reliably, and in order within each [`Lane`].** They have at most
-//!   [`FRAME_MAX`](limits::FRAME_MAX) bytes. Earlier lanes should not wait for later ones.
+//!   [`FRAME_MAX`] bytes. Earlier lanes should not wait for later ones.
 //!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued. A lost
 //!   message frame closes the link with [`Misbehaviour::OutOfSequence`], or else stalls the lane.
 //! * **Send [`Action::Packet`] over plain UDP**, and pass in what arrives as [`Event::Packet`]. Unlike
@@ -158,8 +158,8 @@ pub mod planted;
 
 pub mod certificate;
 pub mod crypto;
+#[doc(hidden)]
 pub mod internals;
-pub mod limits;
 pub mod params;
 pub mod recorder;
 pub mod records;
@@ -175,6 +175,7 @@ mod id;
 mod id_map;
 mod intake;
 mod join_burst;
+mod limits;
 mod links;
 mod liveness;
 mod membership;
@@ -210,6 +211,10 @@ pub use self::{
         event::{Command, Event, Inbox, Lane, OwnedEvent, Refused, SetValue},
     },
     id::{MemberId, NetworkId, ParseIdError},
+    limits::{
+        ADDRS_MAX, BROADCAST_MAX, DATAGRAM_MAX, FRAME_MAX, GRANT_MAX, MEMBER_NAME_MAX, MESSAGE_MAX,
+        NAME_MAX, SEEDS_MAX, TAGS_MAX, VALUE_KEY_MAX, VALUES_MAX,
+    },
     protocol::{Protocol, view},
     seed::{Rng, RngSeed},
     time::{Mono, Now, Wall},

@@ -27,6 +27,4 @@
 //! for more options.
 
 #[doc(inline)]
-pub use ifrit_node::ca::{
-    Builder, Ca, CaError, ServeError, Server, Trust, TrustRule, builder, serve,
-};
+pub use ifrit_ca::{Builder, Ca, CaError, ServeError, Server, Trust, TrustRule, builder, serve};

@@ -59,11 +59,10 @@ pub mod ca;
 #[cfg(feature = "ca")]
 pub mod testing;
 
-pub use ifrit_node;
 #[doc(inline)]
-pub use ifrit_node::client::*;
+pub use ifrit_client::*;
 
-use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_client::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use smol::{Async, Executor, Timer, future::FutureExt, unblock};
 use std::{
     cell::RefCell,
@@ -79,7 +78,7 @@ use std::{
 };
 
 /// Configures and starts a member on smol.
-pub type Builder = ifrit_node::client::Builder<Smol>;
+pub type Builder = ifrit_client::Builder<Smol>;
 
 /// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {

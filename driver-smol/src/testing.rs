@@ -20,4 +20,4 @@
 
 use crate::Smol;
 
-ifrit_node::networks_for!(Smol);
+ifrit_ca::networks_for!(Smol);

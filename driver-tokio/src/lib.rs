@@ -43,7 +43,7 @@
 //!
 //! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
 //!
-//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_node::client`].
+//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_client`].
 //!
 //! If you are coming from the Go library, start with the [`migration`] guide.
 #![forbid(unsafe_code)]
@@ -54,11 +54,10 @@ pub mod ca;
 #[cfg(feature = "ca")]
 pub mod testing;
 
-pub use ifrit_node;
 #[doc(inline)]
-pub use ifrit_node::client::*;
+pub use ifrit_client::*;
 
-use ifrit_node::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_client::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use std::{future::Future, io, net::SocketAddr, thread, time::Instant};
 use tokio::{
     io::Interest,
@@ -75,7 +74,7 @@ pub mod migration {
 }
 
 /// Configures and starts a member on tokio.
-pub type Builder = ifrit_node::client::Builder<Tokio>;
+pub type Builder = ifrit_client::Builder<Tokio>;
 
 /// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {

@@ -21,4 +21,4 @@
 
 use crate::Tokio;
 
-ifrit_node::networks_for!(Tokio);
+ifrit_ca::networks_for!(Tokio);

@@ -1,5 +1,4 @@
-//! A complete Ifrit member: the membership protocol over QUIC, with requests, streams, broadcasts,
-//! storage and enrolment.
+//! A complete Ifrit member: the membership protocol over QUIC, with requests, streams and broadcasts.
 //!
 //! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`Input`], then
 //! poll it for [`Output`]s until it asks you to wait. Most applications use `ifrit-tokio` or
@@ -7,8 +6,8 @@
 //!
 //! ```text
 //! ┌────────────────────────────────────────────────────────────────────┐
-//! │ client       the async API: Client, Builder, events, streams       │ feature `client`
-//! │ driver       the event loop: UDP socket, timer, disk, tasks        │ feature `client`
+//! │ client       the async API: Client, Builder, events, streams       │ ifrit-client
+//! │ driver       the event loop: UDP socket, timer, disk, tasks        │ ifrit-client
 //! ├───────────────────────── sans-IO boundary ─────────────────────────┤
 //! │ proto        Node, with the schedule of CA requests                │
 //! │   app        requests, message streams, gossip, broadcasts         │
@@ -18,20 +17,10 @@
 //! └────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The sans-IO types in `proto` are exported at the crate root. The other modules are:
+//! This crate depends on no file, socket or HTTP crate. `ifrit-client` has the files, enrolment and the
+//! async API, and `ifrit-ca` the certificate authority.
 //!
-//! | module | contents | I/O |
-//! |---|---|---|
-//! | [`limits`] | resource limits with their rationale, and rate limiters | none |
-//! | [`pki`] | identities, invites and certificate issuance | none |
-//! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
-//! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
-//! | `ca` (feature `ca`) | the certificate authority, with its database and server | files, TCP |
-//! | `client`, `driver` (feature `client`) | the async API and its event loop, for any runtime | UDP, files, DNS |
-//! | `testing` (features `ca` and `client`) | an in-process network for application tests | as `driver` |
-//!
-//! The feature `metrics` adds Prometheus metrics. The feature `fault-injection` adds hooks that
-//! violate the protocol, for tests and demonstrations. `rustls-ring` (the default) or `rustls-aws-lc-rs`
+//! The feature `testing` adds hooks that violate the protocol. `rustls-ring` (the default) or `rustls-aws-lc-rs`
 //! selects the provider of rustls: choose the one that the application uses.
 //!
 //! # Delivery guarantees
@@ -49,49 +38,34 @@
 //! A loop that performs every [`Output`] is a complete member: the node itself schedules
 //! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
 //! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`Input::Persisted`]
-//! only after the data is on disk, so that an epoch is never reused (R15). This example runs on
-//! mio:
+//! only after the data is on disk, so that an epoch is never reused (R15). `ifrit-client` has an example.
 //!
-//! ```no_run
-#![doc = include_str!("../examples/embed.rs")]
-//! ```
-//!
-//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`limits`].
+//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`Limits`].
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
-#[cfg(feature = "ca")]
-pub mod ca;
-#[cfg(feature = "client")]
-pub mod client;
-mod clock;
-#[cfg(feature = "client")]
-pub mod driver;
-pub mod enrol;
-pub mod limits;
-#[cfg(feature = "metrics")]
-mod metrics;
+#[doc(hidden)]
+pub mod internals;
+mod limits;
 pub mod pki;
 mod proto;
-pub mod store;
-#[cfg(all(feature = "ca", feature = "client"))]
-pub mod testing;
 mod types;
 
-#[cfg(feature = "metrics")]
-pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
 pub use self::{
-    clock::Clock,
+    limits::{
+        CONTACTS_MAX, GOSSIP_MAX, Limits, REQUEST_MAX, STREAM_MESSAGE_MAX, STREAMS_FROM_PEER,
+    },
     proto::{
         AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR,
-        CODE_FORBIDDEN, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaRequest,
-        CaResponse, Contacts, Counters, Failure, History, Input, Node, NodeConfig, NodeError,
-        NodeEvent, Offence, Offenders, Output, Queue, Received, RequestError, RequestId,
-        RequestToken, Requests, Save, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
-        Transition, TransportCounters, Unfinished, Verdict, WaitFor, Wills,
+        CODE_FORBIDDEN, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaFailure,
+        CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts, Counters,
+        Failure, History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence, Offenders,
+        Output, Queue, Received, RequestError, RequestId, RequestToken, Requests, Save, Sent,
+        Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
+        Unfinished, Verdict, WaitFor, Wills,
     },
     types::{
-        addr::{Contact, dialable, host_of},
+        addr::Contact,
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},
@@ -99,7 +73,7 @@ pub use self::{
             Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, SERVICES_MAX,
             ServiceDefinition, ServiceReader,
         },
-        tags::{TagError, Tags, is_unprintable},
+        tags::{TagError, Tags},
     },
 };
 pub use ifrit_core;

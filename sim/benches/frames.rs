@@ -2,7 +2,7 @@
 //! per megabyte.
 //!
 //! Run with `cargo bench -p ifrit-sim --bench frames [-- MEMBERS]`.
-//! [`ifrit_core::limits::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000
+//! [`ifrit_core::internals::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000
 //! members on a shared core, with a clock resolution of 4 ms per 2000 frames:
 //!
 //! | kind | bytes | µs each | ns per unit | CPU s per MB |

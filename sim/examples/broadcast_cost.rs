@@ -7,8 +7,7 @@
 //!
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
-use ifrit_node::Broadcast;
-use ifrit_node::NodeEvent;
+use ifrit_node::{Broadcast, NodeEvent};
 use ifrit_sim::{Setup, World, world::Latency};
 use std::time::Duration;
 

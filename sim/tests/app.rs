@@ -1,12 +1,9 @@
 //! Application code in virtual time: behaviour under network faults, and determinism for a given
 //! seed.
 
-use ifrit_node::{
-    client::{
-        Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Handlers, Health,
-        ServiceDefinition, ShutdownError, StartError, State,
-    },
-    driver::Runtime,
+use ifrit_client::{
+    Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Handlers, Health,
+    ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
 };
 use ifrit_sim::app::{Network, Virtual};
 use std::{

@@ -1,7 +1,7 @@
 //! Robustness of correct members against Byzantine peers and unlucky timing, organised by rule.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
-use ifrit_core::{Action, Command, Event, Mono, Now, Protocol, Refused, limits::SUPPORTS};
+use ifrit_core::{Action, Command, Event, Mono, Now, Protocol, Refused, internals::SUPPORTS};
 use ifrit_sim::{
     Setup, World,
     world::{ProcessInit, StateMachine},

@@ -1,8 +1,9 @@
 //! The request and message stream guarantees of `ifrit_node`, tested under loss, a partition and a
 //! restart.
 
-use ifrit_node::{NodeEvent, RequestError, RequestId, StreamError, StreamId};
-use ifrit_node::{Received, StreamEvent};
+use ifrit_node::{
+    NodeEvent, Received, RequestError, RequestId, StreamError, StreamEvent, StreamId,
+};
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 

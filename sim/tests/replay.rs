@@ -4,8 +4,8 @@
 use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
     Action, Command, Config, Event, LocalIdentity, PersistedState, RecoveryPolicy, RngSeed, Seeds,
+    TAGS_MAX,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
-    limits::TAGS_MAX,
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
 };
 use ifrit_sim::{Setup, World, world::Crypto};

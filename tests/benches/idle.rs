@@ -4,7 +4,8 @@
 //! each member sends four pings a second.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
-use ifrit_node::{driver::Runtime, testing::network};
+use ifrit_ca::testing::network;
+use ifrit_client::driver::Runtime;
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
 /// Time allowed for startup work to finish: opening links, saving state, and each member's first CA

@@ -6,16 +6,13 @@
 //! the cycles.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
+use ifrit_client::{Builder, Client, driver::Runtime, store::save_identity};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     crypto::Signer,
     params::{NetworkSpec, Preset},
 };
-use ifrit_node::{
-    client::{Builder, Client},
-    driver::Runtime,
-    pki::{Authority, Identity, generate_key},
-};
+use ifrit_node::pki::{Authority, Identity, generate_key};
 use ifrit_tokio::Handlers;
 use std::{
     fs,
@@ -64,7 +61,7 @@ async fn measure<R: Runtime>(name: &str, runtime: R, starts: usize, tasks: impl 
         .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }));
     let server = server.start().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
-    second.save(dir.path()).unwrap();
+    save_identity(&second, dir.path()).unwrap();
     let began = Instant::now();
     for start in 1..=starts {
         run_cycle(runtime.clone(), dir.path(), &server).await;

@@ -6,11 +6,11 @@
 //! half by half.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
+use ifrit_ca as ca;
 use ifrit_core::{
     certificate::Grant,
     params::{NetworkSpec, Preset},
 };
-use ifrit_node::ca;
 use std::{
     collections::VecDeque,
     fs,

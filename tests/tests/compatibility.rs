@@ -4,12 +4,12 @@
 //! The member `web-1` offered the service `web` in a network of three, and was stopped after the
 //! CA had revoked `web-3`.
 
+use ifrit_ca::{Ca, CertificateState};
+use ifrit_client::store::{Store, load_identity};
 use ifrit_core::{MemberId, Mono, Now, Wall};
 use ifrit_node::{
     Node, NodeConfig,
-    ca::{Ca, CertificateState},
-    pki::{Identity, Invite, generate_csr, generate_key},
-    store::Store,
+    pki::{Invite, generate_csr, generate_key},
 };
 use ifrit_sim::{Options, scenario::Scenario};
 use std::{
@@ -84,7 +84,7 @@ fn ca_database_keeps_members_revocations_and_invites() {
     let csr = generate_csr(&generate_key());
     ca.enrol(&invite.secret, &csr, None, "test", WRITTEN).expect("invite admits a member");
 
-    let member = Identity::load(&fixture("member")).expect("identity loads");
+    let member = load_identity(&fixture("member")).expect("identity loads");
     let (csr, later) = (generate_csr(&member.signer), WRITTEN + Duration::from_secs(200 * 86_400));
     let before = ca.issued().expect("count is readable");
     ca.renew(member.certificate.der(), &csr, "test", later).expect("member renews");

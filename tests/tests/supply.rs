@@ -7,7 +7,7 @@ use std::process::Command;
 /// workspace members do not count.
 fn tree(package: &str, features: &str) -> Vec<String> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["tree", "--locked", "--edges", "normal", "--prefix", "none"])
+        .args(["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"])
         .args(["--package", package, "--features", features])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
@@ -18,6 +18,10 @@ fn tree(package: &str, features: &str) -> Vec<String> {
         String::from_utf8_lossy(&output.stderr)
     );
     let tree = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        !tree.split([' ', ',', '\n']).any(|feature| feature == "testing"),
+        "{package} enables test hooks: {tree}"
+    );
     tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
 
@@ -30,9 +34,27 @@ fn layers_depend_only_on_lower_layers() {
             &["getrandom", "rand", "tokio", "smol", "rustls", "quinn-proto", "ring", "ifrit-node"]
                 [..],
         ),
-        // The node needs no runtime, and no futures without the `client` feature.
+        // The node performs no I/O.
         (
             "ifrit-node",
+            &[
+                "ifrit-client",
+                "tempfile",
+                "rustix",
+                "redb",
+                "socket2",
+                "quinn-udp",
+                "mio",
+                "httparse",
+                "hyper",
+                "tokio",
+                "smol",
+                "futures-util",
+            ],
+        ),
+        // The client needs no runtime, and no futures without the `driver` feature.
+        (
+            "ifrit-client",
             &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit-tokio"],
         ),
         // Simulated services may use tokio, but the simulator needs no driver.
@@ -57,11 +79,11 @@ fn default_features_link_no_database_or_metrics() {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }
-    assert!(!links("ifrit-node", "client", "redb"), "the client must not link the CA");
+    assert!(!links("ifrit-client", "driver", "redb"), "the client must not link the CA");
     assert!(
         links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"),
         "the CA must run on smol"
     );
-    assert!(links("ifrit-node", "ca", "redb") && links("ifrit", "", "redb"));
+    assert!(links("ifrit-ca", "", "redb") && links("ifrit", "", "redb"));
     assert!(links("ifrit-tokio", "metrics", "prometheus-client"));
 }

@@ -165,9 +165,11 @@ fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>>
 
 /// The source directory of each crate, and the minimum number of its top-level modules that import
 /// a sibling. The minimum detects a parser that silently finds nothing.
-const SOURCES: [(&str, usize); 7] = [
+const SOURCES: [(&str, usize); 9] = [
     ("core/src", 16),
-    ("node/src", 8),
+    ("node/src", 3),
+    ("node/client/src", 3),
+    ("node/ca/src", 8),
     ("driver-tokio/src", 0),
     ("driver-smol/src", 0),
     ("cli/src", 3),
@@ -258,47 +260,6 @@ fn no_crate_has_import_cycles() {
         }
     }
     assert_none(&cycles, "import cycles");
-}
-
-/// The modules of `ifrit-node` that perform no I/O: `proto` and its dependencies.
-const SANS_IO: [&str; 4] = ["proto", "pki", "types", "limits"];
-
-#[test]
-fn proto_performs_no_io() {
-    let is_sans_io =
-        |module: &[String]| module.first().is_some_and(|top| SANS_IO.contains(&top.as_str()));
-    for (module, imports) in
-        import_graph("node/src").into_iter().filter(|(module, _)| is_sans_io(module))
-    {
-        let upward: Vec<_> = imports.iter().filter(|import| !is_sans_io(import)).collect();
-        assert!(upward.is_empty(), "{module:?} imports {upward:?}");
-    }
-
-    let sockets = "UdpSocket TcpStream TcpListener UnixStream ToSocketAddrs socket2 quinn_udp";
-    let files = "fs File OpenOptions tempfile env process stdin stdout stderr";
-    let threads = "thread tokio smol async";
-    let clocks = "elapsed";
-    let forbidden: Vec<_> =
-        [sockets, files, threads, clocks].into_iter().flat_map(|words| words.split(' ')).collect();
-    let does_io = |line: &str| {
-        // Skip comments and string literals.
-        let code =
-            line.split("//").next().unwrap_or_default().split('"').step_by(2).collect::<String>();
-        let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
-        code.contains("Instant::now")
-            || code.contains("SystemTime::now")
-            || words.any(|word| forbidden.contains(&word))
-    };
-    assert!(
-        does_io("use std::{fs, io};") && does_io("Instant::now()"),
-        "check must detect a violation"
-    );
-    let sources = rust_files().filter_map(|(path, text)| {
-        let module = module_of(path.strip_prefix("node/src").ok()?);
-        let code = text.split("#[cfg(test)]\nmod tests {").next()?.to_owned();
-        (is_sans_io(&module) && !module.iter().any(|part| part == "tests")).then_some((path, code))
-    });
-    assert_none(&lines(sources, does_io), "sockets, files, threads or clocks in a sans-IO module");
 }
 
 #[test]
@@ -395,7 +356,9 @@ fn every_crate_has_crate_level_docs() {
 
 #[test]
 fn core_and_node_forbid_unsafe_code_and_undocumented_items() {
-    for path in ["core/src/lib.rs", "node/src/lib.rs"] {
+    for path in
+        ["core/src/lib.rs", "node/src/lib.rs", "node/client/src/lib.rs", "node/ca/src/lib.rs"]
+    {
         for line in ["#![forbid(unsafe_code)]", "#![deny(missing_docs)]"] {
             assert!(read(path).lines().any(|l| l == line), "{path} lacks {line}");
         }

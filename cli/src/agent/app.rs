@@ -10,7 +10,10 @@ use axum::http::{
     header::{CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use ifrit_node::limits::{HANDLER_TIMEOUT, LogThrottle, REQUEST_MAX};
+use ifrit_node::{
+    REQUEST_MAX,
+    internals::{HANDLER_TIMEOUT, LogThrottle},
+};
 use ifrit_tokio::{Broadcast, Bytes, Context, Failure, Grant, Handlers, MemberId, WeakClient};
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -20,7 +20,7 @@ use axum::http::StatusCode;
 use ifrit_core::Refused;
 use ifrit_node::{
     SERVICES_MAX,
-    limits::{LOG_INTERVAL, LogThrottle},
+    internals::{LOG_INTERVAL, LogThrottle},
 };
 use ifrit_tokio::{Client, ClientError, Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};

@@ -8,10 +8,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_node::{
-    MetricsSample, Node,
+use ifrit_client::{
+    MetricsSample,
     prometheus_client::{encoding, registry::Registry},
 };
+use ifrit_node::Node;
 use ifrit_tokio::{Client, Completeness, Readiness, Stopped};
 use std::{fmt, time::Duration};
 use tokio::time::timeout;

@@ -10,11 +10,12 @@ use crate::{
     settings::{Settings, agent::AgentSettings, as_toml},
 };
 use axum::http::StatusCode;
+use ifrit_ca::lists_from_pem;
 use ifrit_core::{
     MemberId, Mono, Refused,
     view::{MemberView, State, View},
 };
-use ifrit_node::{Member, Node, ca::lists_from_pem};
+use ifrit_node::{Member, Node};
 use ifrit_tokio::{CODE_NO_HANDLER, Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 

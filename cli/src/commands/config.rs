@@ -5,8 +5,8 @@ use crate::{
     settings::{DEFAULT, Flags, Loaded, Settings, agent::AgentSettings, as_toml},
 };
 use clap::{Args, Subcommand};
+use ifrit_client::store::load_identity;
 use ifrit_core::params::NetworkParams;
-use ifrit_node::pki::Identity;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
@@ -48,7 +48,7 @@ fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
             "--effective requires a directory: pass --dir DIR or set `dir` in the config file",
         )
     })?;
-    let identity = Identity::load(dir);
+    let identity = load_identity(dir);
     let identity = identity
         .map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
     Ok(identity.root.params)

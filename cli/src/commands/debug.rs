@@ -18,7 +18,7 @@ use crate::{
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use flate2::{Compression, write::GzEncoder};
-use ifrit_node::store::{CERTIFICATE_FILE, ROOT_FILE};
+use ifrit_client::store::{CERTIFICATE_FILE, ROOT_FILE};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::{
@@ -142,7 +142,7 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
 /// Returns the certificate files that are safe to share. The root of an open network is excluded,
 /// because it allows anyone to add members.
 fn public_certificates(dir: &Path) -> Vec<&'static str> {
-    match ifrit_node::store::load_root(&dir.join(ROOT_FILE)) {
+    match ifrit_client::store::load_root(&dir.join(ROOT_FILE)) {
         Ok(root) if !root.is_open() => vec![ROOT_FILE, CERTIFICATE_FILE],
         _ => vec![CERTIFICATE_FILE],
     }

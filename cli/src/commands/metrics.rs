@@ -5,7 +5,7 @@ use crate::{
     output::{BOLD, DIM, Out, paint},
 };
 use clap::Args;
-use ifrit_node::{METRICS, Metric, MetricValue};
+use ifrit_client::{METRICS, Metric, MetricValue};
 use serde_json::json;
 use std::path::PathBuf;
 

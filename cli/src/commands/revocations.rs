@@ -10,7 +10,8 @@ use crate::{
 };
 use axum::http::Method;
 use clap::Args;
-use ifrit_node::{ca::lists_from_pem, pki::pem};
+use ifrit_ca::lists_from_pem;
+use ifrit_node::pki::pem;
 use std::{
     fs,
     path::{Path, PathBuf},

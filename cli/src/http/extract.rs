@@ -7,7 +7,7 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use ifrit_node::limits::REQUEST_MAX;
+use ifrit_node::REQUEST_MAX;
 use serde::de::DeserializeOwned;
 use std::{fmt, time::Duration};
 use tokio::time::timeout;

@@ -3,7 +3,8 @@
 use crate::output::{error::bad_input, hex};
 use anyhow::Context;
 use axum::http::{HeaderMap, header::AUTHORIZATION};
-use ifrit_node::{pki, store};
+use ifrit_client::store;
+use ifrit_node::pki;
 use std::{io::ErrorKind, path::Path};
 use subtle::ConstantTimeEq;
 

@@ -8,7 +8,7 @@ use self::{error::format_error, stream::Stream};
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
-use ifrit_node::is_unprintable;
+use ifrit_node::internals::is_unprintable;
 use serde::Serialize;
 use std::{
     fmt,

@@ -3,7 +3,7 @@
 
 use super::format_duration;
 use ifrit_core::{
-    limits::{MISSES_MAX, SERVED_MIN, SERVED_RATE},
+    internals::{MISSES_MAX, SERVED_MIN, SERVED_RATE},
     params::{NetworkParams, Params, Preset},
 };
 use serde_json::{Value, json};

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
+use ifrit_client::store::read_trusted;
 use ifrit_node::{
     Tags,
     pki::{Invite, PlatformToken},
-    store::read_trusted,
 };
 use serde::{Deserialize, Serialize};
 use std::{

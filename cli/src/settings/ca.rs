@@ -5,7 +5,7 @@ use super::{
     values::{HostPort, LogFilter, LogFormat, Span, ip_port},
 };
 use clap::Args;
-use ifrit_node::limits::CONTACTS_MAX;
+use ifrit_node::CONTACTS_MAX;
 use serde::{Deserialize, Serialize};
 use std::{
     net::{Ipv4Addr, SocketAddr},

@@ -3,7 +3,7 @@
 
 use crate::output::error::bad_input;
 use anyhow::Context;
-use ifrit_node::ca::DATABASE_FILE;
+use ifrit_ca::DATABASE_FILE;
 use nix::unistd::Group;
 use std::{
     fs::{File, Permissions},

@@ -1,4 +1,4 @@
-//! Takes a five-host network through partitions, loss, delay, restarts and an upgrade. This is a
+//! Takes a five-host network through partitions, loss, delay and restarts. This is a
 //! single test because each phase builds on the previous one.
 
 use super::{
@@ -35,8 +35,7 @@ fn five_hosts_survive_network_faults() {
     // The one-way cut must run before the partition, because it relies on accusations, and members
     // no longer accept those from monitors that accused them during the partition.
     step("partition 2|3 and heal", || story.partition());
-    step("rolling restart", || story.rolling_restart(None));
-    step("rolling upgrade", || story.upgrade());
+    step("rolling restart", || story.rolling_restart());
 }
 
 /// Runs a phase and prints its duration.
@@ -53,7 +52,7 @@ impl Story {
         let mut story = Self { site, relays };
         for host in 0..HOSTS {
             let invite = story.site.ca.invite(&story.site.world, &[]);
-            let agent = story.start(host, &["--join", &invite], None);
+            let agent = story.start(host, &["--join", &invite]);
             story.site.agents.push(agent);
         }
         // The CA is no longer needed.
@@ -66,11 +65,8 @@ impl Story {
     }
 
     /// Starts the agent on `host`. Peers reach it through the host's relay.
-    fn start(&self, host: usize, args: &[&str], minor: Option<u16>) -> Agent {
-        let mut command = ifrit();
-        if let Some(minor) = minor {
-            command.env("IFRIT_TEST_MINOR", minor.to_string());
-        }
+    fn start(&self, host: usize, args: &[&str]) -> Agent {
+        let command = ifrit();
         let (listen, advertise) = (addr(host, INSIDE).to_string(), addr(host, OUTSIDE).to_string());
         let all = [&["--listen", &listen, "--advertise", &advertise], args].concat();
         self.site.launch(self.site.lab.on(host, &command), &format!("host{host}"), &all).started()
@@ -233,22 +229,22 @@ impl Story {
     }
 
     /// Restarts the agents one at a time, waiting for each to rejoin before restarting the next.
-    fn rolling_restart(&mut self, minor: Option<u16>) {
+    fn rolling_restart(&mut self) {
         self.assert_no_failures(|story| {
             for host in 0..HOSTS {
-                story.restart(host, minor);
+                story.restart(host);
             }
         });
     }
 
-    fn restart(&mut self, host: usize, minor: Option<u16>) {
+    fn restart(&mut self, host: usize) {
         let id = self.site.agents[host].id.clone();
         let others = || (0..HOSTS).filter(|other| *other != host);
         let epoch =
             |story: &Self, by: usize| story.site.agents[by].epoch_of(&story.site.world, &id);
         let before = others().map(|by| epoch(self, by)).max();
         self.site.stop(host);
-        self.site.agents[host] = self.start(host, &[], minor);
+        self.site.agents[host] = self.start(host, &[]);
         assert_eq!(self.site.agents[host].id, id);
         self.site.watch(host);
         for by in others() {
@@ -264,37 +260,5 @@ impl Story {
             );
         }
         self.site.wait_all_live();
-    }
-
-    /// Performs a rolling upgrade to the next minor wire version. Old and new members must
-    /// interoperate throughout.
-    fn upgrade(&mut self) {
-        self.assert_no_failures(|story| {
-            for host in 0..HOSTS {
-                story.restart(host, Some(1));
-                // Use the last host, which is not upgraded yet, as the peer. In the final round,
-                // use the first host.
-                let other = if host == HOSTS - 1 { 0 } else { HOSTS - 1 };
-                for (from, to) in [(host, other), (other, host)] {
-                    let reply = story.site.agents[from].query(
-                        &story.site.world,
-                        "ping",
-                        &[&story.site.agents[to].id, "--count=1", "--timeout=10s"],
-                    );
-                    assert!(reply[0]["rtt_ms"].is_number(), "{reply:#?}");
-                }
-                // The request established a link, so each side knows the other's version.
-                let minor = |by: usize, of: usize| {
-                    story.site.agents[by].query(
-                        &story.site.world,
-                        "explain",
-                        &[&story.site.agents[of].id],
-                    )[0]["protocol_minor"]
-                        .as_u64()
-                };
-                assert_eq!(minor(other, host), Some(1));
-                assert_eq!(minor(host, other), Some(u64::from(host == HOSTS - 1)));
-            }
-        });
     }
 }

@@ -5,7 +5,7 @@
 //! a LAN; a transport for lossy networks should give each lane its own stream, as QUIC does.
 
 use crate::tls::Tls;
-use ifrit_core::{Event, Lane, MemberId, limits::FRAME_MAX};
+use ifrit_core::{Event, FRAME_MAX, Lane, MemberId};
 use mio::{Interest, Registry, Token, net::TcpStream};
 use rustls::Connection;
 use std::{

@@ -212,6 +212,7 @@ pub enum Command {
     /// higher than this build's version, the member also sends frames and fields that no current
     /// build recognises.
     #[doc(hidden)]
+    #[cfg(feature = "testing")]
     SetProtocolMinor(u16),
     /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
     /// during a handshake, or that the CA returned. Rejected with [`Refused::WrongCertificate`]

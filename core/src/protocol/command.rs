@@ -87,8 +87,9 @@ impl Protocol {
             | Command::ConfirmValues
             | Command::SetTags(_)
             | Command::SetAddrs(_)
-            | Command::SetSeeds(_)
-            | Command::SetProtocolMinor(_) => Ok(()),
+            | Command::SetSeeds(_) => Ok(()),
+            #[cfg(feature = "testing")]
+            Command::SetProtocolMinor(_) => Ok(()),
         }
     }
 
@@ -177,6 +178,7 @@ impl Protocol {
                 let (values, mut context) = self.values(now.mono);
                 values.request_confirmations(&mut context);
             }
+            #[cfg(feature = "testing")]
             Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),
         }
         Ok(())

@@ -56,6 +56,7 @@ fn command(command: &Command) -> String {
             format!("set root ({} bytes including proof)", bundle.len())
         }
         Command::SetValues(changes) => format!("update {} values", changes.len()),
+        #[cfg(feature = "testing")]
         Command::SetProtocolMinor(minor) => format!("set protocol minor version {minor}"),
     }
 }

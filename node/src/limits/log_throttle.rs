@@ -24,8 +24,7 @@ impl LogThrottle {
 
     /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its
     /// count of suppressed lines.
-    #[cfg(feature = "client")]
-    pub(crate) fn is_idle(&self, now: Instant) -> bool {
+    pub fn is_idle(&self, now: Instant) -> bool {
         self.next.is_none_or(|next| now >= next + LOG_INTERVAL)
     }
 }

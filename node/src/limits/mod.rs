@@ -296,7 +296,7 @@ pub const PEER_STREAMS_MAX: usize = REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INT
 pub const INTERNAL_STREAMS: usize = 64;
 /// Maximum bytes queued on one lane to one peer. Exceeding it closes the link, but the core
 /// normally stops much earlier, at its own `LANE_QUEUE_MAX`.
-pub const LANE_BYTES_MAX: usize = 2 * ifrit_core::limits::LANE_QUEUE_MAX;
+pub const LANE_BYTES_MAX: usize = 2 * ifrit_core::internals::LANE_QUEUE_MAX;
 /// Maximum number of received pings queued for the core. Further pings are dropped, like lost
 /// packets.
 pub const PINGS_WAITING_MAX: usize = 4096;
@@ -317,7 +317,7 @@ pub const BATCHES_PER_SERVICE: usize = 16;
 pub const BATCH_SEGMENTS: usize = 10;
 
 /// Budget for processing received stream data in one turn (about 5 ms), in the core's [work
-/// units](ifrit_core::limits::FRAME_WORK). One byte of an application stream costs one unit. Pings,
+/// units](ifrit_core::internals::FRAME_WORK). One byte of an application stream costs one unit. Pings,
 /// pongs and timers are handled first in each turn, so this bounds their delay.
 pub const TURN_WORK: usize = 256 * 1024;
 /// Delay before retrying frames that the core has refused.
@@ -359,7 +359,7 @@ pub const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Returns one peer's share of a common resource: its own limit, capped at a fraction of the
 /// remaining capacity. This prevents a few peers at their limits from exhausting the resource.
-pub(crate) fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
+pub fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
     per_peer.min(remaining.div_ceil(parts))
 }
 

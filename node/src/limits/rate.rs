@@ -13,14 +13,15 @@ const SOURCES_MAX: usize = 4096;
 /// A rate limiter that allows each client a burst of `burst` requests, refilled at one per
 /// `refill`.
 #[derive(Debug)]
-pub(crate) struct KeyedRateLimiter<K> {
+pub struct KeyedRateLimiter<K> {
     limit: RateLimit,
     buckets: BTreeMap<K, TokenBucket>,
     overflow: TokenBucket,
 }
 
 impl<K: Ord> KeyedRateLimiter<K> {
-    pub(crate) fn new(burst: u32, refill: Duration) -> Self {
+    /// Allows each key a `burst`, and then one more per `refill`.
+    pub fn new(burst: u32, refill: Duration) -> Self {
         Self {
             limit: RateLimit::every(burst.into(), refill),
             buckets: BTreeMap::new(),
@@ -29,13 +30,13 @@ impl<K: Ord> KeyedRateLimiter<K> {
     }
 
     /// Returns `true` if the client may send a request now.
-    pub(crate) fn admits(&self, key: &K, now: Mono) -> bool {
+    pub fn admits(&self, key: &K, now: Mono) -> bool {
         let shared = (self.buckets.len() >= SOURCES_MAX).then_some(&self.overflow);
         self.buckets.get(key).or(shared).is_none_or(|bucket| bucket.has(1, self.limit, now))
     }
 
     /// Charges one request to the client.
-    pub(crate) fn charge(&mut self, key: K, now: Mono) {
+    pub fn charge(&mut self, key: K, now: Mono) {
         if !self.buckets.contains_key(&key) && self.buckets.len() >= SOURCES_MAX {
             self.buckets.retain(|_, bucket| !bucket.is_full(now));
         }

@@ -162,7 +162,7 @@ pub fn random<const N: usize>() -> [u8; N] {
 ///
 /// # Panics
 /// Panics if the generator fails.
-pub(crate) fn fill_random(bytes: &mut [u8]) {
+pub fn fill_random(bytes: &mut [u8]) {
     SystemRandom::new().fill(bytes).expect("system random number generator failed");
 }
 
@@ -172,7 +172,7 @@ pub fn root_pem(root: &Root) -> String {
 }
 
 /// Encodes the key as PKCS #8 DER.
-pub(crate) fn pkcs8(key: &P256Signer) -> Vec<u8> {
+pub fn pkcs8(key: &P256Signer) -> Vec<u8> {
     let secret = SecretKey::from_slice(&key.scalar()).expect("a signer's scalar is in range");
     secret.to_pkcs8_der().expect("a P-256 key is encodable as PKCS #8").as_bytes().to_vec()
 }

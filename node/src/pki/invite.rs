@@ -167,11 +167,13 @@ fn parse_members(text: &str) -> Option<Vec<SocketAddr>> {
     members.collect::<Option<Vec<_>>>().filter(|members| members.len() <= INVITE_MEMBERS_MAX)
 }
 
-pub(crate) fn base32(bytes: &[u8]) -> String {
+/// Encodes bytes as lower-case base32 without padding.
+pub fn base32(bytes: &[u8]) -> String {
     BASE32_NOPAD.encode(bytes).to_ascii_lowercase()
 }
 
-pub(crate) fn parse_base32<const N: usize>(text: &str) -> Option<[u8; N]> {
+/// Decodes exactly `N` bytes of base32, in either case.
+pub fn parse_base32<const N: usize>(text: &str) -> Option<[u8; N]> {
     // Check the length first to avoid decoding oversized input.
     if text.len() != BASE32_NOPAD.encode_len(N) {
         return None;

@@ -9,18 +9,13 @@ pub(crate) mod verifier;
 #[cfg(not(any(feature = "rustls-ring", feature = "rustls-aws-lc-rs")))]
 compile_error!("enable the feature `rustls-ring` or `rustls-aws-lc-rs`");
 #[cfg(all(feature = "rustls-aws-lc-rs", not(feature = "rustls-ring")))]
-pub(crate) use rustls::crypto::aws_lc_rs as suites;
+pub use rustls::crypto::aws_lc_rs as suites;
 #[cfg(feature = "rustls-ring")]
-pub(crate) use rustls::crypto::ring as suites;
+pub use rustls::crypto::ring as suites;
 
 pub use self::{
-    authority::{
-        Authority, AuthorityError, CSR_MAX, CsrError, ROOT_VALIDITY, SERVICE_NAME, generate_csr,
-        requested_key,
-    },
+    authority::{Authority, AuthorityError, CsrError, generate_csr, requested_key},
     identity::{Identity, IdentityError, generate_key, pem, random, root_pem},
-    invite::{
-        Admission, INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError, PlatformToken, SECRET_LEN,
-    },
+    invite::{Admission, Invite, InviteError, PlatformToken},
     verifier::RingVerifier,
 };

@@ -1,12 +1,14 @@
 //! Node configuration.
 
 use super::ca::Contacts;
-use crate::pki::invite::Admission;
 use crate::{
     limits::Limits,
-    pki::identity::{Identity, random},
+    pki::{
+        identity::{Identity, random},
+        invite::Admission,
+    },
 };
-use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, limits::SEEDS_MAX};
+use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, SEEDS_MAX};
 use std::{net::SocketAddr, time::Duration};
 
 /// Configuration for creating a [`Node`](crate::Node). Start from
@@ -16,10 +18,10 @@ pub struct NodeConfig {
     /// The member's identity.
     pub identity: Identity,
     /// Addresses to advertise to other members; at most
-    /// [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX).
+    /// [`ADDRS_MAX`](ifrit_core::ADDRS_MAX).
     pub addrs: Vec<SocketAddr>,
     /// Application-defined bytes that are visible to all members; at most
-    /// [`TAGS_MAX`](ifrit_core::limits::TAGS_MAX).
+    /// [`TAGS_MAX`](ifrit_core::TAGS_MAX).
     pub tags: Vec<u8>,
     /// Members to contact first, as `host:port`; at most [`SEEDS_MAX`].
     pub seeds: Vec<String>,

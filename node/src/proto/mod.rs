@@ -20,30 +20,24 @@ mod transport;
 mod turn;
 mod wills;
 
-#[cfg(feature = "ca")]
-pub(crate) use self::ca::list_id;
-#[cfg(all(test, feature = "ca"))]
-pub(crate) use self::transport::Transport;
 pub use self::{
     api::{Input, Output, Save, WaitFor},
     app::{
-        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
+        AppSigner, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
         CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received,
         RequestError, RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent,
         StreamId, Target, Unfinished, Verdict,
     },
-    ca::Contacts,
-    ca::{CaRequest, CaResponse, CheckInOutcome},
+    ca::{
+        CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,
+        list_id,
+    },
     config::{NodeConfig, NodeError},
     history::{History, Transition},
     offenders::{Offence, Offenders},
     stats::{AppCounters, Counters, Queue, TransportCounters},
-    wills::Wills,
-};
-pub(crate) use self::{
-    app::AppSigner,
-    ca::{CaFailure, CaOutcome, CaRequestKind},
     transport::provider,
+    wills::Wills,
 };
 
 use self::{
@@ -62,7 +56,7 @@ use crate::{
 use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Event, Inbox, LocalIdentity, MemberId, Mono, Now, PersistedState,
-    Protocol, Refused, RngSeed, SendError, WaitReason, crypto::Signature, limits::SEEDS_MAX,
+    Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, crypto::Signature,
     recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
@@ -175,7 +169,8 @@ impl Node {
         Self::recorded_with_provider(config, origin, now, Arc::new(provider()))
     }
 
-    pub(crate) fn recorded_with_provider(
+    /// Combines [`Node::recorded`] and [`Node::with_provider`].
+    pub fn recorded_with_provider(
         config: NodeConfig,
         origin: Instant,
         now: Now,
@@ -404,7 +399,7 @@ impl Node {
         self.session(now).requests()
     }
 
-    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::limits::MESSAGE_MAX) bytes to
+    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to
     /// any member, with the guarantees of [`Event::Send`]. Exactly one [`NodeEvent::Sent`] with the
     /// returned token follows.
     ///
@@ -480,7 +475,7 @@ impl Node {
     /// member receives this member's broadcasts once and in order for each name, provided that a path of correct
     /// members connects the two. Members that were partitioned or restarted receive the broadcasts
     /// that are still retained. `body` is limited to
-    /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for
+    /// [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives no event for
     /// its own broadcast. Before leaving or stopping, [drain](Node::drain) the node, or its last
     /// broadcasts may be lost.
     ///
@@ -549,7 +544,7 @@ impl Node {
     ///
     /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and
     /// an attacker with this member's key could do the same anyway.
-    #[cfg(any(test, feature = "fault-injection"))]
+    #[doc(hidden)]
     pub fn send_raw(
         &mut self,
         now: Now,

@@ -3,12 +3,13 @@
 use super::{
     Node, PendingOutput,
     awaited::Awaitable,
-    ca::Contacts,
-    ca::{CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, MemberStatus, list_id},
+    ca::{
+        CaFailure, CaOutcome, CaRequestKind, CaResponse, CheckInOutcome, Contacts, MemberStatus,
+        list_id,
+    },
 };
-use crate::pki::identity::Identity;
-use crate::types::addr::Contact;
-use ifrit_core::{Command, Now, limits::LISTS_ADVERTISED_MAX, records::Revocations};
+use crate::{pki::identity::Identity, types::addr::Contact};
+use ifrit_core::{Command, Now, internals::LISTS_ADVERTISED_MAX, records::Revocations};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 impl Node {

@@ -1,9 +1,8 @@
 //! Seeds: names to resolve, and the resulting addresses to try in sequence.
 
 use super::{ca::Contacts, transport::DialToken};
-use crate::limits::SEED_ADDRS_MAX;
-use crate::types::addr::Contact;
-use ifrit_core::{Seeds as CoreSeeds, limits::SEEDS_MAX};
+use crate::{limits::SEED_ADDRS_MAX, types::addr::Contact};
+use ifrit_core::{SEEDS_MAX, Seeds as CoreSeeds};
 use std::{collections::VecDeque, net::SocketAddr};
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use crate::limits::{
 use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
-    Refused, Unreported, limits::FRAME_WORK, records::Note, view::Readiness,
+    Refused, Unreported, internals::FRAME_WORK, records::Note, view::Readiness,
 };
 use std::net::SocketAddr;
 

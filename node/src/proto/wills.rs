@@ -21,17 +21,18 @@ impl Wills {
         Self { signer, note, to }
     }
 
-    pub(crate) fn note(&self) -> &Note {
+    /// Returns the note that the wills supersede.
+    pub fn note(&self) -> &Note {
         &self.note
     }
 
     /// Returns the addresses to which a will is sent.
-    pub(crate) fn contacts(&self) -> &[SocketAddr] {
+    pub fn contacts(&self) -> &[SocketAddr] {
         &self.to
     }
 
     /// Signs one will for each cause. This is too slow to run in the node's event loop.
-    pub(crate) fn sign(&self) -> impl Iterator<Item = (Cause, Signed)> {
+    pub fn sign(&self) -> impl Iterator<Item = (Cause, Signed)> {
         self.signer.wills(&self.note).into_iter()
     }
 }

@@ -1,6 +1,6 @@
 //! IP address helpers.
 
-use ifrit_core::limits::ADDRS_MAX;
+use ifrit_core::ADDRS_MAX;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -68,7 +68,7 @@ impl From<Contact> for OneOrMany {
 }
 
 /// Converts an IPv4-mapped address, which an IPv4 socket cannot dial, to IPv4.
-pub(crate) fn canonical(mut addr: SocketAddr) -> SocketAddr {
+pub fn canonical(mut addr: SocketAddr) -> SocketAddr {
     addr.set_ip(addr.ip().to_canonical());
     addr
 }

@@ -258,7 +258,7 @@ impl Event {
 
     /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that
     /// time.
-    pub(crate) fn at_epoch(
+    pub fn at_epoch(
         notification: &Notification,
         view: &View<'_>,
         epoch: Option<u64>,

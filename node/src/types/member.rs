@@ -61,7 +61,7 @@ impl Member {
 
     /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only
     /// `id` and `state` set.
-    pub(crate) fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
+    pub fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
         let placeholder = || Self {
             id,
             state,

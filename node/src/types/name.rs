@@ -1,7 +1,7 @@
 //! Names that route requests, streams and broadcasts to a component of the application.
 
 use super::tags::escaped;
-use ifrit_core::limits::NAME_MAX;
+use ifrit_core::NAME_MAX;
 use std::fmt;
 
 /// The name to which a request, stream or broadcast is addressed: at most [`NAME_MAX`] bytes of

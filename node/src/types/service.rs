@@ -13,7 +13,7 @@ use super::member::Member;
 use ifrit_core::{
     MemberId, SetValue,
     certificate::is_role,
-    limits::VALUES_WITHDRAWABLE_MAX,
+    internals::VALUES_WITHDRAWABLE_MAX,
     view::{State, View},
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ const TAGS_MAX: usize = 16;
 const TAG_MAX: usize = 255;
 /// The role that permits tags other than plain words. Proxies read such tags as configuration, which
 /// can redirect the traffic of any service.
-pub(crate) const ROUTES_ROLE: &str = "routes";
+pub const ROUTES_ROLE: &str = "routes";
 
 /// An instance that a member offers, identified by its name and port. Of a member's instances of one service,
 /// readers list only the newest that passes, so that no member attracts more than its share of the traffic.
@@ -83,7 +83,6 @@ pub enum Health {
 
 /// An instance of a service, as accepted by the local member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Instance {
     /// The name of the service.
     pub service: String,
@@ -269,7 +268,8 @@ fn changes(name: &str, port: u16, record: Option<Vec<u8>>, is_passing: bool) -> 
     ]
 }
 
-pub(crate) fn own_addrs(view: &View<'_>) -> Vec<SocketAddr> {
+/// Returns the local member's advertised addresses.
+pub fn own_addrs(view: &View<'_>) -> Vec<SocketAddr> {
     view.member(&view.me()).map(|me| me.addrs).unwrap_or_default()
 }
 

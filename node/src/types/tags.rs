@@ -1,7 +1,7 @@
 //! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them
 //! as opaque bytes.
 
-use ifrit_core::{certificate::is_member_name, limits::MEMBER_NAME_MAX, limits::TAGS_MAX};
+use ifrit_core::{MEMBER_NAME_MAX, TAGS_MAX, certificate::is_member_name};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt::Write};
 

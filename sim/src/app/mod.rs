@@ -2,7 +2,7 @@
 //! packet loss and with members that crash, stall or turn Byzantine.
 //!
 //! Make the function that starts your service generic over
-//! [`Runtime`](ifrit_node::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
+//! [`Runtime`](ifrit_client::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
 //! let a [`Network`] supply the builder in tests:
 //!
 //! ```
@@ -11,7 +11,7 @@
 //! use std::time::Duration;
 //!
 //! async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
-//!     builder.handlers(ifrit_node::client::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
+//!     builder.handlers(ifrit_client::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
 //! }
 //!
 //! let mut net = Network::new(7); // all randomness derives from the seed
@@ -77,11 +77,9 @@ use crate::{
         quic::tls::TlsRng,
     },
 };
-use ifrit_core::{certificate::Grant, crypto::P256Signer, limits::SEEDS_MAX, params::NetworkSpec};
-use ifrit_node::{
-    client::{Builder, Client},
-    pki::Identity,
-};
+use ifrit_client::{Builder, Client};
+use ifrit_core::{SEEDS_MAX, certificate::Grant, crypto::P256Signer, params::NetworkSpec};
+use ifrit_node::pki::Identity;
 use std::{
     any::Any,
     fmt,

@@ -5,7 +5,7 @@ use crate::{
     rng::{CounterRng, Decision, Rng, mix},
     world::net::{Conditions, Latency},
 };
-use ifrit_node::driver::{Datagrams, ReadBuffer};
+use ifrit_client::driver::{Datagrams, ReadBuffer};
 use std::{
     collections::{BTreeMap, VecDeque},
     io,

@@ -3,7 +3,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{Mono, limits::DIAL_BACKOFF_MIN};
+use ifrit_core::{Mono, internals::DIAL_BACKOFF_MIN};
 use std::collections::BTreeMap;
 
 const INTERVAL_SECS: u64 = 10;

@@ -14,7 +14,7 @@ use super::{
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     Mono,
-    limits::SUPPORTS,
+    internals::SUPPORTS,
     view::{State, Suspicion, View},
 };
 

@@ -10,7 +10,7 @@ use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     Mono,
-    limits::{NOTE_BUCKET, RING_DISABLE_MIN},
+    internals::{NOTE_BUCKET, RING_DISABLE_MIN},
 };
 
 #[derive(Debug, Default)]

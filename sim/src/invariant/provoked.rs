@@ -9,7 +9,7 @@ use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
 use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{
     Mono, Notification,
-    limits::{
+    internals::{
         NOTE_BUCKET, RESERVE_RATE, RING_DISABLE_MIN, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR,
         SERVED_MIN, SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR,
     },

@@ -3,7 +3,7 @@
 use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
 use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
-use ifrit_core::limits::MESSAGE_DIAL_TIMEOUT;
+use ifrit_core::internals::MESSAGE_DIAL_TIMEOUT;
 use serde::{Deserialize, Serialize};
 
 /// The start of the [detail](super::Violation::detail) of an expectation that the run could neither

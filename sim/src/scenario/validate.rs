@@ -7,7 +7,7 @@ use crate::{
     world::cpu::Cpu,
 };
 use core::time::Duration;
-use ifrit_core::limits::{MESSAGE_MAX, VALUES_MAX};
+use ifrit_core::{MESSAGE_MAX, VALUES_MAX};
 use serde::Deserialize;
 
 const MEMBERS_MAX: usize = 1 << 20;

@@ -418,7 +418,7 @@ fn trained_patience() -> Result<(), String> {
     // The member's rebuttals have raised the accusation backoff, as any attacker's could. The
     // backoff decays sooner than a monitor's measurements.
     world.net.conditions.member_loss_ppm[3] = 0;
-    world.run_for(ifrit_core::limits::BACKOFF_DECAY);
+    world.run_for(ifrit_core::internals::BACKOFF_DECAY);
     let params = world.params();
     check((0..30).all(|node| world.sees_live(node, 3)), "member was removed before it crashed")?;
     let crashed = world.now();

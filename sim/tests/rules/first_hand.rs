@@ -1,7 +1,9 @@
 //! R27 to R32: only an observer's own probes decide what its application sees.
 
 use super::{converged, s};
-use ifrit_core::{Command, MemberId, Mono, Notification, Unreported, limits::VOLLEY, view::State};
+use ifrit_core::{
+    Command, MemberId, Mono, Notification, Unreported, internals::VOLLEY, view::State,
+};
 use ifrit_sim::{
     Setup, World,
     wire::Bundle,

@@ -2,9 +2,11 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Inbox, Lane, MemberId, Misbehaviour, Mono, Notification, Refused, SendError,
-    internals::{FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_PART},
-    limits::{FRAME_WORK, MESSAGE_MAX, WORK_BURST, WORK_PER_SECOND},
+    Inbox, Lane, MESSAGE_MAX, MemberId, Misbehaviour, Mono, Notification, Refused, SendError,
+    internals::{
+        FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_PART, FRAME_WORK, WORK_BURST,
+        WORK_PER_SECOND,
+    },
     params::Preset,
     view::State,
 };

@@ -5,8 +5,7 @@ use ifrit_core::{
     Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
     RngSeed,
     crypto::hash,
-    internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK},
-    limits::REVOKED_MAX,
+    internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK, REVOKED_MAX},
     records::Revocations,
     view::State,
 };

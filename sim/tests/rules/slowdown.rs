@@ -1,7 +1,7 @@
 //! R34: a shortage of CPU time delays detection, within a bound, and delays no obligation.
 
 use super::{converged, s};
-use ifrit_core::{Mono, Notification, limits::SLOWDOWN_MAX, view::State};
+use ifrit_core::{Mono, Notification, internals::SLOWDOWN_MAX, view::State};
 use ifrit_sim::{World, adversary::strategy, world::Cpu};
 use std::{collections::BTreeSet, time::Duration};
 

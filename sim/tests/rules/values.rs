@@ -2,11 +2,10 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue,
-    internals::{FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL},
-    limits::{
-        VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE,
-        VALUES_WITHDRAWABLE_MAX,
+    Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue, VALUES_MAX,
+    internals::{
+        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL, VALUES_BURST, VALUES_CHANGE,
+        VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE, VALUES_WITHDRAWABLE_MAX,
     },
     records::Note,
     view::State,

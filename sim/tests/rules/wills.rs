@@ -4,7 +4,7 @@
 use super::{converged, s};
 use ifrit_core::{
     Mono, Notification,
-    limits::{WILL_BURST, WILL_EVERY},
+    internals::{WILL_BURST, WILL_EVERY},
     records::Cause,
     view::State,
 };

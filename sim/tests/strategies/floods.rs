@@ -1,8 +1,7 @@
 //! Strategies that exhaust CPU time, links and memory.
 
 use super::{assert_crash_detected, count_notifications, run_attack, s, stats, sum};
-use ifrit_core::Notification;
-use ifrit_core::view::Load;
+use ifrit_core::{Notification, view::Load};
 
 #[test]
 fn flooder() {

@@ -4,7 +4,7 @@ use super::{
     ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats,
     sum,
 };
-use ifrit_core::limits::VOLLEY;
+use ifrit_core::internals::VOLLEY;
 use ifrit_sim::World;
 use std::net::SocketAddr;
 

@@ -3,7 +3,7 @@
 use crate::world::{FakeVerifier, WORLD};
 use ifrit_core::{
     certificate::{Certificate, Root, expiry_of, member_uri},
-    limits::BUNDLE_MAX,
+    internals::BUNDLE_MAX,
 };
 use ifrit_node::pki::RingVerifier;
 

@@ -1,4 +1,4 @@
-//! Fuzzes the TOML scenario parser. The same code parses settings (`ifrit_node::document`).
+//! Fuzzes the TOML scenario parser.
 
 use ifrit_sim::scenario::Scenario;
 

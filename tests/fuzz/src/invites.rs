@@ -1,7 +1,10 @@
 //! Fuzzes the invite parser with a line of text that may be pasted, mistyped or forged.
 
 use ifrit_core::crypto::hash;
-use ifrit_node::pki::{INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError};
+use ifrit_node::{
+    internals::{INVITE_MAX, INVITE_MEMBERS_MAX},
+    pki::{Invite, InviteError},
+};
 
 /// Hash label of the invite checksum, duplicated here so that the fuzzer can produce valid
 /// checksums.

@@ -6,11 +6,10 @@ use crate::{
     world::{Credentials, FakeSigner, FakeVerifier, START, WORLD, YEAR},
 };
 use ifrit_core::{
-    Action, Command, Config, Event, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
+    Action, Command, Config, Event, FRAME_MAX, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
     PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
-    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION},
-    limits::{FRAME_MAX, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
+    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
     recorder::{Recorder, replay},
     records::{self, Accusation, Mask, Note},
 };

@@ -2,7 +2,7 @@
 
 use crate::world::key;
 use ifrit_core::crypto::{P256Signer, Signer};
-use ifrit_node::pki::{CSR_MAX, requested_key};
+use ifrit_node::{internals::CSR_MAX, pki::requested_key};
 use std::sync::LazyLock;
 
 /// Keys used to sign requests. No other key may be accepted.

@@ -8,17 +8,15 @@
 
 use crate::world::{START, key};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
+use ifrit_ca::{Ca, DATABASE_FILE, Service, Trust};
+use ifrit_client::store::ROOT_FILE;
 use ifrit_core::{
     MemberId, Mono, Now,
     certificate::Certificate,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     params::NetworkSpec,
 };
-use ifrit_node::{
-    ca::{Ca, DATABASE_FILE, Service, Trust},
-    pki::generate_csr,
-    store::ROOT_FILE,
-};
+use ifrit_node::pki::generate_csr;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -55,7 +53,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
             ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");
         (
             invite.to_string().split('/').nth(4).expect("invite contains a secret").to_owned(),
-            ifrit_node::ca::invite_id(&invite),
+            ifrit_ca::invite_id(&invite),
         )
     };
     let ((good, _), (withdrawn, id)) = (invite(USES), invite(1));

@@ -1,7 +1,7 @@
 //! R5: how dial outcomes affect failure detection.
 
 use super::victim::{DialOutcome, Victim};
-use ifrit_core::{Notification, limits::DIAL_PINGS, params::Params};
+use ifrit_core::{Notification, internals::DIAL_PINGS, params::Params};
 use std::time::Duration;
 
 /// Returns the time from the first dial to the accusation, or `None` if no accusation occurs within

@@ -3,8 +3,10 @@
 use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
     Lane,
-    internals::{FRAME_CLOCK_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest},
-    limits::{ANNOUNCE_MAX, WALK_MAX, WANT_MAX},
+    internals::{
+        ANNOUNCE_MAX, FRAME_CLOCK_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WALK_MAX, WANT_MAX,
+        WalkRequest,
+    },
 };
 use ifrit_sim::wire::{self, Bundle};
 use std::ops::RangeInclusive;

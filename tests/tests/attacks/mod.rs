@@ -9,10 +9,10 @@ use self::{
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
 use ifrit_core::{
-    Event, Lane, Notification, Refused, RngSeed,
-    limits::{
-        CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR,
-        SERVED_MIN, WORK_BURST, WORK_PER_SECOND,
+    Event, FRAME_MAX, Lane, Notification, Refused, RngSeed,
+    internals::{
+        CHECK_WORK, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
+        WORK_BURST, WORK_PER_SECOND,
     },
 };
 use ifrit_sim::wire::{self, Bundle, announce, clock, hello, records};

@@ -1,7 +1,7 @@
 //! Addressing: IPv6, dual-stack sockets, and host names that resolve to both families.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_node::client::Handlers;
+use ifrit_client::Handlers;
 use std::{
     io::Write,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},

@@ -2,12 +2,9 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join_all;
-use ifrit_core::{MemberId, limits::BROADCAST_MAX};
-use ifrit_node::{
-    BroadcastError,
-    client::{Broadcast, Broadcasts, Bytes, Client, Handlers},
-    limits::BROADCAST_BURST,
-};
+use ifrit_client::{Broadcast, Broadcasts, Bytes, Client, Handlers};
+use ifrit_core::{BROADCAST_MAX, MemberId};
+use ifrit_node::{BroadcastError, internals::BROADCAST_BURST};
 
 const MEMBERS: usize = 5;
 

@@ -2,13 +2,13 @@
 
 use crate::driver::Driver;
 use futures_util::future::join_all;
-use ifrit_node::{
-    ca::{self, BODY_MAX, CaError, ServeError, Server, wall},
-    client::Client,
+use ifrit_ca as ca;
+use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::Network, wall};
+use ifrit_client::{
+    Client,
     enrol::{self, EnrolError, Enrolment},
-    pki::{SERVICE_NAME, generate_key},
-    testing::Network,
 };
+use ifrit_node::{internals::SERVICE_NAME, pki::generate_key};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring::default_provider,
 };
@@ -35,7 +35,7 @@ fn enrol(invite: &str) -> Result<Enrolment, EnrolError> {
 }
 
 pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
-    let network = ifrit_node::testing::network(D::RUNTIME, 2, |_, builder| builder);
+    let network = ifrit_ca::testing::network(D::RUNTIME, 2, |_, builder| builder);
     let network: Network = D::within("network start", network).await.expect("network starts");
     let [one, revoked] = network.members() else { panic!("expected two members") };
     let dir = tempfile::tempdir().expect("temp dir is created");
@@ -56,7 +56,7 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
 }
 
 pub(crate) async fn r16_new_member_does_not_wait_for_departed_members<D: Driver>() {
-    let network = ifrit_node::testing::network(D::RUNTIME, 6, |_, builder| builder);
+    let network = ifrit_ca::testing::network(D::RUNTIME, 6, |_, builder| builder);
     let network: Network = D::within("network start", network).await.expect("network starts");
     let (_remaining, leavers) = network.members().split_first().expect("network has six members");
     D::within("five members leaving", join_all(leavers.iter().map(Client::leave))).await;

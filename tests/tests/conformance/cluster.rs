@@ -2,6 +2,8 @@
 
 use crate::driver::Driver;
 use futures_util::future::join_all;
+use ifrit_ca::wall;
+use ifrit_client::{Builder, Client, Event, ShutdownError, Stopped, store::save_identity};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     crypto::{P256Signer, Signer},
@@ -9,11 +11,7 @@ use ifrit_core::{
     records::{RevocationEntry, RevocationFields},
     view::{State, View},
 };
-use ifrit_node::{
-    ca::wall,
-    client::{Builder, Client, Event, ShutdownError, Stopped},
-    pki::{Authority, Identity, generate_key},
-};
+use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -82,7 +80,7 @@ impl Cluster {
     /// Creates a data directory with a new identity and returns its index.
     pub(crate) fn enrol(&mut self) -> usize {
         let dir = tempfile::tempdir().expect("temp dir is created");
-        self.identity().save(dir.path()).expect("write succeeds");
+        save_identity(&self.identity(), dir.path()).expect("write succeeds");
         self.dirs.push(dir);
         self.dirs.len() - 1
     }

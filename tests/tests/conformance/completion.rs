@@ -10,10 +10,10 @@ use futures_util::{
     StreamExt,
     future::{Either, join, join_all, select},
 };
-use ifrit_node::{
-    client::{Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State},
-    limits::{HANDLERS_PER_MEMBER, REQUEST_MAX},
+use ifrit_client::{
+    Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State,
 };
+use ifrit_node::{REQUEST_MAX, internals::HANDLERS_PER_MEMBER};
 use std::{future::pending, pin::pin, time::Duration};
 
 pub(crate) async fn broadcast_followed_by_leave_or_stop_is_delivered<D: Driver>() {

@@ -6,11 +6,8 @@ use crate::{
     streams::{hold_open, open, pair},
 };
 use futures_util::{FutureExt, SinkExt, StreamExt, TryStreamExt, future::join, stream::iter};
-use ifrit_node::{
-    StreamError,
-    client::{CODE_NO_HANDLER, MessageStream},
-    limits::STREAM_MESSAGE_MAX,
-};
+use ifrit_client::{CODE_NO_HANDLER, MessageStream};
+use ifrit_node::{STREAM_MESSAGE_MAX, StreamError};
 use smol::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use std::{io, pin::pin};
 

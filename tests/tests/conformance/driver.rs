@@ -1,7 +1,7 @@
 //! Abstracts over the differences between the drivers.
 
 use futures_util::{FutureExt, pin_mut, select_biased};
-use ifrit_node::{client::Builder, driver::Runtime};
+use ifrit_client::{Builder, driver::Runtime};
 use std::{future::Future, net::SocketAddr, time::Duration};
 
 /// Timeout for each test step; generous even on a busy machine.

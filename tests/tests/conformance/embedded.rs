@@ -6,8 +6,8 @@ use crate::{
     driver::Driver,
     renewal::{invite, start_ca},
 };
+use ifrit_client::{Handlers, store::load_identity};
 use ifrit_core::MemberId;
-use ifrit_node::{client::Handlers, pki::Identity};
 use ifrit_tokio::{Client, RequestError};
 use std::{
     io::{BufRead, BufReader},
@@ -116,7 +116,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     }
     let index = cluster.enrol();
     let dir = cluster.dirs[index].path().to_owned();
-    let id = Identity::load(&dir).expect("identity was just saved").id();
+    let id = load_identity(&dir).expect("identity was just saved").id();
     let (client, seed): (Client, SocketAddr) =
         (cluster.members[0].clone(), cluster.members[0].local_addr());
     // The last run outlives the members, which would otherwise wait for it to acknowledge a response.
@@ -148,7 +148,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
     let args = [own.path().to_str().expect("valid UTF-8"), "127.0.0.1:0"];
     let program = Program::with_invite("embed", &args, &invite(&ca).await);
     program.wait_for_line("Joined");
-    let id = Identity::load(own.path()).expect("example has enrolled").id();
+    let id = load_identity(own.path()).expect("example has enrolled").id();
     let first = std::fs::read(own.path().join("cert.pem")).expect("certificate was saved");
 
     let peer = D::builder().data_dir(other.path()).invite(invite(&ca).await);
@@ -163,7 +163,7 @@ pub(crate) async fn custom_event_loop_is_a_complete_member<D: Driver>() {
 
     // The certificate of the revoked member must not expire before the example's next check-in.
     ca.ca().set_lifetime(std::time::Duration::from_secs(3600)).expect("lifetime is saved");
-    let horizon = ifrit_node::ca::wall() + std::time::Duration::from_secs(600);
+    let horizon = ifrit_ca::wall() + std::time::Duration::from_secs(600);
     let is_lasting = peer.wait_for(move |view| view.own_certificate().not_after > horizon);
     D::within("renewal", is_lasting).await.expect("member is running");
     D::within("request", peer.request(id, "hello")).await.expect("example responds");

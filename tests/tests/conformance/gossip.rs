@@ -2,11 +2,9 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
+use ifrit_client::{Bytes, ClientError, Context, Failure, Handlers};
 use ifrit_core::{MemberId, Refused};
-use ifrit_node::{
-    client::{Bytes, ClientError, Context, Failure, Handlers},
-    limits::GOSSIP_MAX,
-};
+use ifrit_node::GOSSIP_MAX;
 use std::collections::BTreeSet;
 
 type Inbox = Receiver<(MemberId, Bytes)>;

@@ -5,10 +5,10 @@ use futures_util::{
     FutureExt,
     future::{join, join_all, join4},
 };
+use ifrit_client::{CALLS_MAX, Client, ClientError, StartError, Stopped};
 use ifrit_core::{Refused, view::View};
 use ifrit_node::{
     RequestError,
-    client::{CALLS_MAX, Client, ClientError, StartError, Stopped},
     pki::{Identity, IdentityError, generate_key},
 };
 use std::{

@@ -5,18 +5,14 @@ use crate::{
     driver::Driver,
 };
 use futures_util::future::{join_all, select};
+use ifrit_client::{
+    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
+};
 use ifrit_core::{
-    MemberId,
-    limits::TAGS_MAX,
+    MemberId, TAGS_MAX,
     view::{State, View},
 };
-use ifrit_node::{
-    Node, RequestError,
-    client::{
-        Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
-    },
-    limits::{Limits, REQUESTS_PER_PEER},
-};
+use ifrit_node::{Limits, Node, RequestError, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 
 /// Number of members; enough for each to have several neighbours on five rings.

@@ -1,9 +1,8 @@
 //! Metrics and logs of members embedded in an application.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_node::{
-    METRICS, Metric,
-    client::{Client, Handlers},
+use ifrit_client::{
+    Client, Handlers, METRICS, Metric,
     driver::Runtime,
     prometheus_client::{encoding::text::encode, registry::Registry},
 };

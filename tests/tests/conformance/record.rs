@@ -4,15 +4,13 @@ use crate::{
     cluster::{Cluster, state_of},
     driver::Driver,
 };
+use ifrit_client::{StartError, store::load_identity};
 use ifrit_core::{
     crypto::P256Verifier,
     recorder::{Ended, ReplayError, replay},
     view::State,
 };
-use ifrit_node::{
-    client::StartError,
-    pki::{Identity, RingVerifier},
-};
+use ifrit_node::pki::RingVerifier;
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc};
 use tempfile::TempDir;
 
@@ -27,7 +25,7 @@ pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
         cluster.add::<D>(|builder| builder.record(path)).await;
     }
     cluster.converge::<D>().await;
-    let identity = |dir: &TempDir| Identity::load(dir.path()).expect("identity loads");
+    let identity = |dir: &TempDir| load_identity(dir.path()).expect("identity loads");
     let keys: Vec<_> = cluster.dirs.iter().map(|dir| identity(dir).signer.scalar()).collect();
     let crashed = cluster.members.pop().expect("cluster is not empty");
     let (id, index) = (crashed.id(), MEMBERS - 1);

@@ -4,11 +4,10 @@ use crate::{
     cluster::{Cluster, local_spec, state_of},
     driver::Driver,
 };
+use ifrit_ca as ca;
+use ifrit_ca::{Server, wall};
+use ifrit_client::{Client, ClientError, Event, Handlers, MessageStream};
 use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
-use ifrit_node::{
-    ca::{self, Server, wall},
-    client::{Client, ClientError, Event, Handlers, MessageStream},
-};
 use std::time::Duration;
 use tempfile::TempDir;
 

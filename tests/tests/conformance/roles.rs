@@ -4,11 +4,10 @@ use crate::{
     cluster::{Cluster, local_spec},
     driver::Driver,
 };
+use ifrit_ca as ca;
+use ifrit_client::{CODE_FORBIDDEN, Handlers, Readiness};
 use ifrit_core::certificate::Grant;
-use ifrit_node::{
-    RequestError, ca,
-    client::{CODE_FORBIDDEN, Handlers, Readiness},
-};
+use ifrit_node::RequestError;
 use std::time::Duration;
 
 pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Driver>() {

@@ -1,12 +1,10 @@
 //! Service discovery through the library.
 
 use crate::{cluster::local_spec, driver::Driver};
-use ifrit_node::{
-    ca,
-    client::{
-        Catalog, Client, ClientError, Completeness, Grant, Health, LookupError, RegistrationError,
-        ServiceDefinition, ServiceWatch,
-    },
+use ifrit_ca as ca;
+use ifrit_client::{
+    Catalog, Client, ClientError, Completeness, Grant, Health, LookupError, RegistrationError,
+    ServiceDefinition, ServiceWatch,
 };
 use std::time::Duration;
 

@@ -8,15 +8,12 @@ use futures_util::{
     FutureExt,
     future::{join, join_all},
 };
-use ifrit_core::{MemberId, view::State};
-use ifrit_node::{
-    StreamError,
-    client::{
-        CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Handlers,
-        MessageStream,
-    },
-    limits::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, STREAMS_PER_PEER},
+use ifrit_client::{
+    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Handlers,
+    MessageStream,
 };
+use ifrit_core::{MemberId, view::State};
+use ifrit_node::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, StreamError, internals::STREAMS_PER_PEER};
 use std::{
     future::{Future, pending},
     time::Duration,

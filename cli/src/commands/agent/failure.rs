@@ -4,13 +4,12 @@ use crate::{
     output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
-use ifrit_core::ConfigError;
-use ifrit_node::{
-    NodeError,
+use ifrit_client::{
     enrol::{EnrolError, OpenError},
-    pki::IdentityError,
     store::StoreError,
 };
+use ifrit_core::ConfigError;
+use ifrit_node::{NodeError, pki::IdentityError};
 use ifrit_tokio::StartError;
 use std::io;
 

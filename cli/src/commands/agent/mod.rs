@@ -25,9 +25,10 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_node::store::{CERTIFICATE_FILE, check_unused, read_trusted};
-use ifrit_tokio::ShutdownError;
-use ifrit_tokio::{Builder, Client, Event, Events, Identity, MemberId};
+use ifrit_client::store::{
+    CERTIFICATE_FILE, check_unused, load_identity, read_trusted, save_identity,
+};
+use ifrit_tokio::{Builder, Client, Event, Events, MemberId, ShutdownError};
 use serde_json::json;
 use servers::Servers;
 use std::{pin::pin, time::Duration};
@@ -127,7 +128,8 @@ async fn run_agent(
         if settings.ca.is_none() && settings.seed_addr.is_empty() {
             return Err(bad_input("--identity requires --ca or --seed-addr"));
         }
-        let copied = Identity::load(from).and_then(|identity| identity.save(settings.dir()));
+        let copied =
+            load_identity(from).and_then(|identity| save_identity(&identity, settings.dir()));
         copied.map_err(|error| bad_input(format!("--identity: {error}")))?;
     }
     settings.read_invite(is_enrolled)?;
@@ -318,9 +320,6 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         );
         builder = builder.open_network(root);
     }
-    if let Some(minor) = minor_for_tests()? {
-        builder = builder.set_protocol_minor(minor);
-    }
     builder = builder.tags(settings.name_and_tags());
     if let Some(file) = &settings.record {
         builder = builder.record(file);
@@ -332,13 +331,6 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         builder = builder.advertise(*addr);
     }
     Ok(builder)
-}
-
-/// Returns the minor wire protocol version override used by upgrade tests, if set.
-fn minor_for_tests() -> anyhow::Result<Option<u16>> {
-    let Some(minor) = std::env::var_os("IFRIT_TEST_MINOR") else { return Ok(None) };
-    let minor = minor.to_str().and_then(|minor| minor.parse().ok());
-    minor.map(Some).ok_or_else(|| bad_input("IFRIT_TEST_MINOR must be a number below 65536"))
 }
 
 fn print_started(

@@ -15,11 +15,9 @@ use crate::{
 };
 use anyhow::bail;
 use axum::{Json, Router, http::Method, routing::post};
+use ifrit_ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall};
+use ifrit_client::store::CERTIFICATE_FILE;
 use ifrit_core::{certificate::Grant, crypto::PublicKey, params::Preset};
-use ifrit_node::{
-    ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall},
-    store::CERTIFICATE_FILE,
-};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},

@@ -8,15 +8,15 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
+use ifrit_ca::{Ca, CaError, wall};
+use ifrit_client::{
+    enrol,
+    store::{ROOT_FILE, load_root},
+};
 use ifrit_core::{
     NetworkId,
     certificate::Root,
     params::{NetworkParams, NetworkSpec, Params},
-};
-use ifrit_node::{
-    ca::{Ca, CaError, wall},
-    enrol,
-    store::{ROOT_FILE, load_root},
 };
 use serde_json::json;
 use std::{

@@ -10,7 +10,7 @@ use crate::{
     settings::values::parse_duration,
 };
 use clap::Args;
-use ifrit_node::ca::{InviteState, wall};
+use ifrit_ca::{InviteState, wall};
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 

@@ -9,11 +9,11 @@ use crate::{
     settings::directory::check_no_ca,
 };
 use clap::Args;
+use ifrit_client::store::{KEY_FILE, Store, StoreError, save_identity};
 use ifrit_core::crypto::Signer;
 use ifrit_node::{
     Contacts,
     pki::{Identity, generate_key},
-    store::{KEY_FILE, Store, StoreError},
 };
 use serde_json::json;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     if let Some(ca) = ca {
         store.save_ca(&ca)?;
     }
-    identity.save(&args.out)?;
+    save_identity(&identity, &args.out)?;
     let (id, dir) = (identity.id(), args.out.display());
     out.print(
         &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.0 }),

@@ -7,8 +7,8 @@ use super::{
 use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
 use anstyle::Style;
 use clap::Args;
+use ifrit_ca::{CertificateState, IssuedRow, wall};
 use ifrit_core::Wall;
-use ifrit_node::ca::{CertificateState, IssuedRow, wall};
 use serde_json::json;
 use std::{collections::BTreeMap, path::PathBuf};
 

@@ -12,11 +12,9 @@ use axum::{
     http::{Request, header, request::Builder},
 };
 use futures_util::future::join_all;
+use ifrit_ca::{Trust, TrustRule};
+use ifrit_client::store::read_trusted;
 use ifrit_core::certificate::Root;
-use ifrit_node::{
-    ca::{Trust, TrustRule},
-    store::read_trusted,
-};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{

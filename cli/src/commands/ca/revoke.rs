@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use ifrit_node::ca::{InviteRow, InviteState};
+use ifrit_ca::{InviteRow, InviteState};
 use serde_json::json;
 use std::{
     fs,

@@ -11,7 +11,8 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use ifrit_node::{ca::DATABASE_FILE, store::ROOT_FILE};
+use ifrit_ca::DATABASE_FILE;
+use ifrit_client::store::ROOT_FILE;
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 

@@ -19,10 +19,9 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_node::{
-    ca::{self, ServeError, Server},
-    limits::CONTACTS_MAX,
-};
+use ifrit_ca as ca;
+use ifrit_ca::{ServeError, Server};
+use ifrit_node::CONTACTS_MAX;
 use serde_json::json;
 use std::time::Duration;
 use tokio::{sync::Notify, time::timeout};

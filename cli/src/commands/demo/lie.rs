@@ -2,6 +2,7 @@
 
 use super::network::Network;
 use anyhow::{Context, ensure};
+use ifrit_client::store::load_identity;
 use ifrit_core::{
     records::{Accusation, AccusationFields},
     view::State,
@@ -58,7 +59,7 @@ async fn forge(network: &mut Network, victim: &Client) -> anyhow::Result<(Accusa
     let peer =
         network.peer(accuser).with_context(|| format!("monitor {accuser} is not running"))?;
     let attacker = peer.client().context("the accuser is not running")?.clone();
-    let Identity { root, mut signer, .. } = Identity::load(peer.dir())?;
+    let Identity { root, mut signer, .. } = load_identity(peer.dir())?;
     let fields = AccusationFields {
         accused: victim.id(),
         epoch: explanation.suspicion.member.epoch,

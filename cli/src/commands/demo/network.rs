@@ -3,12 +3,13 @@
 use super::peer::Peer;
 use crate::output::parameters;
 use anyhow::{Context, anyhow};
+use ifrit_ca as ca;
+use ifrit_ca::Server;
 use ifrit_core::{
     MemberId, Rng, RngSeed,
     params::{NetworkSpec, Preset},
     view::View,
 };
-use ifrit_node::ca::{self, Server};
 use ifrit_tokio::{Client, Event, Events};
 use std::{
     collections::BTreeSet,

@@ -213,8 +213,8 @@ impl Authority {
     }
 
     /// Issues a certificate with modified fields, to emulate other CAs in tests.
-    #[cfg(test)]
-    pub(crate) fn issue_modified(
+    #[cfg(feature = "testing")]
+    pub fn issue_modified(
         &self,
         key: &PublicKey,
         id: MemberId,
@@ -305,6 +305,6 @@ fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificatePar
 
 /// Returns the start of validity for a certificate issued at `now`. It is backdated so that members
 /// with a slow clock can use the certificate immediately.
-pub(crate) fn backdated(now: Wall, by_s: u32) -> Wall {
+pub fn backdated(now: Wall, by_s: u32) -> Wall {
     Wall(now.0.saturating_sub(u64::from(by_s) * 1000))
 }

@@ -1,11 +1,11 @@
 //! Identifiers, errors and results for application requests, streams and broadcasts.
 
 use crate::{limits::REQUEST_MAX, types::tags::escaped};
-use std::{error::Error, fmt, time::Duration};
+use std::{error::Error, fmt, io, time::Duration};
 
 /// Identifies an outgoing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub(crate) u64);
+pub struct RequestId(#[doc(hidden)] pub u64);
 
 /// Identifies an incoming request. Pass it to [`Requests::respond`](crate::Requests::respond) to
 /// send the response.
@@ -62,6 +62,24 @@ pub enum StreamError {
     /// The local member has stopped.
     #[error("this member has stopped")]
     Stopped,
+}
+
+/// The original [`StreamError`] is available through [`io::Error::get_ref`].
+impl From<StreamError> for io::Error {
+    fn from(error: StreamError) -> Self {
+        let kind = match error {
+            StreamError::Unreachable | StreamError::UnknownMember => io::ErrorKind::HostUnreachable,
+            StreamError::Timeout => io::ErrorKind::TimedOut,
+            StreamError::Refused => io::ErrorKind::ConnectionRefused,
+            StreamError::Reset { .. } => io::ErrorKind::ConnectionReset,
+            StreamError::TooLarge { .. } => io::ErrorKind::InvalidData,
+            StreamError::Truncated => io::ErrorKind::UnexpectedEof,
+            StreamError::Busy => io::ErrorKind::ResourceBusy,
+            StreamError::Closed => io::ErrorKind::BrokenPipe,
+            StreamError::Lost | StreamError::Stopped => io::ErrorKind::ConnectionAborted,
+        };
+        Self::new(kind, error)
+    }
 }
 
 /// An error returned by a request handler and sent to the requester.

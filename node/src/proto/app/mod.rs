@@ -34,10 +34,10 @@ pub use self::{
     },
     event::{Broadcast, NodeEvent, StreamEvent},
     requests::{Requests, Target},
-    sign::Verdict,
+    sign::{AppSigner, Verdict},
     streams::{Received, Sent, Stream},
 };
-pub(crate) use self::{broadcast::Quorum, directory::Directory, sign::AppSigner};
+pub(crate) use self::{broadcast::Quorum, directory::Directory};
 
 use self::{
     broadcast::Relay,

@@ -22,15 +22,17 @@ pub enum Verdict {
     Unknown,
 }
 
+/// Signs application data with the member's key, in domains that the protocol does not use.
 #[derive(Clone, Debug)]
-pub(crate) struct AppSigner {
+pub struct AppSigner {
     network: NetworkParams,
     me: MemberId,
     key: P256Signer,
 }
 
 impl AppSigner {
-    pub(crate) fn new(identity: &Identity) -> Self {
+    /// Creates a signer with this identity's key.
+    pub fn new(identity: &Identity) -> Self {
         Self { network: identity.root.params, me: identity.id(), key: identity.signer.clone() }
     }
 
@@ -54,13 +56,13 @@ impl AppSigner {
 
     /// Signs `bytes` with a domain separation prefix, so that the signature is never valid for a
     /// protocol message.
-    pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
+    pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
     }
 
     /// Verifies a signature by member `id` against its public `key`. The local member's key is
     /// always known.
-    pub(crate) fn verify(
+    pub fn verify(
         &self,
         id: &MemberId,
         key: Option<PublicKey>,

@@ -4,36 +4,48 @@
 mod schedule;
 
 pub(super) use self::schedule::{CaSchedule, MemberStatus};
-use crate::pki::{identity::Identity, invite::Admission};
-use crate::types::addr::Contact;
+use crate::{
+    pki::{identity::Identity, invite::Admission},
+    types::addr::Contact,
+};
 use data_encoding::HEXLOWER;
 use ifrit_core::{Wall, records::Revocations};
 use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, time::Duration};
 
 /// A renewal or check-in that a node needs, from [`Output::Ca`](crate::Output::Ca). Call
-/// [`CaRequest::perform`], and pass the result to [`Input::Ca`](crate::Input::Ca).
+/// `ifrit_client::enrol::perform`, and pass the result to [`Input::Ca`](crate::Input::Ca).
 #[derive(Clone, Debug)]
 pub struct CaRequest {
-    pub(crate) ca: String,
-    pub(crate) identity: Box<Identity>,
-    pub(crate) admission: Option<Box<Admission>>,
-    pub(crate) kind: CaRequestKind,
-    pub(crate) now: Wall,
+    /// The CA's address, as `host:port`.
+    pub ca: String,
+    /// The identity that authenticates the request.
+    pub identity: Box<Identity>,
+    /// The invite or token with which the member enrolled.
+    pub admission: Option<Box<Admission>>,
+    /// What to request.
+    pub kind: CaRequestKind,
+    /// The time of the request.
+    pub now: Wall,
 }
 
+/// The purpose of a [`CaRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CaRequestKind {
+pub enum CaRequestKind {
+    /// Requests a new certificate.
     Renew,
     /// Reports the member's address, and the time within which it will check in again.
     CheckIn {
+        /// The advertised addresses.
         addr: Option<Contact>,
+        /// Maximum time until the next check-in.
         interval: Duration,
         /// The identifiers of the local revocation lists.
         held: Vec<String>,
     },
     /// Returns a revocation list that the CA has lost.
     Return(Vec<u8>),
+    /// Reports that the member is leaving.
     Leave,
 }
 
@@ -49,23 +61,30 @@ impl Eq for CaRequest {}
 /// The result of a [`CaRequest`].
 #[derive(Clone, Debug)]
 pub struct CaResponse {
-    pub(crate) result: Result<CaOutcome, CaFailure>,
+    /// The CA's response, or why there is none.
+    pub result: Result<CaOutcome, CaFailure>,
     /// The time of the request, if it was performed. Identifies a response that is overdue.
-    pub(crate) requested: Option<Wall>,
+    pub requested: Option<Wall>,
 }
 
+/// The response to a successful [`CaRequest`].
 #[derive(Clone, Debug)]
-pub(crate) enum CaOutcome {
+pub enum CaOutcome {
+    /// The identity with its new certificate.
     Renewed(Box<Identity>),
+    /// The response to a check-in.
     CheckedIn(CheckInOutcome),
+    /// The CA has acknowledged the request.
     Done,
 }
 
+/// The reason why a [`CaRequest`] failed.
 #[derive(Clone, Debug)]
-pub(crate) struct CaFailure {
-    pub(crate) reason: String,
+pub struct CaFailure {
+    /// A description for the log.
+    pub reason: String,
     /// Whether repeating the request would fail in the same way.
-    pub(crate) is_refusal: bool,
+    pub is_refusal: bool,
 }
 
 impl CaResponse {
@@ -86,7 +105,7 @@ pub struct CheckInOutcome {
     /// The bundles that lead to the CA's root, oldest first. Empty if the member has that root.
     pub roots: Vec<Vec<u8>>,
     /// The identifiers of all of the CA's revocation lists.
-    pub(crate) held: Vec<String>,
+    pub held: Vec<String>,
     /// Other members to contact, or `None` if the local member has been revoked.
     pub contacts: Option<Contacts>,
     /// The source address of the check-in, as observed by the CA.
@@ -110,6 +129,6 @@ pub struct Contacts {
 }
 
 /// Returns the identifier of a revocation list: the first 8 bytes of its hash, in hex.
-pub(crate) fn list_id(list: &Revocations) -> String {
+pub fn list_id(list: &Revocations) -> String {
     HEXLOWER.encode(&list.hash()[..8])
 }

@@ -7,7 +7,7 @@ mod succession;
 use self::network::*;
 use super::*;
 use crate::pki::{Authority, Identity};
-use ifrit_core::{Command, Lane, Notification, limits::FRAME_WORK, view::State};
+use ifrit_core::{Command, Lane, Notification, internals::FRAME_WORK, view::State};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -397,7 +397,7 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
         let flooder = world.end(2);
         // The shortest valid frames: a tag, and on the application lane a sequence number.
         let len = if lane == Lane::App { 5 } else { 1 };
-        for sequence in 0..100_000.min((ifrit_core::limits::LANE_QUEUE_MAX / len) as u32) {
+        for sequence in 0..100_000.min((ifrit_core::internals::LANE_QUEUE_MAX / len) as u32) {
             let frame = [&[250], &sequence.to_be_bytes()[..]].concat();
             assert!(flooder.send_raw(now, id(1), lane, &frame[..len]));
         }

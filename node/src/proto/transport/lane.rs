@@ -6,7 +6,7 @@
 //! bytes, each prefixed with its length (u32, big-endian).
 
 use crate::limits::LANE_BYTES_MAX;
-use ifrit_core::{Lane, limits::FRAME_MAX};
+use ifrit_core::{FRAME_MAX, Lane};
 use quinn_proto::{Connection, Dir, ReadError, StreamId, WriteError};
 use std::collections::VecDeque;
 
@@ -73,7 +73,6 @@ impl LaneOut {
             .concat()
     }
 
-    #[cfg(any(test, feature = "fault-injection"))]
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -40,10 +40,10 @@ mod tls;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use self::tls::provider;
 pub(crate) use self::{
     event::{DialToken, Frame, LinkEvent, LinkKey, Packet, StreamKey},
     stream::{FlowControl, Read, Reset, Stream},
-    tls::provider,
 };
 
 use self::{
@@ -297,10 +297,9 @@ impl Transport {
 
     /// Returns `true` if there is a link to the member and the lane's queue is below the core's
     /// limit.
-    #[cfg(any(test, feature = "fault-injection"))]
     pub(crate) fn has_capacity(&mut self, to: &MemberId, lane: Lane) -> bool {
         let link = self.active(to).and_then(|slot| self.connections.get_mut(slot));
-        link.is_some_and(|link| link.lane_out(lane).bytes() < ifrit_core::limits::LANE_QUEUE_MAX)
+        link.is_some_and(|link| link.lane_out(lane).bytes() < ifrit_core::internals::LANE_QUEUE_MAX)
     }
 
     /// Returns the next complete frame of a lane. Links are served round-robin.

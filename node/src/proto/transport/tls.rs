@@ -158,7 +158,7 @@ fn owned(certificate: &[u8]) -> CertificateDer<'static> {
 
 /// Returns a provider with a single cipher suite and key exchange group. All members support both,
 /// and an attacker cannot force a downgrade.
-pub(crate) fn provider() -> CryptoProvider {
+pub fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![suites::kx_group::X25519],

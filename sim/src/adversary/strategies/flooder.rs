@@ -13,7 +13,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::{Lane, MemberId, limits::WANT_MAX};
+use ifrit_core::{Lane, MemberId, internals::WANT_MAX};
 use std::collections::BTreeSet;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "flooder", params: PARAMS, make };

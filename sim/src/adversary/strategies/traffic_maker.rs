@@ -13,7 +13,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{Lane, MemberId, limits::TAGS_MAX};
+use ifrit_core::{Lane, MemberId, TAGS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "traffic-maker", params: PARAMS, make };

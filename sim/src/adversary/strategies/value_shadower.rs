@@ -12,7 +12,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{Lane, MemberId, limits::VALUES_ASKED_PER_PEER};
+use ifrit_core::{Lane, MemberId, internals::VALUES_ASKED_PER_PEER};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "value-shadower", params: PARAMS, make };
 

@@ -7,7 +7,7 @@ use crate::{
     world::quic::Stack,
 };
 use core::time::Duration;
-use ifrit_core::{Command, Mono, limits::REVOKED_MAX, records::Cause};
+use ifrit_core::{Command, Mono, internals::REVOKED_MAX, records::Cause};
 
 impl Runner<'_> {
     /// Returns the correct, running members that have not been selected yet, and the total number

@@ -11,7 +11,7 @@ use crate::world::{
     schedule::Schedule,
 };
 use core::time::Duration;
-use ifrit_core::{Lane, Mono, limits::LANE_QUEUE_MAX};
+use ifrit_core::{Lane, Mono, internals::LANE_QUEUE_MAX};
 use std::rc::Rc;
 
 /// Delay before a refused frame is redelivered.

@@ -8,7 +8,7 @@ use crate::world::{
 };
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
-use ifrit_node::limits::{DIAL_PROBE_TIMEOUT, DIAL_PROBES};
+use ifrit_node::internals::{DIAL_PROBE_TIMEOUT, DIAL_PROBES};
 
 /// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's
 /// certificate.

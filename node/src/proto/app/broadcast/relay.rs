@@ -24,7 +24,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    MemberId, Mono, Now, limits::BROADCAST_MAX, params::NetworkParams, records::BroadcastMessage,
+    BROADCAST_MAX, MemberId, Mono, Now, params::NetworkParams, records::BroadcastMessage,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -96,7 +96,7 @@ impl Framing {
         self.insert_outgoing(id, Outgoing { prefix, body, written: 0 })
     }
 
-    #[cfg(any(test, feature = "fault-injection"))]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn enqueue_unframed(
         &mut self,
         id: StreamId,

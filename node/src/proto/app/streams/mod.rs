@@ -55,7 +55,7 @@ impl Stream<'_> {
     ///
     /// # Errors
     /// Same as [`Stream::send`].
-    #[cfg(any(test, feature = "fault-injection"))]
+    #[cfg(any(test, feature = "testing"))]
     pub fn send_raw(&mut self, bytes: Bytes) -> Result<Sent, StreamError> {
         self.session.parts.framing.enqueue_unframed(self.id, bytes)?;
         self.flush()

@@ -1,9 +1,8 @@
 //! `shrink FILE --seed N`: minimises a failing scenario while preserving the failure.
 
 use super::{CommandResult, jobs::Job, progress};
-use ifrit_sim::NOT_EXERCISED;
 use ifrit_sim::{
-    Outcome, run_command,
+    NOT_EXERCISED, Outcome, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
 };
 use std::path::{Path, PathBuf};

@@ -1,0 +1,168 @@
+//! Identifies the sender of a request. Nothing here takes the write lock, so the service can charge
+//! the sender first.
+
+use super::{
+    database::{BY_KEY, Ca, ISSUED},
+    error::{CaError, Refusal},
+    invites::secret_hash,
+    rows::{CertificateRecord, Row},
+};
+use ifrit_core::{
+    MemberId, Wall,
+    certificate::{Certificate, Grant, claimed_id},
+    crypto::{Hash, PublicKey},
+};
+use ifrit_node::{
+    internals::SECRET_LEN,
+    pki::{RingVerifier, requested_key},
+};
+use redb::{ReadableDatabase, ReadableTable};
+
+/// A member that has proved possession of its key.
+#[derive(Debug)]
+pub(super) struct Caller {
+    pub(super) id: MemberId,
+    pub(super) key: PublicKey,
+    /// Its certificate, if that is newer than the database, which must then have been restored.
+    pub(super) unrecorded: Option<Certificate>,
+}
+
+/// The holder of an invite that has proved possession of its key.
+#[derive(Debug)]
+pub(super) struct Applicant {
+    pub(super) invite: Hash,
+    pub(super) key: PublicKey,
+    /// An earlier certificate for the same key, signed by the current root.
+    pub(super) previous: Option<Certificate>,
+}
+
+/// The holder of a token that has proved possession of its key.
+#[derive(Debug)]
+pub(super) struct Holder {
+    pub(super) key: PublicKey,
+    /// Whether the key has a certificate in the database.
+    pub(super) is_known: bool,
+    /// An earlier certificate for the same key.
+    pub(super) previous: Option<Certificate>,
+}
+
+impl Ca {
+    /// Identifies a member by the CA's own signature or by the database, whichever knows it.
+    ///
+    /// A revoked member is identified too, so that it can be sent the proof. Any other member must
+    /// have a certificate that is valid or within its grace period.
+    pub(super) fn authenticate(
+        &self,
+        der: &[u8],
+        csr: &[u8],
+        now: Wall,
+    ) -> Result<Caller, Refusal> {
+        let root = self.root();
+        let id = claimed_id(der, &root).ok_or(Refusal::NotRenewable)?;
+        let key = requested_key(csr)?;
+        let record = self.latest_record(&key)?;
+        if record.as_ref().map(CertificateRecord::id).transpose()?.is_some_and(|known| known != id)
+        {
+            return Err(Refusal::NotRenewable);
+        }
+        // The former key may have been stolen, so its signature counts only during the overlap, and
+        // only where a restore explains the missing record.
+        let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
+        let is_recognised = |certificate: &Certificate| {
+            !certificate.is_issued_by_former()
+                || may_be_lost && certificate.is_current(now, root.params.max_clock_skew())
+        };
+        let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
+        let unrecorded = self.verify(der, &key).filter(|certificate| {
+            is_recognised(certificate) && Some(certificate.not_after) > recorded_until
+        });
+        let (not_after, grant) = match (&unrecorded, record) {
+            (Some(certificate), _) => (certificate.not_after, certificate.grant()),
+            (None, Some(record)) => (record.not_after()?, record.grant),
+            (None, None) => return Err(Refusal::NotRenewable),
+        };
+        if !self.is_renewable(not_after, &grant, now)? && !self.was_revoked(&id)? {
+            return Err(Refusal::NotRenewable);
+        }
+        Ok(Caller { id, key, unrecorded })
+    }
+
+    /// Identifies the holder of an invite. `previous` is the certificate that it wants to replace.
+    pub(super) fn screen(
+        &self,
+        secret: &[u8; SECRET_LEN],
+        csr: &[u8],
+        previous: Option<&[u8]>,
+        now: Wall,
+    ) -> Result<Applicant, Refusal> {
+        let invite = secret_hash(secret);
+        // Do the cheap check first, so that the signature is verified only for clients that have an
+        // invite.
+        let stored = self.stored_invite(&invite)?.ok_or(Refusal::UnknownInvite)?;
+        let key = requested_key(csr)?;
+        // A revoked member that has lost its key or outlived its record must not return by itself.
+        if let Some(id) = previous.and_then(|der| claimed_id(der, &self.root()))
+            && self.was_revoked(&id)?
+        {
+            return Err(Refusal::Revoked);
+        }
+        // A known key may be retrying, which needs no further use of the invite.
+        if self.latest_record(&key)?.is_none() {
+            stored.check(now)?;
+        }
+        let previous = previous.and_then(|der| self.verify(der, &key));
+        Ok(Applicant { invite, key, previous: previous.filter(|old| !old.is_issued_by_former()) })
+    }
+
+    /// Identifies the key of a workload. `previous` is the certificate that it wants to replace.
+    pub(super) fn screen_holder(
+        &self,
+        csr: &[u8],
+        previous: Option<&[u8]>,
+        now: Wall,
+    ) -> Result<Holder, Refusal> {
+        let key = requested_key(csr)?;
+        let (is_known, skew) =
+            (self.latest_record(&key)?.is_some(), self.root().params.max_clock_skew());
+        // The former key counts only as in `authenticate`.
+        let may_be_lost = !is_known && self.may_lack_former_certificates()?;
+        let previous = previous
+            .and_then(|der| self.verify(der, &key))
+            .filter(|it| !it.is_issued_by_former() || may_be_lost && it.is_current(now, skew));
+        Ok(Holder { key, is_known, previous })
+    }
+
+    /// Returns `true` if a certificate is valid or within its grace period.
+    pub(super) fn is_renewable(
+        &self,
+        not_after: Wall,
+        grant: &Grant,
+        now: Wall,
+    ) -> Result<bool, CaError> {
+        Ok(now <= not_after + self.root().params.max_clock_skew() + self.grace(grant)?)
+    }
+
+    /// Returns the certificate if the current or the former root has issued it for `key`.
+    fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
+        let root = self.root();
+        let certificate = Certificate::parse(der, &root).ok()?;
+        (certificate.key() == *key && certificate.verify(&root, &RingVerifier))
+            .then_some(certificate)
+    }
+
+    fn latest_record(&self, key: &PublicKey) -> Result<Option<CertificateRecord>, CaError> {
+        let read = self.db.begin_read()?;
+        latest_record(&read.open_table(BY_KEY)?, &read.open_table(ISSUED)?, key)
+    }
+}
+
+/// Returns the record of the latest certificate for `key`.
+pub(super) fn latest_record(
+    by_key: &impl ReadableTable<&'static [u8], u64>,
+    issued: &impl ReadableTable<u64, &'static [u8]>,
+    key: &PublicKey,
+) -> Result<Option<CertificateRecord>, CaError> {
+    let Some(serial) = by_key.get(&key.0[..])? else { return Ok(None) };
+    let row = issued.get(serial.value())?.ok_or(CaError::Damaged("issued"))?;
+    CertificateRecord::decode(row.value()).map(Some)
+}

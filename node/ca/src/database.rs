@@ -1,0 +1,321 @@
+//! The CA database, which stores the key, the root, invites, issued certificates and an audit log.
+//!
+//! Each change is a single transaction that is durable before its result is returned. Consuming an
+//! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
+//! hashes. Records are encoded as JSON so that fields can be added later.
+
+use super::{DATABASE_FILE, error::CaError, rows};
+use ifrit_client::store::{self, ROOT_FILE, check_trusted};
+use ifrit_core::{
+    NetworkId, Wall,
+    certificate::{Grant, Root},
+    crypto::P256Signer,
+    params::NetworkSpec,
+};
+use ifrit_node::{
+    internals::{ROOT_VALIDITY, backdated, fill_random},
+    pki::{Authority, generate_key, root_pem},
+};
+use redb::{
+    Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
+    WriteTransaction,
+};
+use std::{
+    fs::{self, OpenOptions},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock, PoisonError, RwLock},
+    time::Duration,
+};
+
+/// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
+/// the root.
+pub const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
+/// Default time after its expiry during which a certificate can still be renewed; see
+/// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
+pub const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
+
+/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
+/// Members accept it for one more skew, so it is forgotten within an hour.
+const EPHEMERAL_SKEWS: u32 = 5;
+
+/// Minimum lifetime of an ephemeral certificate, for networks that allow almost no clock skew.
+const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
+
+/// Maximum number of audit log entries. The oldest entries are deleted first.
+pub const AUDIT_MAX: u64 = 100_000;
+
+/// Database format. Incremented when older versions could no longer use the database safely.
+const FORMAT: u8 = 1;
+
+/// Source recorded in the audit log for operator commands.
+pub(super) const OPERATOR: &str = "operator";
+
+pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+/// Serial number → [`CertificateRecord`](rows::CertificateRecord).
+pub(super) const ISSUED: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("issued");
+/// Public key → serial number of its latest certificate.
+pub(super) const BY_KEY: TableDefinition<'_, &[u8], u64> = TableDefinition::new("by_key");
+/// Hash of the secret → [`InviteRecord`](rows::InviteRecord).
+pub(super) const INVITES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("invites");
+/// Member ID → [`CheckInRecord`](rows::CheckInRecord).
+pub(super) const CHECK_INS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("heard");
+/// Member ID → [`RevocationRecord`](rows::RevocationRecord).
+pub(super) const REVOKED: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("revoked");
+/// Entry number → JSON; at most [`AUDIT_MAX`] entries.
+pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
+
+/// A CA and its database, which stays locked by this process until the value is dropped.
+#[derive(Debug)]
+pub struct Ca {
+    pub(super) dir: PathBuf,
+    pub(super) db: Database,
+    /// The current signer. Writers read it from within their transaction, so that they never sign
+    /// with a root that has since been replaced.
+    pub(super) authority: RwLock<Arc<Authority>>,
+    /// Time at which this process received its first request. Check-in deadlines are counted from
+    /// this time at the earliest.
+    pub(super) started_at: OnceLock<Wall>,
+}
+
+impl Ca {
+    /// Creates a new network, with its key, root and database in `dir`. The directory is created
+    /// with mode 0700 if it does not exist.
+    ///
+    /// # Errors
+    /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
+    /// errors leave no usable CA behind.
+    pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
+        let mut network = NetworkId([0; 32]);
+        fill_random(&mut network.0);
+        let not_after = now + ROOT_VALIDITY;
+        let authority =
+            Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
+
+        check_trusted(dir, &[DATABASE_FILE])?;
+        // Check for the root file too, because an open network has a root but no database.
+        if dir.join(ROOT_FILE).exists() {
+            return Err(CaError::Exists(dir.into()));
+        }
+        store::create_private_dir(dir).map_err(CaError::io(dir))?;
+        let db = open(dir, true)?;
+        if read_meta(&db, "root")?.is_some() {
+            return Err(CaError::Exists(dir.into()));
+        }
+        let write = begin(&db)?;
+        {
+            let mut meta = write.open_table(META)?;
+            meta.insert("format", &[FORMAT][..])?;
+            meta.insert("key", &authority.key().scalar()[..])?;
+            meta.insert("root", authority.root().der())?;
+            meta.insert("file", file_identity(dir).as_bytes())?;
+            write.open_table(ISSUED)?;
+            write.open_table(BY_KEY)?;
+            write.open_table(INVITES)?;
+            write.open_table(CHECK_INS)?;
+            write.open_table(REVOKED)?;
+        }
+        log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
+        write.commit()?;
+        let ca = Self::from_parts(dir, db, authority);
+        ca.write_root()?;
+        Ok(ca)
+    }
+
+    /// Opens the CA in `dir`.
+    ///
+    /// # Errors
+    /// Returns [`CaError::Missing`], [`CaError::Busy`], [`CaError::Newer`] or a database error.
+    pub fn open(dir: &Path) -> Result<Self, CaError> {
+        if !dir.join(DATABASE_FILE).exists() {
+            return Err(CaError::Missing(dir.into()));
+        }
+        let ca = Self::from_database(dir, open(dir, false)?)?;
+        // A previous process may have exited before writing the root file.
+        ca.write_root()?;
+        ca.detect_restore()?;
+        Ok(ca)
+    }
+
+    fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
+        if let Some(&[format]) = read_meta(&db, "format")?.as_deref()
+            && format > FORMAT
+        {
+            return Err(CaError::Newer { dir: dir.into(), format });
+        }
+        let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
+        let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
+        let key =
+            scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
+        Ok(Self::from_parts(dir, db, Authority::open(key, &root)?))
+    }
+
+    fn from_parts(dir: &Path, db: Database, authority: Authority) -> Self {
+        Self {
+            dir: dir.into(),
+            db,
+            authority: RwLock::new(Arc::new(authority)),
+            started_at: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn begin(&self) -> Result<WriteTransaction, CaError> {
+        begin(&self.db)
+    }
+
+    /// Returns the network's root. After a rotation, the result includes the previous root.
+    pub fn root(&self) -> Root {
+        self.authority().root().clone()
+    }
+
+    /// Returns the current signer.
+    pub fn authority(&self) -> Arc<Authority> {
+        // Lock poisoning is harmless because the value is always replaced as a whole.
+        Arc::clone(&self.authority.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Writes the root certificate to its file, unless the file is already up to date.
+    pub(super) fn write_root(&self) -> Result<(), CaError> {
+        let (path, pem) = (self.dir.join(ROOT_FILE), root_pem(&self.root()));
+        if fs::read(&path).is_ok_and(|existing| existing == pem.as_bytes()) {
+            return Ok(());
+        }
+        store::write_atomic(&path, pem.as_bytes()).map_err(CaError::io(&path))
+    }
+
+    /// Stores the address of the CA service (`host:port`) for use in invites.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
+    pub fn set_address(&self, address: &str) -> Result<(), CaError> {
+        let write = self.begin()?;
+        write.open_table(META)?.insert("address", address.as_bytes())?;
+        Ok(write.commit()?)
+    }
+
+    /// Sets the lifetime of certificates issued from now on. The default is [`MEMBER_VALIDITY`].
+    ///
+    /// # Errors
+    /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock
+    /// skew, or a database error. The database is left unchanged.
+    pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
+        match self.root().params.certificate_lifetime_min() {
+            min if lifetime < min => Err(CaError::ShortLifetime(min)),
+            _ => self.set_duration("lifetime", lifetime),
+        }
+    }
+
+    /// Sets the time after its expiry during which a certificate can still be renewed. The default
+    /// is [`RENEWAL_GRACE`]. Ephemeral certificates have no grace period.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
+    pub fn set_grace(&self, grace: Duration) -> Result<(), CaError> {
+        self.set_duration("grace", grace)
+    }
+
+    /// Returns the lifetime of new certificates with this grant.
+    pub(super) fn lifetime(&self, grant: &Grant) -> Result<Duration, CaError> {
+        let (params, lifetime) = (self.root().params, self.duration("lifetime", MEMBER_VALIDITY)?);
+        let max = if grant.ephemeral {
+            (params.max_clock_skew() * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
+        } else {
+            Duration::MAX
+        };
+        Ok(lifetime.min(max).max(params.certificate_lifetime_min()))
+    }
+
+    /// Returns the grace period of certificates with this grant.
+    pub(super) fn grace(&self, grant: &Grant) -> Result<Duration, CaError> {
+        if grant.ephemeral { Ok(Duration::ZERO) } else { self.duration("grace", RENEWAL_GRACE) }
+    }
+
+    fn set_duration(&self, name: &str, value: Duration) -> Result<(), CaError> {
+        // No certificate outlives the root, and the cap keeps all sums in range.
+        let ms = value.min(ROOT_VALIDITY).as_millis() as u64;
+        let write = self.begin()?;
+        write.open_table(META)?.insert(name, &ms.to_be_bytes()[..])?;
+        Ok(write.commit()?)
+    }
+
+    fn duration(&self, name: &'static str, default: Duration) -> Result<Duration, CaError> {
+        let Some(ms) = read_meta(&self.db, name)? else { return Ok(default) };
+        let ms = ms.try_into().map_err(|_| CaError::Damaged(name))?;
+        Ok(Duration::from_millis(u64::from_be_bytes(ms)))
+    }
+
+    /// Returns the last known address of the CA service.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the database cannot be read.
+    pub fn address(&self) -> Result<Option<String>, CaError> {
+        let address = read_meta(&self.db, "address")?.map(String::from_utf8);
+        address.transpose().map_err(|_| CaError::Damaged("address"))
+    }
+}
+
+/// Identifies the database file itself, as opposed to a copy of it.
+pub(super) fn file_identity(dir: &Path) -> String {
+    let meta = dir.join(DATABASE_FILE).metadata().ok();
+    #[cfg(unix)]
+    let inode = meta.as_ref().map(std::os::unix::fs::MetadataExt::ino);
+    #[cfg(not(unix))]
+    let inode = None::<u64>;
+    let created =
+        meta.and_then(|meta| meta.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok());
+    format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
+}
+
+/// Opens the database. A newly created file is accessible only to its owner.
+fn open(dir: &Path, create: bool) -> Result<Database, CaError> {
+    let path = dir.join(DATABASE_FILE);
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(create).truncate(false);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.open(&path).map_err(CaError::io(&path))?;
+    if fs::metadata(&path).is_ok_and(|meta| meta.len() > 0) || create {
+        let file = redb::backends::FileBackend::new(file)?;
+        return Database::builder().create_with_backend(file).map_err(|error| match error {
+            redb::DatabaseError::DatabaseAlreadyOpen => CaError::Busy(dir.into()),
+            error => error.into(),
+        });
+    }
+    Err(CaError::Missing(dir.into()))
+}
+
+/// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
+/// committed data if it crashes again during recovery. It would also identify the last commit by
+/// checksums, which an attacker could try to forge.
+fn begin(db: &Database) -> Result<WriteTransaction, CaError> {
+    let mut write = db.begin_write()?;
+    write.set_two_phase_commit(true);
+    Ok(write)
+}
+
+pub(super) fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, CaError> {
+    match db.begin_read()?.open_table(META) {
+        Ok(table) => Ok(table.get(name)?.map(|value| value.value().to_vec())),
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Appends an audit log entry as part of the transaction that it describes. Returns its number.
+pub(super) fn log(
+    write: &WriteTransaction,
+    now: Wall,
+    action: &str,
+    detail: &str,
+    from: &str,
+) -> Result<u64, CaError> {
+    let mut table = write.open_table(AUDIT)?;
+    let next = table.last()?.map_or(0, |(number, _)| number.value() + 1);
+    table.insert(next, &rows::audit(now, action, detail, from)[..])?;
+    while table.len()? > AUDIT_MAX {
+        table.pop_first()?;
+    }
+    Ok(next)
+}
+
+#[cfg(test)]
+mod tests;

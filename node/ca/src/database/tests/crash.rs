@@ -1,0 +1,134 @@
+//! Simulates power failures while the CA is writing, and again during recovery.
+
+use super::*;
+use crate::invites::secret_hash;
+use ifrit_core::{Rng, RngSeed};
+use ifrit_node::pki::Invite;
+use std::{
+    io,
+    sync::{Mutex, MutexGuard},
+};
+
+const NOW: Wall = Wall(1_767_225_600_000);
+
+/// A simulated disk. A crash preserves synced data and loses a random subset of the unsynced
+/// writes.
+#[derive(Clone, Debug)]
+struct Disk(Arc<Mutex<Image>>);
+
+#[derive(Debug)]
+struct Image {
+    synced: Vec<u8>,
+    /// Contents visible to the process.
+    current: Vec<u8>,
+    unsynced: Vec<(usize, Vec<u8>)>,
+    /// Number of operations that will succeed before the power fails.
+    remaining: usize,
+}
+
+impl Disk {
+    fn image(&self) -> MutexGuard<'_, Image> {
+        self.0.lock().expect("lock is not poisoned")
+    }
+
+    /// Counts a mutating operation. Returns an error once the power has failed.
+    fn change(&self) -> io::Result<MutexGuard<'_, Image>> {
+        let mut image = self.image();
+        image.remaining =
+            image.remaining.checked_sub(1).ok_or_else(|| io::Error::other("power failure"))?;
+        Ok(image)
+    }
+
+    /// Simulates a reboot, after which the power lasts for `remaining` operations.
+    fn restart(&self, rng: &mut Rng, remaining: usize) {
+        let mut image = self.image();
+        let keep = rng.below(4);
+        for (at, bytes) in std::mem::take(&mut image.unsynced) {
+            if rng.below(3) < keep {
+                let end = image.synced.len().max(at + bytes.len());
+                image.synced.resize(end, 0);
+                image.synced[at..at + bytes.len()].copy_from_slice(&bytes);
+            }
+        }
+        image.current = image.synced.clone();
+        image.remaining = remaining;
+    }
+}
+
+impl redb::StorageBackend for Disk {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.image().current.len() as u64)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let image = self.image();
+        let from = image.current.get(offset as usize..).and_then(|rest| rest.get(..out.len()));
+        out.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let mut image = self.change()?;
+        image.current.resize(len as usize, 0);
+        // File systems do not reorder a resize with writes beyond the previous end of the file.
+        image.synced.resize(len as usize, 0);
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let mut image = self.change()?;
+        for (at, bytes) in std::mem::take(&mut image.unsynced) {
+            image.synced[at..at + bytes.len()].copy_from_slice(&bytes);
+        }
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let (mut image, at) = (self.change()?, offset as usize);
+        image.current[at..at + data.len()].copy_from_slice(data);
+        image.unsynced.push((at, data.to_vec()));
+        Ok(())
+    }
+}
+
+fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
+    Ca::from_database(dir, Database::builder().create_with_backend(disk.clone())?)
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn committed_invites_survive_crash_during_recovery() {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created"));
+    let initial = fs::read(dir.path().join(DATABASE_FILE)).expect("database file exists");
+    let (mut rng, mut during_recovery) = (RngSeed([8; 32]).rng(), 0);
+    for round in 0..300 {
+        let image = Image {
+            synced: initial.clone(),
+            current: initial.clone(),
+            unsynced: vec![],
+            remaining: usize::MAX,
+        };
+        let disk = Disk(Arc::new(Mutex::new(image)));
+        let ca = open(&disk, dir.path()).expect("CA opens");
+        let invite = || ca.invite("ca.example:1", 1, Duration::from_secs(60), NOW);
+        let mut committed: Vec<Invite> =
+            (0..round % 3).map(|_| invite().expect("power has not failed yet")).collect();
+        disk.image().remaining = rng.below(24) as usize;
+        while let Ok(invite) = invite() {
+            committed.push(invite);
+        }
+        drop(ca);
+        disk.restart(&mut rng, round % 20);
+        during_recovery += usize::from(open(&disk, dir.path()).is_err());
+        disk.restart(&mut rng, usize::MAX);
+        let ca = open(&disk, dir.path()).unwrap_or_else(|error| panic!("round {round}: {error}"));
+        for invite in committed {
+            assert!(
+                ca.stored_invite(&secret_hash(&invite.secret)).expect("read succeeds").is_some(),
+                "round {round}"
+            );
+        }
+    }
+    assert!(during_recovery > 50, "{during_recovery}");
+}

@@ -1,0 +1,314 @@
+//! Grants, grace periods, restores and turnover.
+
+use super::*;
+use ifrit_core::{internals::REVOKED_MAX, params::Preset};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn member(ca: &Ca, grant: &Grant, now: Wall) -> (P256Signer, Certificate) {
+    let key = generate_key();
+    let issued = ca.issue_with(&key.public_key(), grant, now).expect("grant is valid");
+    (key, parse(ca, &issued.certificate))
+}
+
+fn renew(
+    ca: &Ca,
+    (key, old): &(P256Signer, Certificate),
+    now: Wall,
+) -> Result<Certificate, Refusal> {
+    ca.renew(old.der(), &generate_csr(key), "", now).map(|new| parse(ca, &new.certificate))
+}
+
+/// Returns a CA that is restored from a backup of `dir` as it is now.
+fn backup(dir: &tempfile::TempDir) -> (tempfile::TempDir, Ca) {
+    let copy = tempfile::tempdir().expect("temp dir is created");
+    fs::copy(dir.path().join(DATABASE_FILE), copy.path().join(DATABASE_FILE))
+        .expect("copy succeeds");
+    let ca = Ca::open(copy.path()).expect("CA opens");
+    (copy, ca)
+}
+
+#[test]
+fn invite_grant_is_attested_and_survives_renewal() {
+    let (_dir, ca) = temp_ca();
+    let (key, grant) = (generate_key(), Grant::default().with_name("db-1").with_role("db"));
+    let invite = ca.invite_with("ca:1", 1, HOUR, &grant, NOW).expect("grant is valid");
+    let first =
+        parse(&ca, &enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate);
+    assert_eq!(first.grant(), grant);
+    let renewed = renew(&ca, &(key, first.clone()), NOW + DAY * 200).expect("renewal succeeds");
+    assert!(renewed.supersedes(&first) && renewed.grant() == grant);
+}
+
+#[test]
+fn second_invite_does_not_change_the_grant_of_a_renewable_member() {
+    let (_dir, ca) = temp_ca();
+    let grant = Grant::default().with_name("db-1").with_role("db");
+    let (key, old) = member(&ca, &grant, NOW);
+    assert_eq!(ca.find("DB-1").ok(), Some(old.id));
+    let web = Grant::default().with_role("web");
+    for (now, expected) in [(NOW + DAY, &grant), (NOW + DAY * 999, &web)] {
+        let invite = ca.invite_with("ca:1", 1, HOUR, &web, now).expect("grant is valid");
+        let enrolled = ca.enrol(&invite.secret, &generate_csr(&key), None, "", now);
+        let new = parse(&ca, &enrolled.expect("invite is open").certificate);
+        assert_eq!((new.id, &new.grant()), (old.id, expected));
+    }
+}
+
+#[test]
+fn name_is_unique_until_its_holder_is_gone() {
+    let (_dir, ca) = temp_ca();
+    let named = |name| Grant::default().with_name(name);
+    let invite = |name, uses, now| ca.invite_with("ca:1", uses, HOUR, &named(name), now);
+    assert!(matches!(invite("a", 2, NOW), Err(CaError::SharedName)));
+    assert!(matches!(invite("m-a", 1, NOW), Err(CaError::Grant(_))));
+    invite("a", 1, NOW).expect("name is free");
+    assert!(matches!(invite("A", 1, NOW), Err(CaError::NameOfInvite { .. })));
+    let later = NOW + DAY;
+    let (_, holder) = member(&ca, &named("a"), later);
+    assert!(matches!(invite("a", 1, holder.not_after + DAY), Err(CaError::NameOfMember { .. })));
+    ca.revoke(&holder.id, "", later).expect("revocation succeeds");
+    invite("a", 1, later).expect("name is free again");
+}
+
+#[test]
+fn r14_expired_certificate_renews_only_within_the_grace_period() {
+    let (_dir, ca) = temp_ca();
+    ca.set_grace(DAY).expect("write succeeds");
+    let (lasting, ephemeral) =
+        (member(&ca, &Grant::default(), NOW), member(&ca, &Grant::default().ephemeral(), NOW));
+    assert_eq!(ephemeral.1.not_after, NOW + MINUTE * 50);
+    assert!(matches!(renew(&ca, &ephemeral, NOW + MINUTE * 61), Err(Refusal::NotRenewable)));
+    let end = lasting.1.not_after + DAY;
+    assert!(matches!(renew(&ca, &lasting, end + HOUR), Err(Refusal::NotRenewable)));
+    renew(&ca, &lasting, end).expect("grace period has not ended");
+    // A read-only directory keeps presenting its first certificate.
+    renew(&ca, &lasting, end + DAY * 200).expect("latest certificate is valid");
+}
+
+#[test]
+fn r9_lifetime_must_cover_the_clock_skew() {
+    let (_dir, ca) = temp_ca();
+    assert!(matches!(ca.set_lifetime(MINUTE * 39), Err(CaError::ShortLifetime(_))));
+    ca.set_lifetime(MINUTE * 40).expect("lifetime is four times the skew");
+}
+
+#[test]
+fn r14_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let grant = Grant::default().with_role("db");
+    let (good, bad) = (member(&ca, &grant, NOW), member(&ca, &grant, NOW));
+    let list = ca.revoke(&bad.1.id, "", NOW).expect("revocation succeeds");
+    let later = NOW + DAY * 200;
+    let renewed = renew(&restored, &good, later).expect("certificate is recognised");
+    assert_eq!((renewed.id, renewed.grant()), (good.1.id, grant));
+    // The revoked member is faster than the members that hold the list.
+    let sneaked = renew(&restored, &bad, later).expect("revocation is not known yet");
+    assert!(restored.merge(list.signed().bytes(), "", later).expect("write succeeds"));
+    assert!(matches!(renew(&restored, &bad, later), Err(Refusal::Revoked)));
+    let entries = restored.revocations().expect("read succeeds").entries();
+    assert_eq!((entries[0].id, entries[0].until), (bad.1.id, sneaked.not_after + RENEWAL_GRACE));
+
+    let mut forged =
+        ca.revoke(&good.1.id, "", NOW).expect("revocation succeeds").signed().bytes().to_vec();
+    *forged.last_mut().expect("list is not empty") ^= 1;
+    assert!(!restored.merge(&forged, "", later).expect("read succeeds"));
+}
+
+#[test]
+fn r16_restored_ca_does_not_claim_that_a_newcomer_is_alone() {
+    let (dir, _ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let invite = invite(&restored, 9);
+    assert_eq!(join(&restored, &invite, 1, NOW).1.contacts.others, None);
+    assert_eq!(join(&restored, &invite, 2, NOW + MINUTE).1.contacts.others, Some(1));
+}
+
+#[test]
+fn r16_restore_over_the_existing_file_is_detected() {
+    let (dir, ca) = temp_ca();
+    drop(ca);
+    let path = dir.path().join(DATABASE_FILE);
+    let saved = fs::read(&path).expect("read succeeds");
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, Some(0));
+    drop(ca);
+    fs::write(&path, saved).expect("write succeeds");
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, None);
+}
+
+#[test]
+fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let [online, offline] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
+    renew(&restored, &online, NOW).expect("member is recognised");
+    assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
+    let named = restored.invite_with("ca:1", 1, HOUR, &Grant::default().with_name("db-1"), NOW);
+    assert!(matches!(named, Err(CaError::Restored)));
+    restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
+    assert!(matches!(renew(&restored, &offline, NOW + DAY), Err(Refusal::NotRenewable)));
+    assert!(renew(&restored, &offline, NOW + MINUTE * 2).is_ok());
+}
+
+#[test]
+fn invite_that_a_restore_reopened_does_not_duplicate_a_name() {
+    let (dir, ca) = temp_ca();
+    let grant = Grant::default().with_name("db-1");
+    let invite = ca.invite_with("ca:1", 1, HOUR, &grant, NOW).expect("grant is valid");
+    let ((_copy, restored), key) = (backup(&dir), generate_key());
+    let enrol = |ca: &Ca, key| ca.enrol(&invite.secret, &generate_csr(key), None, "", NOW);
+    let first = parse(&ca, &enrol(&ca, &key).expect("invite is open").certificate);
+    renew(&restored, &(key.clone(), first), NOW).expect("member is recognised");
+    assert!(matches!(enrol(&restored, &generate_key()), Err(Refusal::UsedUpInvite)));
+}
+
+#[test]
+fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
+    let (dir, ca) = temp_ca();
+    let (_copy, thief) = backup(&dir);
+    let known = member(&ca, &Grant::default(), NOW);
+    ca.rotate(HOUR, NOW).expect("rotation succeeds");
+    let forged = member(&thief, &Grant::default(), NOW);
+    for now in [NOW, NOW + DAY] {
+        assert!(matches!(renew(&ca, &forged, now), Err(Refusal::NotRenewable)));
+    }
+    // Even during the overlap, the former key can neither take over an id nor add a role.
+    let admin = Grant::default().with_role("admin");
+    let forge = |key: P256Signer| {
+        let der = thief.authority().issue_with(
+            &key.public_key(),
+            known.1.id,
+            (NOW, NOW + DAY * 999),
+            9,
+            &admin,
+        );
+        (key, parse(&thief, &der.expect("grant is valid")))
+    };
+    assert!(matches!(renew(&ca, &forge(generate_key()), NOW), Err(Refusal::NotRenewable)));
+    assert_eq!(
+        renew(&ca, &forge(known.0.clone()), NOW).expect("key is known").grant(),
+        Grant::default()
+    );
+    ca.rotate(HOUR, NOW + DAY).expect("rotation succeeds");
+    let renewed = renew(&ca, &known, NOW + DAY * 2).expect("member is in the database");
+    assert!(renewed.id == known.1.id && !renewed.is_issued_by_former());
+}
+
+#[test]
+fn r14_timing_change_keeps_certificates_and_blocks_no_rotation() {
+    let (dir, ca) = temp_ca();
+    let (_copy, restored) = backup(&dir);
+    let (_, certificate) = member(&ca, &Grant::default(), NOW);
+    let list = ca.set_timing(Some(Preset::Wan), None, NOW).expect("timing is valid");
+    assert_eq!((list.succession(), ca.root().params.patience_ms), (&ca.root().bundle()[..], 8_000));
+    assert_eq!(parse(&ca, certificate.der()), certificate);
+    restored.recover_root(ca.root().der(), "", NOW).expect("write succeeds");
+    assert_eq!(restored.root(), ca.root());
+    ca.rotate(HOUR, NOW).expect("rotation is not blocked");
+    ca.set_timing(None, Some(Duration::from_secs(9)), NOW).expect("change is not blocked");
+    assert!(parse(&ca, certificate.der()).is_issued_by_former());
+}
+
+#[test]
+fn r14_revocations_are_unlimited_and_survive_a_rotation() {
+    let (_dir, ca) = temp_ca();
+    let id = |n: usize| MemberId(ifrit_core::crypto::hash(b"", &[&n.to_be_bytes()]));
+    for page in 0..2 {
+        let entry = |n| ifrit_core::records::RevocationEntry {
+            id: id(page * REVOKED_MAX + n),
+            until: NOW + DAY,
+        };
+        let entries = (0..REVOKED_MAX).map(entry).collect();
+        let list =
+            ifrit_core::records::RevocationFields { sequence: 1, entries, succession: Vec::new() }
+                .sign(&ca.root().params, &mut ca.authority().key().clone());
+        ca.merge(list.expect("list is full").signed().bytes(), "", NOW).expect("write succeeds");
+    }
+    let (_, stolen) = member(&ca, &Grant::default(), NOW);
+    let list = ca.revoke(&stolen.id, "", NOW).expect("revocation succeeds");
+    assert_eq!(list.entries().len(), 1, "full lists should not be signed again");
+    ca.rotate(HOUR, NOW).expect("rotation succeeds");
+    let set = ca.revocations().expect("read succeeds");
+    assert_eq!(set.entries().len(), 2 * REVOKED_MAX + 1);
+    assert!(set.lists().all(|list| list.signed().verify(&P256Verifier, &ca.root().key)));
+}
+
+#[test]
+fn ephemeral_members_are_forgotten_and_idle_certificates_are_listed() {
+    let (_dir, ca) = temp_ca();
+    let invite = ca
+        .invite_with("ca:1", 999, DAY, &Grant::default().ephemeral(), NOW)
+        .expect("grant is valid");
+    for n in 0..40 {
+        join(&ca, &invite, 1 + n, NOW + MINUTE * 10 * n.into());
+    }
+    let rows = ca.certificates(0, 99, NOW + MINUTE * 390).expect("read succeeds");
+    let in_use: Vec<_> = rows.iter().map(|row| row.in_use).collect();
+    assert_eq!(in_use, [false, false, false, false, false, false, true], "one hour of members");
+}
+
+#[test]
+fn second_invite_does_not_hide_a_member_from_the_revocation_of_the_first() {
+    let (_dir, ca) = temp_ca();
+    let (stolen, own, key) = (invite(&ca, 3), invite(&ca, 3), generate_key());
+    let [thief, ..] =
+        [(&stolen, &key), (&own, &key), (&own, &generate_key())].map(|(invite, key)| {
+            parse(&ca, &enrol(&ca, invite, key, NOW).expect("invite is open").certificate).id
+        });
+    let rows = ca.certificates(0, 9, NOW).expect("database is readable");
+    assert_eq!(rows[1].invite, Some(invite_id(&stolen)));
+    assert_eq!(ca.revoke_invite(&invite_id(&stolen), "", NOW).expect("invite exists"), [thief]);
+    assert!(ca.revocations().expect("database is readable").contains(&thief));
+    assert!(matches!(enrol(&ca, &stolen, &generate_key(), NOW), Err(Refusal::WithdrawnInvite)));
+    assert!(matches!(ca.revoke_invite("typo", "", NOW), Err(CaError::NoInvite(_))));
+}
+
+#[test]
+fn withdrawn_role_stays_void_if_a_restored_ca_renews_it() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let thief = member(&ca, &Grant::default().with_role("db").with_role("web"), NOW);
+    let ((_copy, restored), id, db) = (backup(&dir), thief.1.id, ["db".to_owned()]);
+    ca.change_roles(&id, &[], &db, NOW)?;
+    let (lists, later) = (ca.revocations()?, NOW + DAY * 200);
+    let renewed = renew(&restored, &thief, later)?;
+    assert!(renewed.grant().has_role("db") && lists.entries().is_empty());
+    assert_eq!(lists.grant(&renewed), Grant::default().with_role("web"));
+    for list in lists.lists() {
+        restored.merge(list.signed().bytes(), "", later)?;
+    }
+    let merged = restored.revocations()?;
+    assert!(merged.lists().flat_map(|list| list.entries()).any(|it| it.until > renewed.not_after));
+    assert!(!renew(&restored, &thief, later + DAY * 200)?.grant().has_role("db"));
+    Ok(())
+}
+
+#[test]
+fn each_role_change_yields_a_superseding_certificate() -> Result<(), Refusal> {
+    let ((_dir, ca), db) = (temp_ca(), ["db".to_owned()]);
+    let mut holder = member(&ca, &Grant::default(), NOW);
+    for is_granted in [true, false].repeat(4) {
+        let (add, remove) = db.split_at(is_granted.into());
+        ca.change_roles(&holder.1.id, add, remove, NOW)?;
+        let (lists, renewed) = (ca.revocations()?, renew(&ca, &holder, NOW)?);
+        assert!(renewed.supersedes(&holder.1) && !lists.grant(&holder.1).has_role("db"));
+        assert_eq!(lists.grant(&renewed).has_role("db"), is_granted);
+        holder.1 = renewed;
+    }
+    Ok(())
+}
+
+#[test]
+fn unrelated_change_by_a_restored_ca_does_not_undo_a_withdrawal() -> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    let thief = member(&ca, &Grant::default().with_role("db"), NOW);
+    let ((_copy, restored), later) = (backup(&dir), NOW + MINUTE);
+    restored.started_at.get_or_init(|| NOW);
+    ca.change_roles(&thief.1.id, &[], &["db".into()], NOW)?;
+    restored.change_roles(&thief.1.id, &["web".into()], &[], later)?;
+    assert!(ca.revocations()?.grant(&renew(&restored, &thief, later)?).roles.iter().eq(["web"]));
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! CA error types.
+
+use super::{DATABASE_FILE, OVERLAP_MIN, tokens::TokenError};
+use ifrit_client::store::Untrusted;
+use ifrit_core::{MemberId, certificate::GrantError};
+use ifrit_node::pki::{AuthorityError, CsrError};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// Error returned by CA operations. The failed operation has no effect.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CaError {
+    /// The directory contains no CA.
+    #[error("{} contains no CA: create one with `ifrit ca init --dir {}`", .0.display(), .0.display())]
+    Missing(PathBuf),
+    /// The directory already contains a CA.
+    #[error("{} already contains a CA: use it, or choose another directory", .0.display())]
+    Exists(PathBuf),
+    /// The CA is in use by another process.
+    #[error("the CA in {} is in use by another process", .0.display())]
+    Busy(PathBuf),
+    /// The database was written by a newer version of Ifrit, in an unsupported format.
+    #[error("the CA in {} was written by a newer version of Ifrit (format {format}): run the newer version", dir.display())]
+    Newer {
+        /// The CA's directory.
+        dir: PathBuf,
+        /// The database's format.
+        format: u8,
+    },
+    /// The directory cannot be read or written.
+    #[error("{}: {source}", path.display())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The underlying I/O error.
+        source: io::Error,
+    },
+    /// The database is corrupt or cannot be written.
+    #[error(
+        "CA database error: {0}; if the database is corrupt, restore {DATABASE_FILE} from a backup"
+    )]
+    Database(#[source] Box<redb::Error>),
+    /// A database record is invalid.
+    #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
+    Damaged(&'static str),
+    /// The parameters, the root or the key are invalid.
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    /// The maximum number of invites has been reached.
+    #[error(
+        "limit of {} invites reached: wait for some to expire, or create invites with more uses",
+        super::INVITES_MAX
+    )]
+    TooManyInvites,
+    /// The CA has never issued a certificate to this member.
+    #[error(
+        "no certificate found for member {0}: the CA knows only IDs and attested names, not names set with `agent --name`; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`; `ifrit ca revoke --unknown` accepts any full ID"
+    )]
+    NoMember(String),
+    /// The ID prefix matches more than one member.
+    #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
+    Ambiguous(String),
+    /// The operation must wait, because members may hold names or revocations that the database
+    /// lacks.
+    #[error(
+        "this CA has been restored or moved: run its service for a minute, so that members can check in, and try again"
+    )]
+    Restored,
+    /// The name or a role is invalid.
+    #[error(transparent)]
+    Grant(GrantError),
+    /// An invite with a name allows more than one use.
+    #[error("a name identifies a single member, so its invite can have only one use")]
+    SharedName,
+    /// A member that can still renew its certificate has the name.
+    #[error("member {member} already has the name {name}: if it will not return, revoke it first")]
+    NameOfMember {
+        /// The name.
+        name: String,
+        /// The member that has it.
+        member: MemberId,
+    },
+    /// An open invite has the name.
+    #[error(
+        "invite {invite} already grants the name {name}: withdraw it first with `ifrit ca uninvite`"
+    )]
+    NameOfInvite {
+        /// The name.
+        name: String,
+        /// The ID of the invite.
+        invite: String,
+    },
+    /// The certificate lifetime is shorter than this minimum.
+    #[error(
+        "the certificate lifetime must be at least {} s, because the clocks of this network's members may differ by a \
+         quarter of that; a network with a shorter `--lease` allows less clock skew", .0.as_secs()
+    )]
+    ShortLifetime(Duration),
+    /// Another local user controls the directory or the database.
+    #[error(transparent)]
+    Untrusted(#[from] Untrusted),
+    /// The previous root rotation is still in progress.
+    #[error("the root was rotated recently: the next rotation must wait")]
+    Rotating(Duration),
+    /// The overlap is too short for members to renew.
+    #[error("the overlap must be at least {} s, so that every member has time to renew", OVERLAP_MIN.as_secs())]
+    ShortOverlap,
+    /// The key belongs to a revoked member.
+    #[error("this key belongs to a revoked member: generate a new key")]
+    RevokedKey,
+    /// No invite with this ID exists.
+    #[error("invite {0} not found: list the invites with `ifrit ca invites`")]
+    NoInvite(String),
+}
+
+/// Reason for rejecting a certificate request. A rejected request has no effect.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The CA never issued this invite, or has since deleted it.
+    #[error("unknown invite")]
+    UnknownInvite,
+    /// The invite has expired.
+    #[error("the invite has expired: request a new one")]
+    ExpiredInvite,
+    /// The invite has no uses left.
+    #[error("the invite has been used up: request a new one")]
+    UsedUpInvite,
+    /// The operator has withdrawn the invite.
+    #[error("the invite was withdrawn: request a new one")]
+    WithdrawnInvite,
+    /// The member has been revoked, so no more certificates are issued for its key.
+    #[error("this member was revoked: enrol with a new key and a new invite")]
+    Revoked,
+    /// The certificate request is invalid.
+    #[error(transparent)]
+    Csr(#[from] CsrError),
+    /// The certificate was not issued by this CA, does not match the key, or is past its grace
+    /// period.
+    #[error(
+        "renewal requires a member certificate that is valid or within its grace period, and its key"
+    )]
+    NotRenewable,
+    /// The platform's token is invalid.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// A workload has sent a request without its token.
+    #[error(
+        "this member enrolled with a platform's token, and needs a fresh one to renew: set --token-file"
+    )]
+    NeedsToken,
+    /// The operator has revoked the matching trust rule.
+    #[error("{0} has been revoked: to admit workloads again, give the rule another id")]
+    RevokedRule(String),
+    /// The workload is bound to another key.
+    #[error(
+        "this workload has already enrolled with another key: if that key is lost, replace the workload"
+    )]
+    OtherKey,
+    /// The key belongs to another member than the token's workload.
+    #[error("this key belongs to another workload")]
+    OtherWorkload,
+    /// The workload may not take over this name.
+    #[error(
+        "the name {0} belongs to an invite, another rule or namespace, or a workload whose token is no older"
+    )]
+    NameTaken(String),
+    /// An internal CA error occurred.
+    #[error("the CA is currently unable to issue certificates: {0}")]
+    Ca(#[from] CaError),
+}
+
+macro_rules! database_errors {
+    ($($error:ident),*) => {$(
+        impl From<redb::$error> for CaError {
+            fn from(error: redb::$error) -> Self {
+                Self::Database(Box::new(error.into()))
+            }
+        }
+    )*};
+}
+database_errors!(CommitError, DatabaseError, StorageError, TableError, TransactionError);
+
+impl CaError {
+    pub(super) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |source| Self::Io { path, source }
+    }
+}

@@ -1,0 +1,123 @@
+//! Tracks which members have checked in recently. New members receive a random sample of them as
+//! contacts.
+//!
+//! Members check in periodically ([`Ca::check_in`]) and announce when their next check-in is due. A
+//! member that misses that deadline is considered gone and is no longer handed out as a contact. As
+//! a result, enrolling many members in a row gains an attacker nothing, and members stopped by an
+//! autoscaler are removed quickly. CA downtime does not count against a member.
+//!
+//! A member notifies the CA when it leaves. Otherwise, new members would wait for it and count it
+//! when computing the majority that must respond (R16).
+
+use super::{
+    database::{CHECK_INS, Ca},
+    ephemeral,
+    error::CaError,
+    rows::{CheckInRecord, Row},
+};
+use ifrit_core::{MemberId, RngSeed, Wall};
+use ifrit_node::{CONTACTS_MAX, Contact, Contacts, internals::fill_random};
+use redb::{ReadableDatabase, ReadableTable, WriteTransaction};
+use std::{collections::BTreeSet, time::Duration};
+
+/// Maximum time for which a member is assumed to be running without a check-in.
+const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
+/// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
+const GRACE: Duration = Duration::from_secs(30);
+
+impl Ca {
+    /// Returns contacts for the member with the given ID and address, and removes overdue members
+    /// and ended ephemeral certificates.
+    /// Members that have left are included only if no active members remain, since they may have
+    /// restarted without checking in yet.
+    pub(super) fn contacts(
+        &self,
+        write: &WriteTransaction,
+        me: Option<&MemberId>,
+        addr: Option<&Contact>,
+        now: Wall,
+    ) -> Result<Contacts, CaError> {
+        let started_at = *self.started_at.get_or_init(|| now);
+        ephemeral::forget_due(write, now)?;
+        let is_complete = self.settle(write, started_at, now)?;
+        let mut table = write.open_table(CHECK_INS)?;
+        table.retain(|_, row| {
+            CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)
+        })?;
+        let (mut others, mut addrs, mut departed) = (0, BTreeSet::new(), BTreeSet::new());
+        for entry in table.iter()? {
+            let (id, row) = entry?;
+            if me.is_some_and(|me| id.value() == me.0) {
+                continue;
+            }
+            let check_in = CheckInRecord::decode(row.value())?;
+            if check_in.has_left() {
+                departed.insert(check_in.addr);
+            } else {
+                others += 1;
+                addrs.insert(check_in.addr);
+            }
+        }
+        if others == 0 {
+            addrs = departed;
+        }
+        // Containers on different hosts may share an internal address.
+        let own = addr.map_or(&[][..], Contact::addrs);
+        let without_own = |contact: &Contact| {
+            Contact::new(contact.addrs().iter().copied().filter(|it| !own.contains(it)))
+        };
+        Ok(Contacts {
+            addrs: sample(addrs.iter().filter_map(without_own).collect()),
+            others: is_complete.then_some(others),
+        })
+    }
+
+    /// Returns `true` if the member has checked in on schedule and has not left.
+    pub(super) fn is_in_use(&self, id: &MemberId, now: Wall) -> Result<bool, CaError> {
+        let table = self.db.begin_read()?.open_table(CHECK_INS)?;
+        let Some(row) = table.get(&id.0[..])? else { return Ok(false) };
+        let (row, started_at) = (CheckInRecord::decode(row.value())?, self.started_at.get());
+        Ok(!row.has_left() && row.deadline(started_at.copied().unwrap_or_default()) + GRACE >= now)
+    }
+}
+
+/// Returns a random sample of up to [`CONTACTS_MAX`] contacts.
+fn sample(mut addrs: Vec<Contact>) -> Vec<Contact> {
+    let mut seed = RngSeed([0; 32]);
+    fill_random(&mut seed.0);
+    let mut rng = seed.rng();
+    let count = CONTACTS_MAX.min(addrs.len());
+    for index in 0..count {
+        let other = index + rng.below((addrs.len() - index) as u64) as usize;
+        addrs.swap(index, other);
+    }
+    addrs.truncate(count);
+    addrs
+}
+
+/// Records that a member is at `addr` and will check in again within `interval`. A zero interval
+/// means that the member has left.
+pub(super) fn record_check_in(
+    write: &WriteTransaction,
+    id: &MemberId,
+    addr: Contact,
+    interval: Duration,
+    now: Wall,
+) -> Result<(), CaError> {
+    let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
+    write
+        .open_table(CHECK_INS)?
+        .insert(&id.0[..], &CheckInRecord { addr, at_ms: now.0, again_ms }.encode()[..])?;
+    Ok(())
+}
+
+pub(super) fn last_check_in(
+    write: &WriteTransaction,
+    id: &MemberId,
+) -> Result<Option<CheckInRecord>, CaError> {
+    write
+        .open_table(CHECK_INS)?
+        .get(&id.0[..])?
+        .map(|row| CheckInRecord::decode(row.value()))
+        .transpose()
+}

@@ -1,0 +1,64 @@
+//! A certificate authority backed by a database of invites, issued certificates and revocations.
+//!
+//! [`Ca`] manages the database and signs with an [`Authority`](ifrit_node::pki::Authority). [`Service`]
+//! handles requests from existing and enrolling members without performing network I/O. [`serve`]
+//! wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca
+//! serve` uses the same server.
+//!
+//! Members do not need this crate. From `ifrit-client`, it uses only the messages, the HTTP framing and
+//! the file functions.
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod caller;
+mod database;
+mod ephemeral;
+mod error;
+mod heard;
+mod http;
+mod invites;
+mod issue;
+mod lists;
+mod reach;
+mod restore;
+mod revoke;
+mod roles;
+mod rotate;
+mod rows;
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the server reads the clock for socket deadlines and passes the time to the CA"
+)]
+mod server;
+mod service;
+#[cfg(feature = "driver")]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod tokens;
+mod workloads;
+
+pub use ifrit_core::certificate::Grant;
+
+pub use self::{
+    database::{AUDIT_MAX, Ca, MEMBER_VALIDITY, RENEWAL_GRACE},
+    error::{CaError, Refusal},
+    invites::{INVITE_RETENTION, InviteRow, InviteState, invite_id},
+    issue::Enrolled,
+    lists::{CertificateState, IssuedRow, LogRow},
+    revoke::{list_to_pem, lists_from_pem},
+    rotate::Rotated,
+    server::{Builder, ServeError, Server, builder, serve, wall},
+    service::{BODY_MAX, BURST, REFILL, Response, Service},
+    tokens::{RuleError, TokenError, Trust, TrustRule},
+};
+use std::time::Duration;
+
+/// File name of the database in the CA directory.
+pub const DATABASE_FILE: &str = "ca.redb";
+/// Maximum number of stored invites. Ample in practice, yet small enough for a fast full scan.
+pub const INVITES_MAX: u64 = 10_000;
+/// Minimum period during which both the old and the new root are accepted. Members renew during the
+/// first half of this period.
+pub const OVERLAP_MIN: Duration = Duration::from_secs(10);

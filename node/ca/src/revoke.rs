@@ -1,0 +1,442 @@
+//! Revocation records, and the signed revocation lists that are distributed to members (R14).
+
+use super::{
+    database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
+    error::CaError,
+    rows::{CertificateRecord, RevocationRecord, Row},
+};
+use data_encoding::BASE64;
+use ifrit_core::{
+    MemberId, Wall,
+    certificate::Grant,
+    internals::REVOKED_MAX,
+    records::{RevocationEntry, RevocationFields, RevocationSet, Revocations, RoleChange},
+};
+use ifrit_node::pki::{Authority, RingVerifier, pem};
+use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// Sequence number and hash → signed revocation list.
+const LISTS: TableDefinition<'_, (u64, &[u8]), &[u8]> = TableDefinition::new("lists");
+/// The second halves of the revoked ids, by which revoked workloads are recognised.
+pub(super) const REVOKED_TAGS: TableDefinition<'_, &[u8], ()> =
+    TableDefinition::new("revoked_tags");
+/// Key in [`META`] that is present while the current root has been reissued.
+pub(super) const REISSUED: &str = "reissued";
+
+/// Maximum number of characters stored for a revocation reason.
+const REASON_MAX: usize = 200;
+/// Minimum length of an ID prefix. Shorter prefixes match too many members.
+const PREFIX_MIN: usize = 4;
+
+impl Ca {
+    /// Revokes a member and returns the list that contains it. Members that receive the list remove
+    /// the revoked member immediately, and no more certificates are issued for its key. This
+    /// operation is idempotent, and there is no limit on the number of revocations.
+    ///
+    /// The member is listed until its last certificate and the grace period have ended. The
+    /// database may be older than that certificate, so the CA assumes that it has just been
+    /// renewed.
+    ///
+    /// # Errors
+    /// Returns [`CaError::NoMember`] or a database error. The database is left unchanged.
+    pub fn revoke(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
+        self.revoke_member(id, reason, false, now)
+    }
+
+    /// Like [`Ca::revoke`], but accepts a member that is missing from the database because it
+    /// enrolled after the backup from which the CA was restored. Its certificate is assumed to have
+    /// the configured lifetime or the default lifetime, whichever is longer.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
+    pub fn revoke_unknown(
+        &self,
+        id: &MemberId,
+        reason: &str,
+        now: Wall,
+    ) -> Result<Revocations, CaError> {
+        self.revoke_member(id, reason, true, now)
+    }
+
+    /// Withdraws an invite or, given `rule:ID`, a trust rule, and revokes all members that it has admitted. Returns those that were not
+    /// revoked before.
+    ///
+    /// # Errors
+    /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID.
+    pub fn revoke_invite(
+        &self,
+        invite: &str,
+        reason: &str,
+        now: Wall,
+    ) -> Result<Vec<MemberId>, CaError> {
+        let withdrawn = self.uninvite(invite, now);
+        let (write, invite) = (self.begin()?, invite.trim());
+        let admitted = records(&write, |row| {
+            row.invite.as_ref().is_some_and(|id| id.eq_ignore_ascii_case(invite))
+        })?;
+        // Certificates outlive the record of their invite.
+        if admitted.is_empty() || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
+            withdrawn?;
+        }
+        if invite.starts_with("rule:") {
+            write.open_table(META)?.insert(&*invite.to_ascii_lowercase(), &[][..])?;
+        }
+        let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
+        let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;
+        write.commit()?;
+        Ok(revoked)
+    }
+
+    /// Revokes known members with one scan and one list. Returns those that were not revoked before.
+    pub(super) fn revoke_all(
+        &self,
+        write: &WriteTransaction,
+        members: &BTreeSet<MemberId>,
+        audit: (&str, &str),
+        now: Wall,
+    ) -> Result<Vec<MemberId>, CaError> {
+        let mut ends = BTreeMap::new();
+        for (_, row) in records(write, |row| row.id().is_ok_and(|id| members.contains(&id)))? {
+            if !is_revoked(write, &row.id()?)? {
+                let end = ends.entry(row.id()?).or_insert(now);
+                *end = self.end_of(&row, now)?.max(*end);
+            }
+        }
+        ends.iter().try_for_each(|(id, until)| record_revocation(write, id, *until, audit, now))?;
+        self.sign_lists(&self.authority(), write, now)?;
+        Ok(ends.into_keys().collect())
+    }
+
+    fn revoke_member(
+        &self,
+        id: &MemberId,
+        reason: &str,
+        allow_unknown: bool,
+        now: Wall,
+    ) -> Result<Revocations, CaError> {
+        let write = self.begin()?;
+        let set = if is_revoked(&write, id)? {
+            self.revocations()?
+        } else {
+            let until = match self.usable_until(&write, id, now)? {
+                Some(until) => until,
+                None if allow_unknown => {
+                    let grant = Grant::default();
+                    now + self.lifetime(&grant)?.max(MEMBER_VALIDITY) + self.grace(&grant)?
+                }
+                None => return Err(CaError::NoMember(id.to_string())),
+            };
+            record_revocation(&write, id, until, (reason, OPERATOR), now)?;
+            let set = self.sign_lists(&self.authority(), &write, now)?;
+            write.commit()?;
+            set
+        };
+        let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
+        list.cloned().ok_or(CaError::Damaged("lists"))
+    }
+
+    /// Merges a list that a member has returned, because this CA signed it after the backup from
+    /// which it was restored. Returns `false` if the current root did not sign the list.
+    pub(super) fn merge(&self, bytes: &[u8], from: &str, now: Wall) -> Result<bool, CaError> {
+        let root = self.root();
+        let Ok(list) = Revocations::parse(bytes, &root.params) else { return Ok(false) };
+        if !self.revocations()?.needs(&list, now, root.params.max_clock_skew()) {
+            return Ok(true);
+        }
+        if !list.signed().verify(&RingVerifier, &root.key) {
+            return Ok(false);
+        }
+        let write = self.begin()?;
+        // The restored CA may have renewed a certificate in the meantime.
+        let mut ends = BTreeMap::new();
+        for (_, row) in records(&write, |_| true)? {
+            let end = ends.entry(row.id()?.suffix()).or_insert(0);
+            *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
+        }
+        for RevocationEntry { id, until } in list.entries() {
+            let (member, detail) = match RoleChange::from_key(&id) {
+                Some(change) => (change.member, "a role change".to_owned()),
+                None => (id.suffix(), format!("{id} is revoked")),
+            };
+            let known = write
+                .open_table(REVOKED)?
+                .get(&id.0[..])?
+                .map(|row| RevocationRecord::decode(row.value()));
+            let mut row = match known.transpose()? {
+                Some(row) => row,
+                None => {
+                    log(&write, now, "recover", &detail, from)?;
+                    RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
+                }
+            };
+            row.until_ms = row.until_ms.max(until.0).max(ends.get(&member).copied().unwrap_or(0));
+            insert(&write, &id, &row)?;
+        }
+        write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
+        self.sign_lists(&self.authority(), &write, now)?;
+        write.commit()?;
+        Ok(true)
+    }
+
+    /// Returns the revocation lists that the CA currently distributes.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the database cannot be read.
+    pub fn revocations(&self) -> Result<RevocationSet, CaError> {
+        match self.db.begin_read()?.open_table(LISTS) {
+            Ok(table) => self.load_lists(&table),
+            Err(redb::TableError::TableDoesNotExist(_)) => Ok(RevocationSet::default()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn load_lists(
+        &self,
+        table: &impl ReadableTable<(u64, &'static [u8]), &'static [u8]>,
+    ) -> Result<RevocationSet, CaError> {
+        let (params, mut set) = (self.root().params, RevocationSet::default());
+        for entry in table.iter()? {
+            let list = Revocations::parse(entry?.1.value(), &params);
+            let list = list.map_err(|_| CaError::Damaged("lists"))?;
+            // Lists were dropped when the set was saved, so no entry needs to end now.
+            set.insert(Arc::new(list), Wall(0), params.max_clock_skew());
+        }
+        Ok(set)
+    }
+
+    /// Looks up a member by its full ID, its attested name, or an ID prefix (at least four
+    /// characters, with or without `m-`).
+    ///
+    /// # Errors
+    /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than
+    /// one does.
+    pub fn find(&self, text: &str) -> Result<MemberId, CaError> {
+        if let Ok(id) = text.parse() {
+            return Ok(id);
+        }
+        let not_found = || CaError::NoMember(text.to_owned());
+        let lower = text.to_ascii_lowercase();
+        let prefix = lower.strip_prefix("m-").unwrap_or(&lower);
+        let read = self.db.begin_read()?;
+        let issued = read.open_table(ISSUED)?;
+        let (mut found, mut named) = (BTreeSet::new(), None);
+        for entry in issued.iter()? {
+            let row = CertificateRecord::decode(entry?.1.value())?;
+            let id = row.id()?;
+            if prefix.len() >= PREFIX_MIN && id.base32().starts_with(prefix) {
+                found.insert(id);
+            }
+            // A name passes to a new member only after the previous one is gone.
+            if row.grant.name.is_some_and(|name| name.eq_ignore_ascii_case(text)) {
+                named = Some(id);
+            }
+        }
+        found.extend(named);
+        match found.len() {
+            0 | 1 => found.pop_first().ok_or_else(not_found),
+            _ => Err(CaError::Ambiguous(text.to_owned())),
+        }
+    }
+
+    /// Returns the time until which a member could use or renew a certificate, assuming that it has
+    /// just been renewed. Returns `None` if the member is unknown.
+    pub(super) fn usable_until(
+        &self,
+        write: &WriteTransaction,
+        id: &MemberId,
+        now: Wall,
+    ) -> Result<Option<Wall>, CaError> {
+        records(write, |row| row.is_of(id))?.iter().try_fold(
+            None,
+            |latest: Option<Wall>, (_, issued)| {
+                // A workload needs no certificate to enrol with a restored CA.
+                let extra = MEMBER_VALIDITY * issued.grant.scope.is_some().into();
+                Ok(latest.max(Some(self.end_of(issued, now)? + extra)))
+            },
+        )
+    }
+
+    fn end_of(&self, issued: &CertificateRecord, now: Wall) -> Result<Wall, CaError> {
+        Ok(issued.not_after()?.max(now + self.lifetime(&issued.grant)?)
+            + self.grace(&issued.grant)?)
+    }
+
+    /// Signs and stores a new revocation list, or several if the entries do not fit. Full lists are
+    /// kept, so that members need not fetch them again, unless `authority` has a new key. After a
+    /// change of the root, the lists also contain that root.
+    pub(super) fn sign_lists(
+        &self,
+        authority: &Authority,
+        write: &WriteTransaction,
+        now: Wall,
+    ) -> Result<RevocationSet, CaError> {
+        let root = authority.root();
+        let skew = root.params.max_clock_skew();
+        let mut table = write.open_table(LISTS)?;
+        let mut set = self.load_lists(&table)?;
+        // The time makes the numbers increase across a restore.
+        let first = now.0.max(set.sequence().saturating_add(1));
+        if root.key != self.root().key {
+            set = RevocationSet::default();
+        }
+        let full: Vec<_> = set.lists().filter(|list| list.entries().len() == REVOKED_MAX).collect();
+        let mut entries = Vec::new();
+        for entry in write.open_table(REVOKED)?.iter()? {
+            let (id, row) = entry?;
+            let id = MemberId(
+                id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?,
+            );
+            let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
+            // Keep the entry until it has ended for every member, allowing for clock skew.
+            if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
+                entries.push(RevocationEntry { id, until });
+            }
+        }
+        let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
+        let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
+        let succession = if is_rotating || is_reissued { root.bundle() } else { Vec::new() };
+        let pages = entries.chunks(REVOKED_MAX).chain(entries.is_empty().then_some(&[][..]));
+        for (sequence, page) in (first..).zip(pages) {
+            let fields = RevocationFields {
+                sequence,
+                entries: page.to_vec(),
+                succession: succession.clone(),
+            };
+            let list = fields.sign(&root.params, &mut authority.key().clone());
+            set.insert(Arc::new(list.ok_or(CaError::Damaged("root"))?), now, skew);
+        }
+        table.retain(|(_, hash), _| set.lists().any(|list| list.hash() == hash))?;
+        for list in set.lists().filter(|list| list.sequence() >= first) {
+            table.insert((list.sequence(), &list.hash()[..]), list.signed().bytes())?;
+        }
+        Ok(set)
+    }
+
+    /// Returns `true` if the member was ever revoked.
+    pub(super) fn was_revoked(&self, id: &MemberId) -> Result<bool, CaError> {
+        match self.db.begin_read()?.open_table(REVOKED) {
+            Ok(table) => Ok(table.get(&id.0[..])?.is_some()),
+            Err(redb::TableError::TableDoesNotExist(_)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Records a revocation. The caller must sign the lists.
+fn record_revocation(
+    write: &WriteTransaction,
+    id: &MemberId,
+    until: Wall,
+    (reason, from): (&str, &str),
+    now: Wall,
+) -> Result<(), CaError> {
+    let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+    let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+    insert(write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
+    log(write, now, "revoke", &format!("{id}{suffix}"), from).map(drop)
+}
+
+pub(super) fn is_revoked(write: &WriteTransaction, id: &MemberId) -> Result<bool, CaError> {
+    Ok(write.open_table(REVOKED)?.get(&id.0[..])?.is_some())
+}
+
+pub(super) fn insert(
+    write: &WriteTransaction,
+    id: &MemberId,
+    row: &RevocationRecord,
+) -> Result<(), CaError> {
+    write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
+    write.open_table(REVOKED_TAGS)?.insert(&id.0[16..], ())?;
+    write.open_table(CHECK_INS)?.remove(&id.0[..])?;
+    Ok(())
+}
+
+/// Returns the matching certificates with their serial numbers, oldest first. Scans all of them, which
+/// is acceptable for rare operations.
+pub(super) fn records(
+    write: &WriteTransaction,
+    is_match: impl Fn(&CertificateRecord) -> bool,
+) -> Result<Vec<(u64, CertificateRecord)>, CaError> {
+    let mut found = Vec::new();
+    for entry in write.open_table(ISSUED)?.iter()? {
+        let (serial, row) = entry?;
+        let row = CertificateRecord::decode(row.value())?;
+        found.extend(is_match(&row).then(|| (serial.value(), row)));
+    }
+    Ok(found)
+}
+
+/// Removes the withdrawn roles from a grant. Returns the member's last revision.
+pub(super) fn remove_withdrawn(
+    revoked: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    id: &MemberId,
+    grant: &mut Grant,
+) -> Result<u64, CaError> {
+    let (keys, mut last) = (RoleChange::keys(id), grant.revision);
+    for entry in revoked.range(&keys.start().0[..]..=&keys.end().0[..])? {
+        let key = entry?.0.value().try_into().ok().map(MemberId);
+        let change = key
+            .as_ref()
+            .and_then(RoleChange::from_key)
+            .ok_or(CaError::Damaged(RevocationRecord::NAME))?;
+        change.apply(grant);
+        last = last.max(change.revision);
+    }
+    Ok(last)
+}
+
+/// PEM label of a revocation list.
+const LABEL: &str = "IFRIT REVOCATIONS";
+
+/// Encodes a revocation list as PEM with the label `IFRIT REVOCATIONS`.
+pub fn list_to_pem(list: &Revocations) -> String {
+    pem(LABEL, list.signed().bytes())
+}
+
+/// Extracts the signed revocation lists from PEM without verifying them. Returns `None` if `text`
+/// contains no list, or a damaged one.
+pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
+    let (begin, end) = (format!("-----BEGIN {LABEL}-----"), format!("-----END {LABEL}-----"));
+    let decode = |block: &str| {
+        let body: String = block.split_once(&end)?.0.split_whitespace().collect();
+        BASE64.decode(body.as_bytes()).ok()
+    };
+    text.split(&begin)
+        .skip(1)
+        .map(decode)
+        .collect::<Option<Vec<_>>>()
+        .filter(|lists| !lists.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ifrit_core::{
+        NetworkId,
+        params::{NetworkParams, NetworkSpec},
+    };
+    use ifrit_node::pki::generate_key;
+
+    #[test]
+    fn pem_round_trip_ignores_surrounding_text() {
+        let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
+            .expect("default parameters are valid");
+        let entries =
+            (0..9).map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall(7) }).collect();
+        let list = RevocationFields { sequence: 5, entries, succession: vec![] }
+            .sign(&network, &mut generate_key())
+            .expect("list is within the size limit");
+        let text =
+            format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));
+        assert_eq!(lists_from_pem(&text.repeat(2)), Some(vec![list.signed().bytes().to_vec(); 2]));
+        assert_eq!(lists_from_pem(&text.replace("REVOCATIONS", "CERTIFICATE")), None);
+        assert_eq!(
+            lists_from_pem("-----BEGIN IFRIT REVOCATIONS-----\n!\n-----END IFRIT REVOCATIONS-----"),
+            None
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! Replaces the root of a running network: with a new key, or only with new timing.
+
+use super::{
+    OVERLAP_MIN,
+    database::{Ca, META, OPERATOR, log, read_meta},
+    error::CaError,
+    revoke::REISSUED,
+    rows::{Lineage, Row},
+};
+use ifrit_core::{
+    Wall,
+    certificate::Root,
+    params::{NetworkParams, Preset},
+    records::Revocations,
+};
+use ifrit_node::{
+    internals::{LINEAGE_MAX, ROOT_VALIDITY, backdated},
+    pki::{Authority, AuthorityError, RingVerifier, generate_key},
+};
+use redb::WriteTransaction;
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+/// The result of [`Ca::rotate`].
+#[derive(Clone, Debug)]
+pub struct Rotated {
+    /// The new root, including the previous one.
+    pub root: Root,
+    /// Time after which the previous root is no longer accepted.
+    pub until: Wall,
+    /// The revocation list that announces the new root to members.
+    pub list: Revocations,
+}
+
+impl Ca {
+    /// Rotates the network's root and key. The old root signs the new one, and the old key is
+    /// deleted. Certificates from both roots are accepted for `overlap`, or until the old root
+    /// expires if that is sooner. Members receive the new root with the revocation list and renew
+    /// during the overlap. A member that is offline for the entire overlap renews when it returns.
+    ///
+    /// Use this when the root is about to expire or the key has to be moved. It protects against a
+    /// stolen key only if the attacker does not use the key before members have received the new
+    /// root.
+    ///
+    /// # Errors
+    /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation,
+    /// [`CaError::Restored`], [`CaError::ShortOverlap`] or a database error. The database is left
+    /// unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root
+    /// file was not written; reopening the CA writes it.
+    pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
+        self.rotate_with(overlap, None, None, now)
+    }
+
+    /// Like [`Ca::rotate`], but also changes the timing as [`Ca::set_timing`] does.
+    ///
+    /// # Errors
+    /// Returns the errors of both methods.
+    pub fn rotate_with(
+        &self,
+        overlap: Duration,
+        preset: Option<Preset>,
+        patience: Option<Duration>,
+        now: Wall,
+    ) -> Result<Rotated, CaError> {
+        let write = self.begin()?;
+        self.check_settled(&write, now)?;
+        let old = self.authority();
+        let margin = old.root().params.max_clock_skew() * 2;
+        if let Some(former) = old.root().former().filter(|former| former.until + margin >= now) {
+            let remaining = Duration::from_secs((former.until + margin).since(now).as_secs());
+            return Err(CaError::Rotating(remaining));
+        }
+        let until = (now + overlap).min(old.root().not_after);
+        if until.since(now) < OVERLAP_MIN {
+            return Err(CaError::ShortOverlap);
+        }
+        let params =
+            old.root().params.with_timing(preset, patience).map_err(AuthorityError::from)?;
+        let (from, to) = (backdated(now, params.max_clock_skew_s), now + ROOT_VALIDITY);
+        let authority = old.successor_with(&params, generate_key(), from, to, until)?;
+        let mut lineage = self.lineage()?;
+        lineage.extend(old.root().former().map(|_| old.root().bundle()));
+        lineage.drain(..lineage.len().saturating_sub(LINEAGE_MAX));
+        {
+            let mut meta = write.open_table(META)?;
+            meta.insert("key", &authority.key().scalar()[..])?;
+            meta.insert("lineage", &Lineage(lineage).encode()[..])?;
+            meta.remove(REISSUED)?;
+        }
+        let root = authority.root().clone();
+        let changed = if params == old.root().params {
+            String::new()
+        } else {
+            format!("; {}", timing(&params))
+        };
+        let detail = format!(
+            "root {}; both are valid for {} s{changed}",
+            root.generation,
+            until.since(now).as_secs()
+        );
+        let until = root.former().map_or(until, |former| former.until);
+        log(&write, now, "rotate", &detail, OPERATOR)?;
+        let list = self.install(write, authority, now)?;
+        Ok(Rotated { root, until, list })
+    }
+
+    /// Changes the network's preset or patience, and returns the revocation list that announces the
+    /// change. A new preset brings its default patience, unless one is given.
+    ///
+    /// The root is reissued with the same key, so certificates and invites stay valid, and this is
+    /// possible at any time. Members apply the change as soon as they receive the list.
+    ///
+    /// # Errors
+    /// Returns [`CaError::Authority`] if the patience is invalid, or a database error.
+    pub fn set_timing(
+        &self,
+        preset: Option<Preset>,
+        patience: Option<Duration>,
+        now: Wall,
+    ) -> Result<Revocations, CaError> {
+        let write = self.begin()?;
+        let params =
+            self.root().params.with_timing(preset, patience).map_err(AuthorityError::from)?;
+        let authority =
+            self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
+        write.open_table(META)?.insert(REISSUED, &[][..])?;
+        log(&write, now, "timing", &timing(&params), OPERATOR)?;
+        self.install(write, authority, now)
+    }
+
+    /// Adopts a member's root if it is a later issue of the current root, which this CA must have
+    /// signed after the backup from which it was restored.
+    pub(super) fn recover_root(&self, der: &[u8], from: &str, now: Wall) -> Result<(), CaError> {
+        if self.root().reissue(der, &RingVerifier).is_none() {
+            return Ok(());
+        }
+        let write = self.begin()?;
+        // The root may have changed before the lock was taken.
+        let Some(root) = self.root().reissue(der, &RingVerifier) else { return Ok(()) };
+        let authority = Authority::open(self.authority().key().clone(), &root.bundle())?;
+        write.open_table(META)?.insert(REISSUED, &[][..])?;
+        log(&write, now, "recover", &timing(&root.params), from)?;
+        self.install(write, authority, now).map(drop)
+    }
+
+    /// Returns the bundles of the roots between the first and the current one, oldest first. They
+    /// lead a member that has missed several rotations to the current root.
+    pub(super) fn lineage(&self) -> Result<Vec<Vec<u8>>, CaError> {
+        let stored = read_meta(&self.db, "lineage")?.map(|bytes| Lineage::decode(&bytes));
+        Ok(stored.transpose()?.map(|lineage| lineage.0).unwrap_or_default())
+    }
+
+    /// Commits `write` with a new signer, and returns the revocation list that announces its root.
+    fn install(
+        &self,
+        write: WriteTransaction,
+        authority: Authority,
+        now: Wall,
+    ) -> Result<Revocations, CaError> {
+        write.open_table(META)?.insert("root", &authority.root().bundle()[..])?;
+        let list = self.sign_lists(&authority, &write, now)?.lists().next().cloned();
+        let list = list.ok_or(CaError::Damaged("lists"))?;
+        {
+            // Hold the lock across the commit, so that readers never see the old signer afterwards.
+            let mut signer = self.authority.write().unwrap_or_else(PoisonError::into_inner);
+            write.commit()?;
+            *signer = Arc::new(authority);
+        }
+        self.write_root().map(|()| list)
+    }
+}
+
+fn timing(params: &NetworkParams) -> String {
+    format!("the patience is {} ms, and the preset is {:?}", params.patience_ms, params.preset)
+        .to_lowercase()
+}

@@ -1,0 +1,407 @@
+//! The CA's HTTP service, implemented as a plain function that any server can host.
+
+use super::{
+    Ca, Enrolled, Refusal,
+    caller::{Applicant, Caller, Holder},
+    reach,
+    tokens::{TokenError, Trust, Workload},
+};
+use ifrit_client::enrol::protocol::{
+    Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
+    EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
+};
+use ifrit_core::{Now, internals::LISTS_ADVERTISED_MAX};
+use ifrit_node::{
+    CONTACTS_MAX, Contact,
+    internals::{KeyedRateLimiter, host_of, list_id, parse_base32},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+/// Maximum size of a request body. Members usually send about 1.5 kB, but a full revocation list
+/// takes 60 kB. A server need not read beyond this limit.
+pub const BODY_MAX: usize = 64 * 1024;
+
+/// Maximum number of revocation lists in a response. Members obtain the others from their peers, or
+/// with their next check-in.
+const LISTS_MAX: usize = 4;
+/// Maximum burst of requests from one key, and of unauthenticated requests from one source. High
+/// enough for a user who tries a few wrong invites.
+pub const BURST: u32 = 20;
+/// Interval at which one more request is allowed once [`BURST`] is exhausted.
+pub const REFILL: Duration = Duration::from_secs(1);
+
+/// Maximum burst of enrolments with one invite, enough for a large group that starts at once.
+const INVITE_BURST: u32 = 1000;
+/// Interval between further enrolments with one invite. Each holds the write lock for milliseconds.
+const INVITE_REFILL: Duration = Duration::from_millis(50);
+
+/// An HTTP response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    /// The HTTP status code.
+    pub status: u16,
+    /// The JSON body.
+    pub body: Vec<u8>,
+}
+
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/token`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
+/// shared between connections.
+#[derive(Debug)]
+pub struct Service {
+    ca: Arc<Ca>,
+    /// Number of contacts given to a new member.
+    contacts: usize,
+    is_probing: bool,
+    trust: Mutex<Arc<Trust>>,
+    /// Rate limiter keyed by host, regardless of how many addresses the host has.
+    sources: Mutex<KeyedRateLimiter<IpAddr>>,
+    /// Rate limiter keyed by the public key of a member or invite holder, or by a workload.
+    known: Mutex<KeyedRateLimiter<Vec<u8>>>,
+    /// Rate limiter keyed by the hash of an invite's secret.
+    invites: Mutex<KeyedRateLimiter<[u8; 32]>>,
+}
+
+impl Service {
+    /// Creates a service for `ca`.
+    pub fn new(ca: Arc<Ca>) -> Self {
+        Self {
+            ca,
+            contacts: CONTACTS_MAX,
+            is_probing: false,
+            trust: Mutex::default(),
+            sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
+            known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
+            invites: Mutex::new(KeyedRateLimiter::new(INVITE_BURST, INVITE_REFILL)),
+        }
+    }
+
+    /// Sets the maximum number of contacts given to a new member, up to [`CONTACTS_MAX`]. Invites
+    /// contain additional contacts.
+    #[must_use]
+    pub fn with_contacts(mut self, contacts: usize) -> Self {
+        self.contacts = contacts;
+        self
+    }
+
+    /// Enables probing of each member's advertised address. The result is reported to the member.
+    /// Probing can delay a check-in by up to a second.
+    #[must_use]
+    pub fn with_probing(mut self) -> Self {
+        self.is_probing = true;
+        self
+    }
+
+    /// Replaces the rules and keys by which workloads enrol with a token. There are none by default.
+    pub fn set_trust(&self, trust: Trust) {
+        *self.trust.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(trust);
+    }
+
+    /// Returns the underlying CA.
+    pub fn ca(&self) -> &Arc<Ca> {
+        &self.ca
+    }
+
+    /// Handles one request. Blocks on disk I/O for a few milliseconds.
+    ///
+    /// Every authenticated request is charged to its key before it takes the database's write lock.
+    /// Each key may send [`BURST`] requests, and then one per [`REFILL`]. All other requests are
+    /// charged to their source in the same way, so they cannot lock out members behind the same
+    /// address.
+    pub fn handle(
+        &self,
+        now: Now,
+        source: IpAddr,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Response {
+        let result = match self.authenticate(now, method, path, body) {
+            Ok(request) if self.charge_sender(&request, now) => self.execute(now, source, request),
+            Err(response) if charge(&self.sources, host_of(source), now) => return response,
+            Ok(_) | Err(_) => {
+                return error_response(429, Code::TooMany, "too many requests: try again later");
+            }
+        };
+        result.unwrap_or_else(Response::from)
+    }
+
+    /// Charges a request to its key. An applicant chooses its key, so its invite is charged too.
+    fn charge_sender(&self, request: &Request, now: Now) -> bool {
+        charge(&self.known, request.sender().to_vec(), now)
+            && match request {
+                Request::Enrol(applicant, _) => charge(&self.invites, applicant.invite, now),
+                _ => true,
+            }
+    }
+
+    /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be
+    /// read.
+    pub fn too_large() -> Response {
+        error_response(413, Code::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
+    }
+
+    /// Parses a request and identifies its sender, without taking the write lock.
+    fn authenticate(
+        &self,
+        now: Now,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Request, Response> {
+        if body.len() > BODY_MAX {
+            return Err(Self::too_large());
+        }
+        let caller = |certificate: &Bytes, csr: &Bytes| {
+            self.ca.authenticate(&certificate.0, &csr.0, now.wall)
+        };
+        match (method, path) {
+            ("POST", ENROL_PATH) => {
+                let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
+                let secret = parse_base32(&secret).ok_or_else(|| {
+                    error_response(400, Code::Malformed, "`secret` is not a valid invite secret")
+                })?;
+                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                let previous = previous.as_ref().map(|der| &der.0[..]);
+                Ok(Request::Enrol(self.ca.screen(&secret, &csr.0, previous, now.wall)?, addr))
+            }
+            ("POST", TOKEN_PATH) => {
+                let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
+                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let workload = trust.verify(&secret, now.wall).map_err(Refusal::from)?;
+                let previous = previous.as_ref().map(|der| &der.0[..]);
+                Ok(Request::Token(
+                    workload,
+                    self.ca.screen_holder(&csr.0, previous, now.wall)?,
+                    addr,
+                ))
+            }
+            ("POST", RENEW_PATH) => {
+                let RenewRequest { certificate, csr } = parse(body)?;
+                Ok(Request::Renew(caller(&certificate, &csr)?))
+            }
+            ("POST", CHECK_IN_PATH) => {
+                let request: CheckInRequest = parse(body)?;
+                request.addr.as_ref().map_or(Ok(()), validate_addr)?;
+                Ok(Request::CheckIn(caller(&request.certificate, &request.csr)?, request))
+            }
+            ("POST", RETURN_PATH) => {
+                let ReturnRequest { certificate, csr, list } = parse(body)?;
+                Ok(Request::Return(caller(&certificate, &csr)?, list.0))
+            }
+            (_, ENROL_PATH | TOKEN_PATH | RENEW_PATH | CHECK_IN_PATH | RETURN_PATH) => {
+                Err(error_response(405, Code::NotFound, "method not allowed: use POST"))
+            }
+            _ => {
+                let paths =
+                    [ENROL_PATH, TOKEN_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH].join(", ");
+                Err(error_response(404, Code::NotFound, &format!("unknown path: expected {paths}")))
+            }
+        }
+    }
+
+    fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
+        let from = format_source(source);
+        Ok(match request {
+            Request::Enrol(applicant, addr) => {
+                self.certificate_response(now, self.ca.admit(&applicant, addr, &from, now.wall)?)
+            }
+            Request::Token(workload, holder, addr) => self.certificate_response(
+                now,
+                self.ca.admit_workload(&workload, &holder, addr, &from, now.wall)?,
+            ),
+            Request::Renew(caller) => {
+                self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
+            }
+            Request::CheckIn(caller, request) => self.check_in(now, source, &caller, request)?,
+            Request::Return(_, list) => match self.ca.merge(&list, &from, now.wall)? {
+                true => json(200, &serde_json::json!({})),
+                false => {
+                    error_response(400, Code::Malformed, "`list` is not signed by the current root")
+                }
+            },
+        })
+    }
+
+    fn check_in(
+        &self,
+        now: Now,
+        source: IpAddr,
+        caller: &Caller,
+        request: CheckInRequest,
+    ) -> Result<Response, Refusal> {
+        let CheckInRequest { addr, again_s, held, root, .. } = request;
+        let (contacts, is_early) = match self.ca.check_in_for(
+            caller,
+            addr.clone(),
+            Duration::from_secs(again_s),
+            now.wall,
+        ) {
+            Ok((mut contacts, is_early)) => {
+                contacts.addrs.truncate(self.contacts);
+                (Some(contacts), is_early)
+            }
+            // Respond with the signed list, so that the member can verify its own revocation.
+            Err(Refusal::Revoked) => (None, true),
+            Err(refusal) => return Err(refusal),
+        };
+        let mut roots = Vec::new();
+        if let Some(Bytes(root)) = root.filter(|root| root.0 != self.ca.root().der()) {
+            self.ca.recover_root(&root, &format_source(source), now.wall)?;
+            roots
+                .extend(self.ca.lineage()?.into_iter().chain([self.ca.root().bundle()]).map(Bytes));
+        }
+        let (revocations, theirs) = (self.ca.revocations()?, BTreeSet::from_iter(held));
+        let mut missing: Vec<_> =
+            revocations.lists().filter(|list| !theirs.contains(&list_id(list))).collect();
+        missing.sort_by_key(|list| !list.contains(&caller.id));
+        let lists = missing
+            .iter()
+            .take(LISTS_MAX)
+            .map(|list| Bytes(list.signed().bytes().to_vec()))
+            .collect();
+        let held = revocations.lists().take(LISTS_ADVERTISED_MAX).map(list_id).collect();
+        // Do not probe on early check-ins, which could be used to flood the address.
+        let probed = if self.is_probing && !is_early { addr } else { None };
+        let is_reached = probed.and_then(|addr| probe_member(&addr, source));
+        Ok(json(
+            200,
+            &CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached },
+        ))
+    }
+
+    fn certificate_response(&self, now: Now, mut enrolled: Enrolled) -> Response {
+        enrolled.contacts.addrs.truncate(self.contacts);
+        json(
+            200,
+            &CertificateResponse {
+                certificate: Bytes(enrolled.certificate),
+                root: Bytes(self.ca.root().bundle()),
+                contacts: enrolled.contacts,
+                now_ms: now.wall.0,
+            },
+        )
+    }
+}
+
+/// An authenticated request.
+enum Request {
+    Enrol(Applicant, Option<Contact>),
+    Token(Workload, Holder, Option<Contact>),
+    Renew(Caller),
+    CheckIn(Caller, CheckInRequest),
+    Return(Caller, Vec<u8>),
+}
+
+impl Request {
+    fn sender(&self) -> &[u8] {
+        match self {
+            Self::Enrol(applicant, _) => &applicant.key.0,
+            // Otherwise a stolen token could starve its workload.
+            Self::Token(_, holder, _) if holder.is_known => &holder.key.0,
+            Self::Token(workload, ..) => &workload.tag,
+            Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => {
+                &caller.key.0
+            }
+        }
+    }
+}
+
+/// Charges one request to `key`. Returns `false` if that would exceed its limit.
+fn charge<K: Ord>(limiter: &Mutex<KeyedRateLimiter<K>>, key: K, now: Now) -> bool {
+    // Lock poisoning is harmless: at worst, a counter is off by one.
+    let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_admitted = limiter.admits(&key, now.mono);
+    if is_admitted {
+        limiter.charge(key, now.mono);
+    }
+    is_admitted
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Response> {
+    serde_json::from_slice(body)
+        .map_err(|error| error_response(400, Code::Malformed, &error.to_string()))
+}
+
+/// Formats a source address for the audit log.
+fn format_source(source: IpAddr) -> String {
+    source.to_canonical().to_string()
+}
+
+/// Rejects addresses that peers cannot connect to.
+fn validate_addr(contact: &Contact) -> Result<(), Response> {
+    let is_valid = |addr: &SocketAddr| {
+        addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast()
+    };
+    if contact.addrs().iter().all(is_valid) {
+        return Ok(());
+    }
+    Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
+}
+
+/// Returns whether the CA can reach the member at any address, or `None` if this cannot be determined.
+fn probe_member(contact: &Contact, source: IpAddr) -> Option<bool> {
+    let results = contact.addrs().iter().filter_map(|addr| probe_addr(*addr, source));
+    let mut results = results.peekable();
+    results.peek().is_some().then(|| results.any(|is_reached| is_reached))
+}
+
+fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
+    if addr.ip().to_canonical().is_loopback() && !source.to_canonical().is_loopback() {
+        return Some(false);
+    }
+    reach::probe(addr).ok()
+}
+
+impl From<Refusal> for Response {
+    fn from(refusal: Refusal) -> Self {
+        let (status, code) = match &refusal {
+            Refusal::Token(TokenError::UnknownKey) | Refusal::Ca(super::CaError::Restored) => {
+                (403, Code::NotYet)
+            }
+            Refusal::Token(_) | Refusal::NeedsToken | Refusal::RevokedRule(_) => {
+                (403, Code::BadToken)
+            }
+            Refusal::OtherKey => (403, Code::OtherKey),
+            Refusal::NameTaken(_) => (403, Code::NameTaken),
+            Refusal::OtherWorkload => (403, Code::OtherWorkload),
+            Refusal::UnknownInvite => (403, Code::UnknownInvite),
+            Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
+            Refusal::UsedUpInvite => (403, Code::UsedUpInvite),
+            Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
+            Refusal::NotRenewable => (403, Code::NotRenewable),
+            Refusal::Revoked => (403, Code::Revoked),
+            Refusal::Csr(_) => (400, Code::BadCsr),
+            Refusal::Ca(error) => {
+                // Do not expose internal errors to clients.
+                tracing::error!(%error, "failed to issue a certificate");
+                return error_response(
+                    503,
+                    Code::Unavailable,
+                    "the CA is currently unable to issue certificates",
+                );
+            }
+        };
+        error_response(status, code, &refusal.to_string())
+    }
+}
+
+fn error_response(status: u16, error: Code, message: &str) -> Response {
+    json(status, &ErrorResponse { error, message: message.to_owned() })
+}
+
+fn json(status: u16, body: &impl Serialize) -> Response {
+    Response {
+        status,
+        body: serde_json::to_vec(body).expect("responses contain only strings and numbers"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

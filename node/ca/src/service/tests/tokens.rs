@@ -1,0 +1,277 @@
+//! Enrolment with a platform's token.
+
+use super::*;
+use crate::{DATABASE_FILE, Grant};
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use ifrit_core::{
+    certificate::Certificate,
+    crypto::{P256Signer, Signer},
+};
+use serde_json::{Value, json};
+
+struct Site {
+    dir: tempfile::TempDir,
+    service: Service,
+    issuer: P256Signer,
+    now: Now,
+}
+
+fn base64(json: &Value) -> String {
+    BASE64URL_NOPAD.encode(json.to_string().as_bytes())
+}
+
+fn jwk(key: &P256Signer) -> Value {
+    let [x, y] = [1, 33].map(|at| BASE64URL_NOPAD.encode(&key.public_key().0[at..][..32]));
+    json!({ "kty": "EC", "crv": "P-256", "kid": "1", "x": x, "y": y })
+}
+
+fn sign(key: &P256Signer, header: &Value, claims: &Value) -> String {
+    let text = format!("{}.{}", base64(header), base64(claims));
+    format!("{text}.{}", BASE64URL_NOPAD.encode(&key.clone().sign(text.as_bytes()).0))
+}
+
+impl Site {
+    fn new() -> Self {
+        let ((dir, service), issuer, mut trust) = (service(), generate_key(), Trust::default());
+        let rule = |id| {
+            json!({
+                "id": id, "issuer": "https://a", "audience": "ifrit", "claims": { "/sub": id },
+                "roles": ["{/role}"], "name": "{/kubernetes.io/pod/name}",
+            })
+        };
+        let rules = serde_json::from_value(json!([rule("web"), rule("db")]));
+        trust.set_rules(rules.expect("rules parse")).expect("rules are valid");
+        trust
+            .set_keys("https://a", json!({ "keys": [jwk(&issuer)] }).to_string().as_bytes())
+            .expect("keys are valid");
+        service.set_trust(trust);
+        Self { dir, service, issuer, now: NOW }
+    }
+
+    fn backup(&self) -> Self {
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        std::fs::copy(self.dir.path().join(DATABASE_FILE), dir.path().join(DATABASE_FILE))
+            .expect("copy succeeds");
+        let service = Service::new(Arc::new(Ca::open(dir.path()).expect("CA opens")));
+        service.set_trust(Trust::clone(&self.service.trust.lock().expect("not poisoned")));
+        Self { dir, service, issuer: self.issuer.clone(), now: self.now }
+    }
+
+    fn wait(&mut self, minutes: u64) {
+        let time = Duration::from_secs(60 * minutes);
+        self.now = Now { mono: self.now.mono + time, wall: self.now.wall + time };
+    }
+
+    fn claims(&self, uid: &str) -> Value {
+        let now = self.now.wall.0 / 1000;
+        json!({
+            "iss": "https://a", "aud": ["ifrit"], "sub": "web", "role": "web",
+            "iat": now, "nbf": now, "exp": now + 600,
+            "kubernetes.io": { "namespace": "shop", "pod": { "name": "web-0", "uid": uid } },
+        })
+    }
+
+    fn token_with(&self, uid: &str, pointer: &str, value: impl Into<Value>) -> String {
+        let mut claims = self.claims(uid);
+        *claims.pointer_mut(pointer).expect("claim exists") = value.into();
+        sign(&self.issuer, &json!({ "alg": "ES256", "kid": "1" }), &claims)
+    }
+
+    fn token(&self, uid: &str) -> String {
+        self.token_with(uid, "/aud", "ifrit")
+    }
+
+    fn enrol(&self, token: &str, key: &P256Signer) -> Result<Certificate, String> {
+        let body = json!({ "secret": token, "csr": BASE64.encode(&generate_csr(key)) }).to_string();
+        let body = self.service.handle(self.now, SOURCE, "POST", TOKEN_PATH, body.as_bytes()).body;
+        let response: CertificateResponse =
+            serde_json::from_slice(&body).map_err(|_| String::from_utf8_lossy(&body))?;
+        Ok(Certificate::parse(&response.certificate.0, &self.service.ca().root()).expect("valid"))
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, token: &str, key: &P256Signer, reason: &str) {
+        let log = || self.service.ca().log(None, 99).expect("log is readable");
+        let (before, error) = (log(), self.enrol(token, key).expect_err(reason));
+        assert!(error.contains(reason) && !error.contains(token), "{reason}: {error}");
+        assert_eq!(log(), before);
+    }
+}
+
+type TestResult = Result<(), Box<dyn std::error::Error>>;
+
+#[test]
+fn workload_keeps_one_identity_even_after_it_expired() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    let first = site.enrol(&site.token("a"), &key)?;
+    let mut grant = Grant::default().with_name("web-0").with_role("web").ephemeral();
+    grant.scope = first.grant().scope;
+    assert_eq!((&site.enrol(&site.token("a"), &key)?, grant), (&first, first.grant()));
+    for minutes in [30, 6000] {
+        site.wait(minutes);
+        // Any request makes the CA forget the certificates that have ended.
+        site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+        site.assert_refused(&site.token("a"), &generate_key(), "other-key");
+        let renewed = site.enrol(&site.token("a"), &key)?;
+        assert!(renewed.id == first.id && renewed.not_after > site.now.wall);
+    }
+    site.assert_refused(&site.token("b"), &key, "other-workload");
+    Ok(())
+}
+
+#[test]
+fn renewal_needs_a_token_also_after_a_restore() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    let (restored, certificate) = (site.backup(), site.enrol(&site.token("a"), &key)?);
+    restored.assert_refused(&site.token("a"), &generate_key(), "not-yet");
+    for site in [site, restored] {
+        let (ca, csr) = (site.service.ca(), generate_csr(&key));
+        assert!(matches!(
+            ca.renew(certificate.der(), &csr, "", NOW.wall),
+            Err(Refusal::NeedsToken)
+        ));
+        ca.check_in(certificate.der(), &csr, None, Duration::ZERO, NOW.wall)?;
+        let secret = invite(&site.service, 1).secret;
+        assert!(matches!(ca.enrol(&secret, &csr, None, "", NOW.wall), Err(Refusal::NeedsToken)));
+        site.assert_refused(&site.token("a"), &generate_key(), "other-key");
+    }
+    Ok(())
+}
+
+#[test]
+fn name_passes_only_to_a_later_workload_of_the_same_rule_and_namespace() -> TestResult {
+    let (mut site, [old, new]) = (Site::new(), [(); 2].map(|()| generate_key()));
+    let (restored, early) = (site.backup(), site.token("b"));
+    let first = site.enrol(&site.token("a"), &old)?;
+    site.service.ca().issue_with(
+        &generate_key().public_key(),
+        &Grant::default().with_name("db"),
+        NOW.wall,
+    )?;
+    site.wait(1);
+    for token in [
+        early,
+        site.token_with("b", "/sub", "db"),
+        site.token_with("b", "/kubernetes.io/namespace", "other"),
+        site.token_with("b", "/kubernetes.io/pod/name", "db"),
+    ] {
+        site.assert_refused(&token, &new, "name-taken");
+    }
+    assert_ne!(site.enrol(&site.token("b"), &new)?.id, first.id);
+    for list in site.service.ca().revocations()?.lists() {
+        assert!(list.contains(&first.id));
+        restored.service.ca().merge(list.signed().bytes(), "", site.now.wall)?;
+    }
+    for mut site in [site, restored] {
+        site.wait(6000);
+        site.assert_refused(&site.token("a"), &old, "revoked");
+        site.assert_refused(&site.token("a"), &generate_key(), "revoked");
+    }
+    Ok(())
+}
+
+#[test]
+fn rule_does_not_restore_a_withdrawn_role() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    let id = site.enrol(&site.token("a"), &key)?.id;
+    site.service.ca().change_roles(&id, &[], &["web".into()], NOW.wall)?;
+    for minutes in [0, 6000] {
+        site.wait(minutes);
+        site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+        assert!(site.enrol(&site.token("a"), &key)?.grant().roles.is_empty());
+    }
+    Ok(())
+}
+
+#[test]
+fn invalid_tokens_get_a_clear_error_and_change_nothing() -> TestResult {
+    let (site, key, now) = (Site::new(), generate_key(), NOW.wall.0 / 1000);
+    for (pointer, value, reason) in [
+        ("/exp", json!(now - 61), "expired"),
+        ("/iat", json!(now - 100_000), "a day old"),
+        ("/nbf", json!(now + 61), "not valid yet"),
+        ("/iat", json!(1e300), "not valid yet"),
+        ("/exp", Value::Null, "claim exp"),
+        ("/iss", json!("https://b"), "issuer"),
+        ("/aud", json!(["vault"]), "audience"),
+        ("/sub", json!("other"), "rules"),
+        ("/kubernetes.io/pod", Value::Null, "pod/uid"),
+        ("/kubernetes.io/pod/name", json!("a\nrole=db"), "invalid name"),
+        ("/role", json!("routes"), "{/role}"),
+    ] {
+        site.assert_refused(&site.token_with("a", pointer, value), &key, reason);
+    }
+    let (claims, header) =
+        (site.claims("a"), |alg| json!({ "alg": alg, "kid": "1", "jwk": jwk(&key) }));
+    let secret = jsonwebtoken::EncodingKey::from_secret(&site.issuer.public_key().0)?;
+    for (token, reason) in [
+        (format!("{}.{}.", base64(&header("none")), base64(&claims)), "RS256 or ES256"),
+        (format!("{}.{}.", base64(&header("ES256")), base64(&claims)), "signature"),
+        (
+            jsonwebtoken::encode(&serde_json::from_value(header("HS256"))?, &claims, &secret)?,
+            "RS256 or ES256",
+        ),
+        (sign(&site.issuer, &header("RS256"), &claims), "signature"),
+        (sign(&key, &header("ES256"), &claims), "signature"),
+        (sign(&key, &json!({ "alg": "ES256", "kid": "2" }), &claims), "signing key"),
+    ] {
+        site.assert_refused(&token, &key, reason);
+    }
+    Ok(())
+}
+
+#[test]
+fn withdrawal_outlasts_the_certificate_and_a_second_identity() -> TestResult {
+    let mut site = Site::new();
+    let (mut restored, id) = (site.backup(), site.enrol(&site.token("a"), &generate_key())?.id);
+    site.service.ca().change_roles(&id, &[], &["web".into()], NOW.wall)?;
+    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    site.wait(6000);
+    restored.wait(6000);
+    site.service.ca().revoke_unknown(&ifrit_core::MemberId([1; 32]), "", site.now.wall)?;
+    let second = restored.enrol(&site.token("a"), &generate_key())?;
+    assert!(site.service.ca().revocations()?.grant(&second).roles.is_empty());
+    Ok(())
+}
+
+#[test]
+fn stolen_token_does_not_starve_its_workload() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    site.enrol(&site.token("a"), &key)?;
+    (0..BURST).for_each(|_| _ = site.enrol(&site.token("a"), &generate_key()));
+    site.assert_refused(&site.token("a"), &generate_key(), "too-many");
+    Ok(site.enrol(&site.token("a"), &key).map(drop)?)
+}
+
+#[test]
+fn recovered_member_gets_its_name_back_from_a_workload() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    let (mut restored, grant) = (site.backup(), Grant::default().with_name("web-0"));
+    let issued = site.service.ca().issue_with(&key.public_key(), &grant, NOW.wall)?;
+    restored.service.ca().started_at.get_or_init(|| NOW.wall);
+    restored.wait(1);
+    let (ca, usurper) = (restored.service.ca(), restored.enrol(&site.token("a"), &generate_key())?);
+    ca.check_in(&issued.certificate, &generate_csr(&key), None, Duration::ZERO, restored.now.wall)?;
+    assert!(ca.revocations()?.contains(&usurper.id));
+    Ok(())
+}
+
+#[test]
+fn expired_workload_does_not_supersede_its_replacement() -> TestResult {
+    let (mut site, old) = (Site::new(), generate_key());
+    site.enrol(&site.token("a"), &old)?;
+    site.wait(6000);
+    site.enrol(&site.token("b"), &generate_key())?;
+    site.wait(1);
+    site.assert_refused(&site.token("a"), &old, "name-taken");
+    Ok(())
+}
+
+#[test]
+fn revoked_rule_admits_no_replacement() -> TestResult {
+    let site = Site::new();
+    let id = site.enrol(&site.token("a"), &generate_key())?.id;
+    assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
+    site.assert_refused(&site.token("b"), &generate_key(), "rule:web has been revoked");
+    Ok(())
+}

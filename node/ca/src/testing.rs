@@ -1,0 +1,168 @@
+//! An in-process network for testing applications.
+
+use crate as ca;
+use crate::{ServeError, Server};
+use futures_util::future::{Either, join_all, select, try_join_all};
+use ifrit_client::{Builder, Client, StartError, Stopped, driver::Runtime};
+use ifrit_core::params::{NetworkSpec, Preset};
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
+use tempfile::TempDir;
+
+/// Generates the functions of a driver's `testing` module for the given runtime.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! networks_for {
+    ($runtime:ident) => {
+        #[doc(inline)]
+        pub use $crate::testing::{Network, NetworkError};
+
+        /// Starts a CA and `count` members, and waits until all members see each other. The members
+        /// run entirely on the calling runtime, so they follow its clock even if that is paused.
+        ///
+        /// # Errors
+        /// Returns [`NetworkError`] if the network fails to start.
+        ///
+        /// # Cancel safety
+        /// If cancelled, everything that was started stops in the background.
+        pub async fn network(count: usize) -> Result<Network, NetworkError> {
+            network_with(count, |_, builder| builder).await
+        }
+
+        /// Like [`network`], but calls `with` to configure each member, passing the member's
+        /// zero-based index.
+        ///
+        /// # Errors
+        /// Returns [`NetworkError`] if the network fails to start.
+        ///
+        /// # Cancel safety
+        /// If cancelled, everything that was started stops in the background.
+        pub async fn network_with(
+            count: usize,
+            with: impl FnMut(
+                usize,
+                ::ifrit_client::Builder<$runtime>,
+            ) -> ::ifrit_client::Builder<$runtime>,
+        ) -> Result<Network, NetworkError> {
+            $crate::testing::network(Default::default(), count, with).await
+        }
+    };
+}
+
+/// Lower bound on the network size used to derive the test network's parameters.
+const MEMBERS_MIN: u32 = 8;
+/// Lifetime of the invite used to enrol the members.
+const INVITE_LIFETIME: Duration = Duration::from_secs(600);
+/// Timeout for all members to discover each other, which normally takes about a second.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A CA and members on the loopback interface, with their files in a temporary directory.
+#[derive(Debug)]
+pub struct Network {
+    members: Vec<Client>,
+    ca: Server,
+    _dir: TempDir,
+}
+
+/// Error starting a test network.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NetworkError {
+    /// The temporary directory could not be created.
+    #[error("failed to create a temporary directory: {0}; is TMPDIR writable?")]
+    Directory(#[from] io::Error),
+    /// The CA failed to start.
+    #[error(transparent)]
+    Ca(#[from] ServeError),
+    /// A member failed to start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// A member was stopped before it had joined.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+    /// The members did not discover each other in time.
+    #[error("members did not discover each other within {} s: is UDP on 127.0.0.1 blocked?", JOIN_TIMEOUT.as_secs())]
+    JoinTimeout,
+}
+
+/// Starts a CA and `count` members, and waits until all members see each other. Calls `with` to
+/// configure each member, passing the member's index.
+///
+/// # Errors
+/// Returns [`NetworkError`] if the network fails to start.
+///
+/// # Cancel safety
+/// If cancelled, everything that was started stops in the background.
+pub async fn network<R: Runtime>(
+    runtime: R,
+    count: usize,
+    mut with: impl FnMut(usize, Builder<R>) -> Builder<R>,
+) -> Result<Network, NetworkError> {
+    let dir = tempfile::tempdir()?;
+    let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
+    let spec = NetworkSpec {
+        members: uses.max(MEMBERS_MIN),
+        preset: Preset::Local,
+        ..NetworkSpec::default()
+    };
+    let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
+    let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
+    let mut starts = (0..count).map(|n| {
+        let builder = Builder::new(runtime.clone())
+            .data_dir(dir.path().join(n.to_string()))
+            .invite(&invite)
+            .single_runtime(true);
+        with(n, builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).start()
+    });
+    let mut members = Vec::new();
+    // Start the first member on its own, so that the CA can hand it out as a contact to the rest.
+    if let Some(first) = starts.next() {
+        members.push(first.await?);
+    }
+    members.extend(try_join_all(starts).await?);
+    wait_for_convergence(&runtime, &members).await?;
+    Ok(Network { members, ca, _dir: dir })
+}
+
+async fn wait_for_convergence(
+    runtime: &impl Runtime,
+    members: &[Client],
+) -> Result<(), NetworkError> {
+    let count = members.len();
+    let waits = members
+        .iter()
+        .map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
+    let all = pin!(try_join_all(waits));
+    let timeout = pin!(runtime.sleep_until(runtime.now() + JOIN_TIMEOUT));
+    match select(all, timeout).await {
+        Either::Left((result, _)) => Ok(result.map(drop)?),
+        Either::Right(_) => Err(NetworkError::JoinTimeout),
+    }
+}
+
+impl Network {
+    /// Returns the members, ordered by index.
+    pub fn members(&self) -> &[Client] {
+        &self.members
+    }
+
+    /// Returns the CA, which can be used for invites and revocations.
+    pub fn ca(&self) -> &Server {
+        &self.ca
+    }
+
+    /// Stops all members and the CA, and removes their files.
+    ///
+    /// # Cancel safety
+    /// If cancelled, everything that was started stops in the background.
+    pub async fn stop(self) {
+        // Ignore errors: some members may already have been stopped.
+        join_all(self.members.iter().map(|member| member.stop_with(std::time::Duration::ZERO)))
+            .await;
+        self.ca.stop().await;
+    }
+}

@@ -1,0 +1,268 @@
+//! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
+
+use ifrit_core::{
+    Wall,
+    certificate::{Grant, GrantError},
+    crypto::hash,
+};
+use ifrit_node::internals::ROUTES_ROLE;
+use jsonwebtoken::{
+    Algorithm, DecodingKey, Validation, crypto,
+    dangerous::insecure_decode,
+    jwk::{Jwk, JwkSet},
+};
+use serde::Deserialize;
+use serde_json::Value;
+use std::{collections::BTreeMap, time::Duration};
+
+/// Tolerated difference between the clocks of the issuer and the CA.
+const LEEWAY: Duration = Duration::from_secs(60);
+/// Age at which a token is no longer fresh, whatever its expiry. Kubernetes replaces it within a day.
+const AGE_MAX: Duration = Duration::from_secs(25 * 3600);
+
+/// Admits the workloads whose tokens have certain claims.
+///
+/// Claims are named by JSON pointers (RFC 6901). In `roles` and `name`, `{POINTER}` stands for that claim.
+///
+/// ```
+/// let rule: ifrit_ca::TrustRule = serde_json::from_str(r#"{
+///     "id": "web", "issuer": "https://oidc.example", "audience": "ifrit",
+///     "claims": { "/sub": "system:serviceaccount:shop:web" },
+///     "roles": ["web"], "name": "{/kubernetes.io/pod/name}"
+/// }"#)?;
+/// # Ok::<(), serde_json::Error>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TrustRule {
+    /// Identifies the rule. A name passes only between workloads of the same rule.
+    pub id: String,
+    /// The required claim `iss`.
+    pub issuer: String,
+    /// A required value of the claim `aud`.
+    pub audience: String,
+    /// Other required claims; at least one.
+    pub claims: BTreeMap<String, String>,
+    /// The roles to grant. A claim never yields `*` or `routes`.
+    #[serde(default)]
+    pub roles: Vec<String>,
+    /// The name to grant.
+    pub name: Option<String>,
+    /// Whether the certificates are [short-lived](Grant::ephemeral), which is the default.
+    pub ephemeral: Option<bool>,
+    /// The claim that identifies a workload, `/kubernetes.io/pod/uid` by default.
+    pub workload: Option<String>,
+    /// The claim that a workload must share with another to take over its name,
+    /// `/kubernetes.io/namespace` by default.
+    pub namespace: Option<String>,
+}
+
+/// The rules by which a [`Service`](super::Service) admits workloads, and their issuers' keys. The first
+/// matching rule applies.
+#[derive(Clone, Debug, Default)]
+pub struct Trust {
+    rules: Vec<TrustRule>,
+    keys: BTreeMap<String, JwkSet>,
+}
+
+/// Error returned for an invalid [`TrustRule`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("rule {rule}: {problem}")]
+pub struct RuleError {
+    rule: String,
+    problem: String,
+}
+
+/// Reason for rejecting a token. It never contains the token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TokenError {
+    /// The token is malformed or unsigned, or uses another algorithm.
+    #[error("the token is not a JWT that is signed with RS256 or ES256")]
+    Malformed,
+    /// No rule has the token's issuer.
+    #[error("the CA does not trust the token's issuer: see `ifrit ca serve --trust`")]
+    Issuer,
+    /// The CA lacks the key that the token names. The issuer may have just introduced it.
+    #[error("the CA has not received the token's signing key from the issuer")]
+    UnknownKey,
+    /// The signature is invalid.
+    #[error("the token's signature is invalid")]
+    Signature,
+    /// The token has expired, or is more than a day old.
+    #[error("the token has expired or is more than a day old")]
+    Expired,
+    /// The token is dated in the future.
+    #[error("the token is not valid yet: check the clocks of the CA and the issuer")]
+    Early,
+    /// No rule of this issuer has the token's audience.
+    #[error("the token is for another audience")]
+    Audience,
+    /// No rule matches the other claims.
+    #[error("none of the CA's rules matches the token's claims")]
+    NoRule,
+    /// This claim is missing or unusable.
+    #[error("the token lacks a usable claim {0}")]
+    Claim(String),
+    /// The claims yield an invalid grant.
+    #[error(transparent)]
+    Grant(#[from] GrantError),
+}
+
+/// What a valid token attests.
+#[derive(Debug)]
+pub(super) struct Workload {
+    /// Hash of the issuer and the workload's claim.
+    pub(super) tag: [u8; 16],
+    pub(super) issued: Wall,
+    /// `rule:ID`, which stands in for an invite's id.
+    pub(super) rule: String,
+    pub(super) grant: Grant,
+}
+
+impl Trust {
+    /// Replaces the rules.
+    ///
+    /// # Errors
+    /// Fails without a change if a rule is invalid.
+    pub fn set_rules(&mut self, rules: Vec<TrustRule>) -> Result<(), RuleError> {
+        for (at, rule) in rules.iter().enumerate() {
+            let problem = match rule.grant(&|_| Ok("x")) {
+                Err(error) => error.to_string(),
+                _ if rules[..at].iter().any(|other| other.id.eq_ignore_ascii_case(&rule.id)) => {
+                    "it is defined twice".into()
+                }
+                _ if rule.claims.is_empty() => {
+                    "without `claims`, it admits every workload of the issuer".into()
+                }
+                _ if rule.claims.keys().any(|key| !key.starts_with('/')) => {
+                    "claims are JSON pointers, such as \"/sub\"".into()
+                }
+                _ => continue,
+            };
+            return Err(RuleError { rule: rule.id.clone(), problem });
+        }
+        self.rules = rules;
+        Ok(())
+    }
+
+    /// Replaces an issuer's keys with a JWK set (RFC 7517).
+    ///
+    /// # Errors
+    /// Fails without a change if `json` is not a JWK set.
+    pub fn set_keys(&mut self, issuer: &str, json: &[u8]) -> serde_json::Result<()> {
+        // The library has no default if the application enables its other provider too.
+        if crypto::CryptoProvider::try_get_default().is_none() {
+            _ = crypto::rust_crypto::DEFAULT_PROVIDER.install_default();
+        }
+        self.keys.insert(issuer.into(), serde_json::from_slice(json)?);
+        Ok(())
+    }
+
+    pub(super) fn verify(&self, token: &str, now: Wall) -> Result<Workload, TokenError> {
+        let claims = self.verify_signature(token)?;
+        let time = |name: &str| {
+            claims[name]
+                .as_f64()
+                .map(|s| Wall((s * 1e3) as u64))
+                .ok_or_else(|| TokenError::Claim(name.into()))
+        };
+        let issued = time("iat")?;
+        if issued.max(claims.get("nbf").map_or(Ok(issued), |_| time("nbf"))?) > now + LEEWAY {
+            return Err(TokenError::Early);
+        }
+        if time("exp")?.min(issued + AGE_MAX) + LEEWAY < now {
+            return Err(TokenError::Expired);
+        }
+        let audience = &claims["aud"];
+        let audiences =
+            audience.as_array().map_or_else(|| std::slice::from_ref(audience), Vec::as_slice);
+        let mut rules = self
+            .rules
+            .iter()
+            .filter(|rule| {
+                claims["iss"] == rule.issuer && audiences.iter().any(|it| *it == rule.audience)
+            })
+            .peekable();
+        rules.peek().ok_or(TokenError::Audience)?;
+        let claim = |pointer: &str| {
+            let text = claims.pointer(pointer).and_then(Value::as_str);
+            text.filter(|text| !text.is_empty()).ok_or_else(|| TokenError::Claim(pointer.into()))
+        };
+        let rule = rules
+            .find(|rule| rule.claims.iter().all(|(key, value)| claim(key) == Ok(value)))
+            .ok_or(TokenError::NoRule)?;
+        let workload = claim(rule.workload.as_deref().unwrap_or("/kubernetes.io/pod/uid"))?;
+        Ok(Workload {
+            tag: digest(&[&rule.issuer, workload]),
+            issued,
+            rule: format!("rule:{}", rule.id.to_ascii_lowercase()),
+            grant: rule.grant(&claim)?,
+        })
+    }
+
+    /// Returns the claims if the issuer that they name has signed them. Keys in the header are ignored.
+    fn verify_signature(&self, token: &str) -> Result<Value, TokenError> {
+        let unverified = insecure_decode::<Value>(token)
+            .ok()
+            .filter(|it| matches!(it.header.alg, Algorithm::RS256 | Algorithm::ES256))
+            .ok_or(TokenError::Malformed)?;
+        // An issuer's URL may be discovered only together with its keys.
+        let is_complete = self.rules.iter().all(|rule| self.keys.contains_key(&rule.issuer));
+        let rule = self
+            .rules
+            .iter()
+            .find(|rule| unverified.claims["iss"] == rule.issuer)
+            .ok_or(if is_complete { TokenError::Issuer } else { TokenError::UnknownKey })?;
+        let is_named = |key: &&Jwk| key.common.key_id == unverified.header.kid;
+        let key = self
+            .keys
+            .get(&rule.issuer)
+            .and_then(|set| set.keys.iter().find(is_named))
+            .ok_or(TokenError::UnknownKey)?;
+        // The caller checks the claims, because the library would read the system clock.
+        let mut validation = Validation::new(unverified.header.alg);
+        validation.required_spec_claims.clear();
+        (validation.validate_exp, validation.validate_aud) = (false, false);
+        let verified = DecodingKey::from_jwk(key)
+            .and_then(|key| jsonwebtoken::decode(token, &key, &validation));
+        Ok(verified.map_err(|_| TokenError::Signature)?.claims)
+    }
+}
+
+impl TrustRule {
+    fn grant<'a>(
+        &self,
+        claim: &dyn Fn(&str) -> Result<&'a str, TokenError>,
+    ) -> Result<Grant, TokenError> {
+        let expand = |mut template: &str| {
+            let mut text = String::new();
+            while let Some((start, rest)) = template.split_once('{')
+                && rest.starts_with('/')
+                && let Some((pointer, rest)) = rest.split_once('}')
+            {
+                (text, template) = (text + start + claim(pointer)?, rest);
+            }
+            Ok::<_, TokenError>(text + template)
+        };
+        let mut grant = Grant::default();
+        for template in &self.roles {
+            let role = expand(template)?;
+            if role != *template && ["*", ROUTES_ROLE].contains(&&*role) {
+                return Err(TokenError::Claim(template.clone()));
+            }
+            grant.roles.insert(role);
+        }
+        grant.name = self.name.as_deref().map(expand).transpose()?;
+        grant.ephemeral = self.ephemeral.unwrap_or(true);
+        let namespace = claim(self.namespace.as_deref().unwrap_or("/kubernetes.io/namespace"))?;
+        grant.scope = Some(u64::from_be_bytes(digest(&[&self.issuer, &self.id, namespace])));
+        grant.encode()?;
+        Ok(grant)
+    }
+}
+
+fn digest<const N: usize>(parts: &[&str]) -> [u8; N] {
+    hash(b"ifrit workload 1", &[Value::from(parts).to_string().as_bytes()]).as_chunks().0[0]
+}

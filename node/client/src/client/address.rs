@@ -1,0 +1,287 @@
+//! Automatic detection of the advertised address.
+//!
+//! If no address is configured, a member advertises the local address that routes to the CA, a seed
+//! or an arbitrary remote host. Detection is repeated while the member runs, because the host may
+//! change networks. A configured host name is likewise resolved again periodically.
+
+use super::{Client, WeakClient};
+use crate::driver::{Runtime, tasks::in_span};
+use ifrit_core::ADDRS_MAX;
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+/// Addresses reserved for documentation (RFC 3849, RFC 5737), which are routed like any other
+/// remote address. No packets are sent to them.
+const REMOTE_ADDRS: [SocketAddr; 2] = [
+    SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
+];
+/// Interval between routing table checks. The shorter interval applies while the host has no
+/// externally reachable address.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between lookups of the advertised host name, a common TTL for records that change.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Shared address detection state: whether detection is enabled, and the targets used for route
+/// lookups.
+#[derive(Clone, Debug)]
+pub(super) struct AutoAddress(Arc<Mutex<Targets>>);
+
+#[derive(Clone, Debug)]
+struct Targets {
+    is_automatic: bool,
+    /// Whether the socket listens on all interfaces.
+    is_unspecified: bool,
+    configured: Vec<SocketAddr>,
+    /// The host name to advertise, until the application sets the addresses itself.
+    host: Option<String>,
+    /// Whether the socket is an IPv6 socket, which can reach both address families.
+    is_ipv6: bool,
+    ca: Option<String>,
+    seeds: Vec<String>,
+    /// Most recently detected address.
+    detected: Option<IpAddr>,
+}
+
+impl AutoAddress {
+    pub(super) fn new(
+        listen: SocketAddr,
+        configured: Vec<SocketAddr>,
+        host: Option<String>,
+        seeds: Vec<String>,
+    ) -> Self {
+        let (is_ipv6, is_unspecified) = (listen.is_ipv6(), listen.ip().is_unspecified());
+        Self(Arc::new(Mutex::new(Targets {
+            is_automatic: is_unspecified && configured.is_empty() && host.is_none(),
+            is_unspecified,
+            configured,
+            host,
+            is_ipv6,
+            ca: None,
+            seeds,
+            detected: None,
+        })))
+    }
+
+    /// Returns `true` if the addresses need to be monitored.
+    pub(super) fn can_change(&self) -> bool {
+        let targets = self.targets();
+        targets.is_unspecified || targets.host.is_some()
+    }
+
+    /// Returns the addresses to advertise at startup, or none if that is the socket's address. See
+    /// [`AutoAddress::detect`] for `skip_dns`.
+    pub(super) fn initial(&self, skip_dns: bool) -> Vec<SocketAddr> {
+        let targets = self.targets().clone();
+        let addrs = targets.resolve_host().unwrap_or(targets.configured);
+        if addrs.is_empty() && targets.is_unspecified { vec![self.detect(skip_dns)] } else { addrs }
+    }
+
+    /// Stops advertising the host name.
+    pub(super) fn clear_host(&self) {
+        self.targets().host = None;
+    }
+
+    fn targets(&self) -> MutexGuard<'_, Targets> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Enables or disables detection.
+    pub(super) fn set_automatic(&self, is_automatic: bool) {
+        self.targets().is_automatic = is_automatic;
+    }
+
+    pub(super) fn set_ca(&self, ca: Option<String>) {
+        self.targets().ca = ca;
+    }
+
+    pub(super) fn set_seeds(&self, seeds: Vec<String>) {
+        self.targets().seeds = seeds;
+    }
+
+    /// Detects the initial address. A DNS lookup can block for a minute, so an enrolled member
+    /// starts with `skip_dns` and leaves name resolution to [`monitor`].
+    pub(super) fn detect(&self, skip_dns: bool) -> SocketAddr {
+        let targets = self.targets().clone();
+        let ip = local_ips(&targets.resolve(skip_dns)).first().copied();
+        if ip.is_none() {
+            tracing::warn!("host has no externally reachable address yet; retrying every second");
+        }
+        self.targets().detected = ip;
+        SocketAddr::new(ip.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), 0)
+    }
+
+    /// Returns the most recently detected address, or detects it now. Never blocks on DNS.
+    pub(super) fn cached_or_detect(&self) -> SocketAddr {
+        let found = self.targets().detected;
+        found.map_or_else(|| self.detect(true), |ip| SocketAddr::new(ip, 0))
+    }
+}
+
+impl Targets {
+    /// Returns the configured addresses followed by those of the host name, or `None` if there is
+    /// no name or it does not resolve. Blocks on DNS.
+    fn resolve_host(&self) -> Option<Vec<SocketAddr>> {
+        let host = self.host.as_deref()?;
+        let found = host.to_socket_addrs().or_else(|_| (host, 0).to_socket_addrs());
+        let mut addrs: Vec<_> =
+            found.into_iter().flatten().filter(|addr| addr.is_ipv4() || self.is_ipv6).collect();
+        if addrs.is_empty() {
+            tracing::warn!(
+                host,
+                "the advertised host name does not resolve to a usable address; retrying"
+            );
+            return None;
+        }
+        // Name servers rotate their records, which must not count as a change.
+        addrs.sort_unstable();
+        addrs.dedup();
+        addrs.truncate(ADDRS_MAX.saturating_sub(self.configured.len()));
+        Some([self.configured.clone(), addrs].concat())
+    }
+
+    /// Resolves the targets to socket addresses. Blocks on DNS lookups.
+    fn resolve(&self, skip_dns: bool) -> Vec<SocketAddr> {
+        let mut resolved = Vec::new();
+        for name in self.ca.iter().chain(&self.seeds) {
+            if !skip_dns || name.parse::<SocketAddr>().is_ok() {
+                let mut addrs: Vec<_> = name.to_socket_addrs().into_iter().flatten().collect();
+                addrs.sort_by_key(SocketAddr::is_ipv4);
+                resolved.extend(addrs);
+            }
+        }
+        resolved.extend(REMOTE_ADDRS);
+        resolved.retain(|target| target.is_ipv4() || self.is_ipv6);
+        resolved
+    }
+}
+
+/// Periodically checks the host's address while the member runs, and advertises it when it changes.
+pub(super) async fn monitor<R: Runtime>(client: WeakClient, address: AutoAddress, runtime: R) {
+    let mut resolved = None;
+    while let Ok(delay) = check(&client, &address, &runtime, &mut resolved).await {
+        runtime.sleep_until(runtime.now() + delay).await;
+    }
+}
+
+/// Checks the address once and returns the delay until the next check. Fails if the member has
+/// stopped.
+async fn check<R: Runtime>(
+    client: &WeakClient,
+    address: &AutoAddress,
+    runtime: &R,
+    resolved: &mut Option<Vec<SocketAddr>>,
+) -> Result<Duration, super::Stopped> {
+    if address.targets().host.is_some() {
+        return check_host(client, address, runtime).await.map(|()| LOOKUP_INTERVAL);
+    }
+    let advertised = |client: Client| async move {
+        let own = client.member(client.id()).await?.map(|own| own.addrs).unwrap_or_default();
+        let port = client.local_addr().port();
+        // Ignore addresses that were not detected automatically.
+        Ok(own.first().filter(|addr| own.len() == 1 && addr.port() == port).map(SocketAddr::ip))
+    };
+    let current = advertised(client.upgrade()?).await?;
+    let targets = address.targets().clone();
+    let is_automatic = targets.is_automatic;
+    if is_automatic {
+        let is_new = resolved.is_none();
+        if is_new {
+            *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
+        }
+        let mut candidates = local_ips(resolved.as_deref().unwrap_or(&REMOTE_ADDRS));
+        let still_works = !is_new && candidates.iter().any(|ip| Some(*ip) == current);
+        // An address may have been set explicitly during the DNS lookup, which can take a minute.
+        if still_works || !address.targets().is_automatic {
+            candidates.clear();
+        }
+        // If the host has no address, keep advertising the previous one, since it may become
+        // available again.
+        if let Some(ip) =
+            candidates.first().filter(|ip| Some(**ip) != current && !ip.is_loopback()).copied()
+        {
+            tracing::info!("host address changed; now advertising {ip}");
+            address.targets().detected = Some(ip);
+            if let Err(error) =
+                client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await
+            {
+                tracing::warn!(%error, "failed to advertise the new host address");
+            }
+            // Names may resolve differently on the new network.
+            *resolved = None;
+        }
+    }
+    let should_retry = is_automatic && current.is_none_or(|ip| ip.is_loopback());
+    Ok(if should_retry { RETRY_INTERVAL } else { CHECK_INTERVAL })
+}
+
+/// Resolves the host name, and advertises its addresses if they have changed.
+async fn check_host<R: Runtime>(
+    client: &WeakClient,
+    address: &AutoAddress,
+    runtime: &R,
+) -> Result<(), super::Stopped> {
+    let targets = address.targets().clone();
+    let found = runtime.spawn_lookup(in_span(move || targets.resolve_host())).await.flatten();
+    let client = client.upgrade()?;
+    let current = client.member(client.id()).await?.map(|own| own.addrs);
+    let found = found.map(|addrs| client.with_port(addrs));
+    // The application may have set the addresses during the lookup.
+    if let Some(addrs) =
+        found.filter(|addrs| Some(addrs) != current.as_ref() && address.targets().host.is_some())
+    {
+        tracing::info!("the host name resolves to new addresses; now advertising {addrs:?}");
+        if let Err(error) = client.publish_addrs(addrs).await {
+            tracing::warn!(%error, "failed to advertise the new addresses");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses
+/// come last, since other hosts cannot reach them.
+fn local_ips(targets: &[SocketAddr]) -> Vec<IpAddr> {
+    let mut found: Vec<_> = targets.iter().filter_map(|target| local_ip_towards(*target)).collect();
+    found.sort_by_key(IpAddr::is_loopback);
+    found
+}
+
+/// Looks up the local address for `target` in the routing table. Connecting a UDP socket sends
+/// nothing and does not block.
+fn local_ip_towards(target: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(target).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addr(text: &str) -> SocketAddr {
+        text.parse().expect("valid address")
+    }
+
+    #[test]
+    fn loopback_is_advertised_only_as_last_resort() {
+        let loopback = "127.0.0.1:1";
+        assert_eq!(local_ips(&[addr(loopback)]), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
+        let external = REMOTE_ADDRS.iter().find_map(|far| local_ip_towards(*far));
+        let address =
+            AutoAddress::new(addr("[::]:8301"), Vec::new(), None, vec![loopback.to_owned()]);
+        let expected = external.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        assert_eq!(address.detect(false), SocketAddr::new(expected, 0));
+    }
+
+    #[test]
+    fn ipv4_member_does_not_advertise_ipv6_address() {
+        let address = AutoAddress::new(addr("0.0.0.0:8301"), Vec::new(), None, Vec::new());
+        assert!(address.targets().resolve(false).iter().all(SocketAddr::is_ipv4));
+    }
+}

@@ -1,0 +1,453 @@
+//! Snapshots of all services, and their incremental maintenance.
+
+use ifrit_core::{MemberId, Mono, Now};
+use ifrit_node::{Health, Instance};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+/// A member is cut off if it has lost at least this many peers for each one that it still sees.
+const CUT_OFF_RATIO: usize = 4;
+/// Minimum number of lost peers to be cut off. The loss of a single peer is most likely its crash.
+const CUT_OFF_MIN: usize = 2;
+/// Time after which a lost peer is taken to be dead, provided that some other peer is live. It ends
+/// the condition in a network that has really shrunk.
+const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
+
+/// How far a [`Catalog`] can be trusted. Displays as a sentence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Completeness {
+    /// The member is not [ready](super::Client::readiness), or does not have
+    /// [all values](super::Values::complete) yet. Any instance may be missing.
+    #[default]
+    Incomplete,
+    /// At least two peers, and four fifths of all, went silent together, so this member may be isolated.
+    /// Accused peers count once one is down, and ephemeral ones only if no peer is left. A service without a passing instance lists those that
+    /// last passed as [`Health::Stale`]. This ends after 15 minutes, unless no peer is left.
+    CutOff,
+    /// The catalog is the network's, apart from changes that are still propagating.
+    Complete,
+}
+
+impl fmt::Display for Completeness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Incomplete => "this member does not have a complete view of the network",
+            Self::CutOff => "this member is cut off from nearly all other members",
+            Self::Complete => "this member has a complete view of the network",
+        })
+    }
+}
+
+/// An immutable snapshot of all services, yielded by [`ServiceWatch`](super::ServiceWatch). It is
+/// cheap to clone, and reading it does not involve the member.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    services: Arc<BTreeMap<String, Arc<Entry>>>,
+    completeness: Completeness,
+    version: u64,
+    /// The version at which a service last lost its last instance.
+    removed: u64,
+    local_ip: Option<IpAddr>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    version: u64,
+    instances: Vec<Arc<Instance>>,
+}
+
+impl Catalog {
+    /// Returns how far this snapshot can be trusted. Check it before acting on an absence.
+    pub fn completeness(&self) -> Completeness {
+        self.completeness
+    }
+
+    /// Returns the names of all services that have an instance of any health, sorted.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.services.keys().map(String::as_str)
+    }
+
+    /// Returns the instances of a service, of any health, sorted by member id. An instance that is down
+    /// is omitted if another member has taken over its address.
+    pub fn instances(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
+        let entry = self.services.get(name).into_iter();
+        entry.flat_map(|entry| &entry.instances).map(Arc::as_ref)
+    }
+
+    /// Returns the instances of a service that should receive traffic.
+    pub fn passing(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
+        self.instances(name).filter(|instance| instance.is_passing())
+    }
+
+    /// Returns the instances of all services, of any health, sorted by service and member id.
+    pub fn all(&self) -> impl Iterator<Item = &Instance> {
+        self.services.values().flat_map(|entry| &entry.instances).map(Arc::as_ref)
+    }
+
+    /// Returns the local member's first advertised address.
+    pub fn local_ip(&self) -> Option<IpAddr> {
+        self.local_ip
+    }
+
+    /// Returns a number that increases whenever any instance changes. It is derived from the wall
+    /// clock in milliseconds, so it normally also increases across restarts.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Like [`Catalog::version`], but for one service. For an unknown service, it may increase
+    /// without a change.
+    pub fn version_of(&self, name: &str) -> u64 {
+        self.services.get(name).map_or(self.removed, |entry| entry.version)
+    }
+}
+
+/// The state of one member, as far as the catalog depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Live,
+    /// Live, but under test.
+    Accused,
+    /// Down by accusation, which a partition also causes.
+    Silent {
+        is_ephemeral: bool,
+    },
+    /// Absent by its own or the CA's signature.
+    Absent,
+    /// Removed from the view, which says nothing about why it went silent.
+    Forgotten,
+}
+
+/// Maintains a catalog. A change costs time in proportion to the number of service names and the
+/// instances of the affected services.
+#[derive(Debug)]
+pub(super) struct Indexer {
+    me: MemberId,
+    catalog: Catalog,
+    /// The names of each member's services.
+    offered: BTreeMap<MemberId, Vec<String>>,
+    /// The instances of each service, with the health that their members last signed.
+    claims: BTreeMap<String, BTreeMap<MemberId, Arc<Instance>>>,
+    /// The services whose entries must be rebuilt.
+    changed: BTreeSet<String>,
+    live: BTreeSet<MemberId>,
+    /// The live peers that are accused.
+    accused: BTreeSet<MemberId>,
+    /// Peers that were live and went silent.
+    lost: BTreeMap<MemberId, Lost>,
+    is_cut_off: bool,
+    hide_after: Option<Duration>,
+    /// The providers that are down, with the time from which they are omitted; `None` once they are.
+    down: BTreeMap<MemberId, Option<Mono>>,
+}
+
+#[derive(Debug)]
+struct Lost {
+    since: Mono,
+    is_ephemeral: bool,
+}
+
+/// The facts about the local member on which the catalog depends.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Local {
+    pub(super) has_complete_view: bool,
+    pub(super) ip: Option<IpAddr>,
+    /// The time within which one outage makes all its peers go down. Slower losses are churn.
+    pub(super) outage_window: Duration,
+}
+
+impl Indexer {
+    pub(super) fn new(me: MemberId, now: Now) -> Self {
+        let catalog = Catalog { version: now.wall.0, removed: now.wall.0, ..Catalog::default() };
+        let (offered, claims, changed, live, accused, lost) = Default::default();
+        let (is_cut_off, hide_after, down) = Default::default();
+        Self {
+            me,
+            catalog,
+            offered,
+            claims,
+            changed,
+            live,
+            accused,
+            lost,
+            is_cut_off,
+            hide_after,
+            down,
+        }
+    }
+
+    pub(super) fn hide_after(&mut self, time: Duration) {
+        self.hide_after = Some(time);
+    }
+
+    pub(super) fn me(&self) -> MemberId {
+        self.me
+    }
+
+    pub(super) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns every member that affects the catalog.
+    pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
+        self.offered.keys().chain(&self.live).chain(self.lost.keys()).copied()
+    }
+
+    /// Replaces the state of a member and the instances that it has signed. Takes effect with
+    /// [`Indexer::commit`].
+    pub(super) fn set(
+        &mut self,
+        id: MemberId,
+        presence: Presence,
+        instances: Vec<Instance>,
+        now: Mono,
+    ) {
+        let was_live = self.live.contains(&id);
+        if id != self.me {
+            self.set_presence(id, presence, now);
+        }
+        match self.hide_after.filter(|_| !instances.is_empty() && !self.live.contains(&id)) {
+            Some(time) => _ = self.down.entry(id).or_insert(Some(now + time)),
+            None => _ = self.down.remove(&id),
+        }
+        // Most events of a live member, such as an accusation, change none of its instances.
+        let known = self.offered.get(&id).into_iter().flatten();
+        let known = known.filter_map(|name| self.claims.get(name)?.get(&id)).map(Arc::as_ref);
+        if was_live && self.live.contains(&id) && known.eq(&instances) {
+            return;
+        }
+        for name in self.offered.remove(&id).unwrap_or_default() {
+            self.claims.entry(name.clone()).or_default().remove(&id);
+            self.changed.insert(name);
+        }
+        for instance in instances {
+            let name = instance.service.clone();
+            self.offered.entry(id).or_default().push(name.clone());
+            self.claims.entry(name.clone()).or_default().insert(id, Arc::new(instance));
+            self.changed.insert(name);
+        }
+    }
+
+    fn set_presence(&mut self, id: MemberId, presence: Presence, now: Mono) {
+        let was_live = self.live.remove(&id);
+        _ = if presence == Presence::Accused {
+            self.accused.insert(id)
+        } else {
+            self.accused.remove(&id)
+        };
+        match presence {
+            Presence::Silent { is_ephemeral } if was_live => {
+                _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
+            }
+            Presence::Silent { .. } | Presence::Forgotten => {}
+            Presence::Live | Presence::Accused | Presence::Absent => _ = self.lost.remove(&id),
+        }
+        if matches!(presence, Presence::Live | Presence::Accused) {
+            // After a long isolation, the other peers need time to return too.
+            if self.live.is_empty() && !was_live {
+                self.lost.values_mut().for_each(|lost| lost.since = now);
+            }
+            self.live.insert(id);
+        }
+    }
+
+    /// Updates the catalog. Returns the time at which it must be updated again, if it can change
+    /// without an event.
+    pub(super) fn commit(&mut self, local: Local, now: Now) -> Option<Mono> {
+        let retention = match self.is_cut_off {
+            true if self.live.is_empty() => Duration::MAX,
+            true => LOST_RETENTION,
+            false => local.outage_window,
+        };
+        let before = (self.is_cut_off, self.lost.len());
+        self.lost.retain(|_, lost| now.mono.since(lost.since) < retention);
+        // Peers go down one by one. Counting the accused keeps the first one's services from being empty.
+        let healthy = self.live.len() - self.accused.len();
+        let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
+        self.is_cut_off =
+            lost > 0 && lost + self.accused.len() >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
+            self.changed.extend(self.claims.keys().cloned());
+        }
+        for (id, hide_at) in &mut self.down {
+            if hide_at.take_if(|at| *at <= now.mono).is_some() {
+                self.changed.extend(self.offered.get(id).into_iter().flatten().cloned());
+            }
+        }
+        let version = (self.catalog.version + 1).max(now.wall.0);
+        for name in std::mem::take(&mut self.changed) {
+            self.rebuild(name, version);
+        }
+        self.catalog.local_ip = local.ip;
+        self.catalog.completeness = match (local.has_complete_view, self.is_cut_off) {
+            (false, _) => Completeness::Incomplete,
+            (true, true) => Completeness::CutOff,
+            (true, false) => Completeness::Complete,
+        };
+        let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
+        let expiry = expiry.filter(|_| self.is_cut_off && !self.live.is_empty());
+        self.down.values().flatten().copied().chain(expiry).min()
+    }
+
+    /// Derives what a lookup of one service returns.
+    fn rebuild(&mut self, name: String, version: u64) {
+        let claims = self.claims.get(&name).into_iter().flat_map(BTreeMap::values);
+        let is_live = |it: &Arc<Instance>| it.member == self.me || self.live.contains(&it.member);
+        let (mut instances, mut down): (Vec<_>, Vec<_>) = claims.cloned().partition(is_live);
+        let has_fallback = self.is_cut_off && !instances.iter().any(|it| it.is_passing());
+        for instance in down.iter_mut().map(Arc::make_mut) {
+            let is_stale =
+                has_fallback && instance.is_passing() && self.lost.contains_key(&instance.member);
+            instance.health = if is_stale { Health::Stale } else { Health::Down };
+        }
+        down.retain(|it| it.is_passing() || self.down.get(&it.member) != Some(&None));
+        down.sort_by_key(|it| !it.is_passing());
+        let mut taken: BTreeSet<_> = instances.iter().flat_map(|it| &it.addrs).copied().collect();
+        instances.extend(down.into_iter().filter(|it| taken.insert(it.addr())));
+        instances.sort_by_key(|it| it.member);
+
+        let catalog = &mut self.catalog;
+        if self.claims.get(&name).is_some_and(BTreeMap::is_empty) {
+            self.claims.remove(&name);
+        }
+        if catalog.instances(&name).eq(instances.iter().map(Arc::as_ref)) {
+            return;
+        }
+        catalog.version = version;
+        let services = Arc::make_mut(&mut catalog.services);
+        if instances.is_empty() {
+            services.remove(&name);
+            catalog.removed = version;
+        } else {
+            services.insert(name, Arc::new(Entry { version, instances }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ifrit_core::Wall;
+
+    const NOW: Now = Now { mono: Mono(0), wall: Wall(1_000) };
+    const LOCAL: Local =
+        Local { has_complete_view: true, ip: None, outage_window: Duration::from_secs(40) };
+    const SILENT: Presence = Presence::Silent { is_ephemeral: false };
+
+    fn id(n: u8) -> MemberId {
+        MemberId([n; 32])
+    }
+
+    /// Members whose numbers differ by 100 have the same address.
+    fn instance(n: u8, service: &str, health: Health) -> Instance {
+        let (node, tags) = Default::default();
+        let addrs = vec![([192, 0, 2, n % 100], 80).into()];
+        Instance { service: service.into(), member: id(n), node, addrs, tags, health }
+    }
+
+    fn offer(indexer: &mut Indexer, n: u8, services: &[&str]) -> Catalog {
+        let instances = services.iter().map(|service| instance(n, service, Health::Passing));
+        indexer.set(id(n), Presence::Live, instances.collect(), NOW.mono);
+        indexer.commit(LOCAL, NOW);
+        indexer.catalog().clone()
+    }
+
+    #[test]
+    fn version_of_a_service_increases_exactly_when_it_changes() {
+        let mut indexer = Indexer::new(id(0), NOW);
+        let empty = indexer.catalog().clone();
+        let first = offer(&mut indexer, 1, &["db", "web"]);
+        assert!(first.version_of("web") > empty.version_of("web"));
+        assert_eq!(offer(&mut indexer, 1, &["db", "web"]).version(), first.version());
+        let second = offer(&mut indexer, 2, &["db"]);
+        assert!(second.version_of("db") > first.version_of("db"));
+        assert_eq!(second.version_of("web"), first.version_of("web"));
+        let third = offer(&mut indexer, 1, &[]);
+        assert!(third.version_of("web") > second.version_of("web") && third.names().eq(["db"]));
+        assert_eq!((first.all().count(), second.all().count(), third.all().count()), (2, 3, 1));
+    }
+
+    #[test]
+    fn member_is_cut_off_only_after_silently_losing_nearly_all_peers() {
+        let after = |peers: u8, gone: u8, presence, elapsed: Duration| {
+            let mut indexer = Indexer::new(id(0), NOW);
+            for n in 0..=peers {
+                offer(&mut indexer, n, &[]);
+            }
+            // Members that were never seen live do not count.
+            for n in (1..=gone).chain(100..200) {
+                indexer.set(id(n), presence, Vec::new(), NOW.mono);
+            }
+            indexer.commit(LOCAL, NOW);
+            indexer.commit(LOCAL, Now { mono: NOW.mono + elapsed, ..NOW });
+            indexer.catalog().completeness() == Completeness::CutOff
+        };
+        let (silent, soon) = (SILENT, Duration::ZERO);
+        let ephemeral = Presence::Silent { is_ephemeral: true };
+        assert!(!after(10, 9, ephemeral, soon) && after(10, 10, ephemeral, soon));
+        assert!(after(10, 8, silent, soon) && after(2, 2, silent, soon));
+        assert!(!after(10, 7, silent, soon) && !after(1, 1, silent, soon));
+        assert!(!after(10, 10, Presence::Absent, soon) && !after(10, 10, Presence::Accused, soon));
+        assert!(!after(10, 9, silent, LOST_RETENTION) && after(10, 10, silent, LOST_RETENTION));
+    }
+
+    #[test]
+    fn long_isolation_outlasts_leases_and_the_first_returning_peer() {
+        let (mut indexer, later) =
+            (Indexer::new(id(0), NOW), Now { mono: NOW.mono + LOST_RETENTION * 2, ..NOW });
+        for (presence, now) in [(Presence::Live, NOW), (SILENT, NOW), (Presence::Forgotten, later)]
+        {
+            (1..10).for_each(|n| indexer.set(id(n), presence, Vec::new(), now.mono));
+            indexer.commit(LOCAL, now);
+        }
+        for returned in 1..=2 {
+            indexer.commit(LOCAL, later);
+            assert_eq!(indexer.catalog().completeness(), Completeness::CutOff);
+            indexer.set(id(returned), Presence::Live, Vec::new(), later.mono);
+        }
+        indexer.commit(LOCAL, later);
+        assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
+    }
+
+    #[test]
+    fn gradual_churn_does_not_cut_a_member_off() {
+        let (mut indexer, mut now) = (Indexer::new(id(0), NOW), NOW);
+        (1..20).for_each(|n| _ = offer(&mut indexer, n, &[]));
+        for n in 2..20 {
+            now.mono = now.mono + LOCAL.outage_window / 2;
+            indexer.set(id(n), SILENT, Vec::new(), now.mono);
+            indexer.commit(LOCAL, now);
+            assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
+        }
+    }
+
+    #[test]
+    fn cut_off_member_falls_back_per_service_and_respects_signed_facts() {
+        use Health::*;
+        let mut indexer = Indexer::new(id(0), NOW);
+        let cases = [
+            (1, "visible", Presence::Live, Passing, Some(Passing)),
+            (2, "visible", SILENT, Passing, Some(Down)),
+            (101, "visible", SILENT, Passing, None),
+            (6, "accused", Presence::Accused, Passing, Some(Passing)),
+            (3, "lost", SILENT, Passing, Some(Stale)),
+            (4, "lost", SILENT, Maintenance, Some(Down)),
+            (5, "killed", Presence::Absent, Passing, Some(Down)),
+        ];
+        for (n, service, presence, signed, _) in cases {
+            offer(&mut indexer, n, &[]);
+            indexer.set(id(n), presence, vec![instance(n, service, signed)], NOW.mono);
+        }
+        indexer.commit(LOCAL, NOW);
+        for (n, .., expected) in cases {
+            let found = indexer.catalog().all().find(|it| it.member == id(n));
+            assert_eq!(found.map(|it| it.health), expected, "{n}");
+        }
+        assert_eq!(offer(&mut indexer, 2, &[]).passing("lost").count(), 0);
+    }
+}

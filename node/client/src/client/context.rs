@@ -1,0 +1,131 @@
+//! The context passed to handlers: the sender of a message and a handle to the local member.
+
+use super::{CONDITION_PERIOD, Client, Shared, Stopped};
+use crate::driver::inbox::{Call, Peer};
+use async_channel::WeakSender;
+use futures_channel::oneshot;
+use ifrit_core::{MemberId, Mono, certificate::Grant};
+use ifrit_node::{CODE_FORBIDDEN, Failure, Node};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock, Weak},
+};
+
+/// A [`Client`] that does not keep its member running. Created by [`Client::downgrade`].
+#[derive(Clone)]
+pub struct WeakClient {
+    shared: Weak<Shared>,
+    calls: WeakSender<Call>,
+}
+
+impl WeakClient {
+    /// Upgrades to a [`Client`], provided that another client still exists.
+    ///
+    /// # Errors
+    /// Fails if the member has stopped, or is stopping because the last client was dropped.
+    pub fn upgrade(&self) -> Result<Client, Stopped> {
+        let (shared, calls) =
+            (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
+        Ok(Client { shared, calls })
+    }
+
+    /// Like [`Client::query`], but does not keep the member running while it waits for the result.
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let (reply, result) = oneshot::channel();
+        let mut once = Some((f, reply));
+        let query = move |node: &mut Node, _| {
+            _ = once.take().map(|(f, reply)| reply.send(f(node)));
+            true
+        };
+        self.upgrade()?.call(Call::Apply(Box::new(query))).await?;
+        result.await.map_err(|_| Stopped)
+    }
+
+    /// Waits until `condition` holds, without keeping the member running.
+    pub(super) async fn wait(
+        &self,
+        condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
+    ) -> Result<(), Stopped> {
+        let (done, met) = oneshot::channel();
+        self.upgrade()?.call(Call::WaitFor(Box::new(condition), CONDITION_PERIOD, done)).await?;
+        met.await.map_err(|_| Stopped)
+    }
+}
+
+impl Client {
+    /// Creates a [`WeakClient`], for tasks that should not keep the member running.
+    pub fn downgrade(&self) -> WeakClient {
+        WeakClient { shared: Arc::downgrade(&self.shared), calls: self.calls.downgrade() }
+    }
+}
+
+impl fmt::Debug for WeakClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WeakClient").finish_non_exhaustive()
+    }
+}
+
+/// The context in which a handler processes a message.
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The sender of the message, authenticated by its certificate.
+    pub from: MemberId,
+    /// The name and roles in the sender's certificate.
+    pub grant: Grant,
+    client: WeakClient,
+}
+
+impl Context {
+    /// Checks that the CA has granted the sender `role`.
+    ///
+    /// ```
+    /// # use ifrit_client::{Bytes, Context, Failure};
+    /// async fn restock(context: Context, item: Bytes) -> Result<Bytes, Failure> {
+    ///     context.require_role("admin")?;
+    ///     Ok(item)
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] with [`CODE_FORBIDDEN`] if the sender lacks the role.
+    pub fn require_role(&self, role: &str) -> Result<(), Failure> {
+        let forbidden = || Failure::new(CODE_FORBIDDEN, format!("the role {role} is required"));
+        self.grant.has_role(role).then_some(()).ok_or_else(forbidden)
+    }
+
+    /// Returns a client for the local member, for sending requests or inspecting the view.
+    ///
+    /// Do not keep the client after the handler returns: a stored [`Client`] keeps the member
+    /// running. Store a [`WeakClient`] instead.
+    ///
+    /// # Errors
+    /// Fails if the member is stopping. The `?` operator converts the error into the handler's
+    /// [`Failure`](ifrit_node::Failure).
+    pub fn client(&self) -> Result<Client, Stopped> {
+        self.client.upgrade()
+    }
+}
+
+/// A slot for the client, filled at startup. Needed because handlers are created before the client.
+#[derive(Clone, Default)]
+pub(super) struct ClientSlot(Arc<OnceLock<WeakClient>>);
+
+impl ClientSlot {
+    /// Fills the slot. Called once, before the event loop invokes any handler.
+    pub(super) fn set(&self, client: &Client) {
+        self.0.get_or_init(|| client.downgrade());
+    }
+
+    pub(super) fn client(&self) -> WeakClient {
+        let none =
+            || WeakClient { shared: Weak::new(), calls: async_channel::bounded(1).0.downgrade() };
+        self.0.get().cloned().unwrap_or_else(none)
+    }
+
+    pub(super) fn context(&self, from: Peer) -> Context {
+        Context { from: from.id, grant: from.grant, client: self.client() }
+    }
+}

@@ -1,0 +1,76 @@
+//! Subscriptions to events and broadcasts.
+
+use crate::driver::events::Subscription;
+use futures_util::stream::Stream;
+use ifrit_node::{Broadcast, Event};
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+/// A subscription to a member's events, created by [`Client::events`](super::Client::events).
+///
+/// Buffers at most [`EVENTS_MAX`](ifrit_node::internals::EVENTS_MAX) events, unless configured otherwise in
+/// [`Limits`](ifrit_node::Limits). The subscription implements
+/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+#[derive(Debug)]
+pub struct Events(pub(super) Subscription<Event>);
+
+/// A subscription to the broadcasts received after the call to
+/// [`Client::broadcasts`](super::Client::broadcasts).
+///
+/// Buffers at most [`EVENTS_MAX`](ifrit_node::internals::EVENTS_MAX) broadcasts and
+/// [`EVENT_BYTES_MAX`](ifrit_node::internals::EVENT_BYTES_MAX) bytes, unless configured otherwise in
+/// [`Limits`](ifrit_node::Limits). Authors take turns, and the one with the most buffered loses its
+/// oldest. The subscription implements
+/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+#[derive(Debug)]
+pub struct Broadcasts(pub(super) Subscription<Broadcast>);
+
+impl Events {
+    /// Waits for the next event. Returns `None` once the member has stopped and all events have
+    /// been read.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
+    pub async fn next(&mut self) -> Option<Event> {
+        self.0.next().await
+    }
+
+    /// Returns the next buffered event, if any, without waiting.
+    pub fn try_next(&mut self) -> Option<Event> {
+        self.0.try_next()
+    }
+}
+
+impl Broadcasts {
+    /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts
+    /// have been read.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
+    pub async fn next(&mut self) -> Option<Broadcast> {
+        self.0.next().await
+    }
+
+    /// Returns the next buffered broadcast, if any, without waiting.
+    pub fn try_next(&mut self) -> Option<Broadcast> {
+        self.0.try_next()
+    }
+}
+
+impl Stream for Events {
+    type Item = Event;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        self.0.poll(cx)
+    }
+}
+
+impl Stream for Broadcasts {
+    type Item = Broadcast;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Broadcast>> {
+        self.0.poll(cx)
+    }
+}

@@ -1,0 +1,764 @@
+//! The application API: [`Builder`] starts a member, and [`Client`] is a handle to it.
+//!
+//! The member itself runs in the [`driver`](crate::driver) event loop. A client sends commands to
+//! the loop through a bounded queue and never accesses the member's state directly, so it can be
+//! cloned and used from any task.
+
+mod address;
+mod builder;
+mod catalog;
+mod context;
+mod error;
+mod events;
+mod handlers;
+#[cfg(feature = "metrics")]
+mod metrics;
+mod named;
+mod note;
+mod owners;
+mod services;
+mod shutdown;
+mod stream;
+mod values;
+mod watch;
+
+pub use self::{
+    builder::Builder,
+    catalog::{Catalog, Completeness},
+    context::{Context, WeakClient},
+    error::{ClientError, JoinError, MessageError, ShutdownError, StartError, Stopped},
+    events::{Broadcasts, Events},
+    handlers::Handlers,
+    named::Named,
+    owners::Among,
+    services::{LookupError, ServiceWatch, Services},
+    stream::{MessageStream, STREAM_OPEN_TIMEOUT, StreamReceiver, StreamSender},
+    values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
+    watch::{Change, Live, Watch},
+};
+// Re-export everything else that applications need, so that a driver crate can expose the whole API
+// in one line.
+pub use crate::driver::{
+    DRAIN_TIMEOUT, LEAVE_MARGIN, Runtime, STOP_TIMEOUT,
+    inbox::{CALLS_MAX, HandlerError},
+};
+pub use bytes::Bytes;
+pub use ifrit_core::{
+    MemberId, RecoveryPolicy, SendError,
+    certificate::{Grant, GrantError},
+    crypto::Signature,
+    records::Cause,
+    view::{Explanation, Readiness, State, View},
+};
+pub use ifrit_node::{
+    Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
+    CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, DownReason, Event, Evidence,
+    Failure, Health, Instance, Limits, Member, Name, NameTooLong, RegistrationError, RequestError,
+    ServiceDefinition, StreamError, TagError, Tags, Unfinished, Verdict,
+    pki::{Identity, PlatformToken},
+};
+
+use crate::{
+    clock::Clock,
+    driver::{
+        events::Publisher,
+        inbox::{Call, Ticket},
+    },
+    store::Warning,
+};
+use address::AutoAddress;
+use async_channel::Sender;
+use futures_channel::oneshot;
+use futures_util::stream::BoxStream;
+use ifrit_core::{
+    Command as CoreCommand, MESSAGE_MAX, Mono, Now, Refused, Wall, crypto::Hash,
+    params::NetworkParams,
+};
+use ifrit_node::{
+    Input, Node, Target,
+    internals::{AppSigner, dialable},
+};
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+/// Timeout for [`Client::request`].
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for [`Client::joined`]. Joining a busy network with thousands of members takes several
+/// seconds.
+pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent requests per [`Client::request_each`] call, which leaves capacity
+/// for other requests.
+pub const REQUEST_EACH_CONCURRENCY: usize = 64;
+
+/// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
+const CONDITION_PERIOD: Duration = Duration::from_millis(100);
+
+/// A stream of responses from several members, returned by [`Client::request_each`].
+pub type Responses = BoxStream<'static, (MemberId, Result<Bytes, RequestError>)>;
+
+/// A handle to a running member. It is cheap to clone and can be used from any thread and any
+/// runtime.
+///
+/// A read sees all writes that this member has completed. Each async method documents its cancel
+/// safety. When the last clone is dropped, the member stops in the background as if
+/// [`Client::stop`] had been called: its peers detect that it is unresponsive and accuse it. To
+/// leave gracefully, call [`Client::leave`].
+#[derive(Clone)]
+pub struct Client {
+    shared: Arc<Shared>,
+    calls: Sender<Call>,
+}
+
+struct Shared {
+    member: LocalMember,
+    tickets: AtomicU64,
+}
+
+/// Properties and handles that are fixed for the lifetime of the member.
+struct LocalMember {
+    id: MemberId,
+    local_addr: SocketAddr,
+    network: NetworkParams,
+    clock: Clock,
+    warnings: Vec<Warning>,
+    events: Publisher<Event>,
+    broadcasts: Publisher<Broadcast>,
+    address: AutoAddress,
+    signer: AppSigner,
+    /// Set when a request cancellation could not be sent because the queue was full.
+    has_cancelled_calls: Arc<AtomicBool>,
+}
+
+/// A member's current state, the evidence for it, and the member's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberReport {
+    /// The member's current state, or `None` if its note has expired or is unknown.
+    pub now: Option<Explanation>,
+    /// Events concerning the member, oldest first, taken from the last
+    /// [`HISTORY_MAX`](ifrit_node::internals::HISTORY_MAX) events across all members.
+    pub history: Vec<PastEvent>,
+}
+
+/// An entry in the member's event history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PastEvent {
+    /// Time of the event on the local member's monotonic clock.
+    pub at: Mono,
+    /// Time of the event on the local member's wall clock.
+    pub wall: Wall,
+    /// The event. The affected member's epoch is as of the time of the event; its other fields are
+    /// current.
+    pub event: Event,
+}
+
+/// Returns the event history, oldest first, optionally restricted to events concerning one member.
+fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
+    let all = node.history().iter().filter(|seen| of.is_none() || seen.notice.subject() == of);
+    all.filter_map(|seen| {
+        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
+        Some(PastEvent { at: seen.at, wall: seen.wall, event })
+    })
+    .collect()
+}
+
+impl Client {
+    fn new(member: LocalMember, calls: Sender<Call>) -> Self {
+        Self { shared: Arc::new(Shared { member, tickets: AtomicU64::new(0) }), calls }
+    }
+
+    /// Returns this member's id.
+    pub fn id(&self) -> MemberId {
+        self.shared.member.id
+    }
+
+    /// Returns the socket's local address, including the assigned port if port 0 was requested.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.shared.member.local_addr
+    }
+
+    /// Returns the network parameters as of this member's startup. Only the patience can change
+    /// afterwards.
+    pub fn network(&self) -> &NetworkParams {
+        &self.shared.member.network
+    }
+
+    /// Returns the current time on the member's clocks. Timestamps in views and histories refer to
+    /// these clocks.
+    pub fn now(&self) -> Now {
+        self.shared.member.clock.now()
+    }
+
+    /// Returns warnings about corrupt files found in the data directory at startup. The previous
+    /// version of each such file is used instead.
+    pub fn warnings(&self) -> &[Warning] {
+        &self.shared.member.warnings
+    }
+
+    /// Waits up to [`JOIN_TIMEOUT`] for the member to join the network (R16). Once it has joined,
+    /// its view matches the network's, and members that crashed earlier are not mistaken for live
+    /// members.
+    ///
+    /// ```no_run
+    /// # async fn start(me: ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// me.joined().await?;
+    /// for peer in me.peers().await? {
+    ///     println!("{peer}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
+    /// keeps trying to join, so the call can be retried.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn joined(&self) -> Result<(), JoinError> {
+        let mut until = None; // on the event loop's clock, which may be virtual
+        self.wait(move |now, node| {
+            matches!(
+                node.view().readiness(),
+                Readiness::Ready | Readiness::Revoked | Readiness::Left
+            ) || now >= *until.get_or_insert(now + JOIN_TIMEOUT)
+        })
+        .await?;
+        match self.readiness().await? {
+            Readiness::Ready => Ok(()),
+            Readiness::Joining => Err(JoinError::NoResponse),
+            Readiness::Expired => Err(JoinError::Expired),
+            Readiness::Revoked => Err(JoinError::Revoked),
+            Readiness::Left => Err(Stopped.into()),
+        }
+    }
+
+    /// Returns whether this member is currently part of the network, and if not, why. A member is
+    /// ready from joining until it leaves, is revoked or its certificate expires.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn readiness(&self) -> Result<Readiness, Stopped> {
+        self.query(|node| node.view().readiness()).await
+    }
+
+    /// Waits until `condition` returns `true`.
+    ///
+    /// The condition is evaluated immediately, after every
+    /// [`Notification`](ifrit_core::Notification), and every 100 ms. It runs on the event loop, so
+    /// it must be fast. To limit the wait, use your runtime's timeout.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn wait_for(
+        &self,
+        mut condition: impl FnMut(View<'_>) -> bool + Send + 'static,
+    ) -> Result<(), Stopped> {
+        self.wait(move |_, node| condition(node.view())).await
+    }
+
+    async fn wait(
+        &self,
+        condition: impl FnMut(Mono, &Node) -> bool + Send + 'static,
+    ) -> Result<(), Stopped> {
+        self.downgrade().wait(condition).await
+    }
+
+    /// Returns all other live members, sorted by id. To track changes, use [`Client::watch`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn peers(&self) -> Result<Vec<Member>, Stopped> {
+        self.query(watch::live_members).await
+    }
+
+    /// Returns all known members in any [`State`], including this member, sorted by id. Runs in
+    /// O(N).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
+        self.query(|node| node.view().members().map(Member::new).collect()).await
+    }
+
+    /// Returns the member with the given id, or `None` if it is unknown or has expired.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
+        self.query(move |node| node.view().member(&id).map(Member::new)).await
+    }
+
+    /// Explains a member's state, including the signed evidence. Returns `None` if the member has
+    /// never been seen.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
+        let inspect = move |node: &Node| MemberReport {
+            now: node.view().explain(&id),
+            history: past_events(node, Some(id)),
+        };
+        let explained = self.query(inspect).await?;
+        Ok(Some(explained).filter(|known| known.now.is_some() || !known.history.is_empty()))
+    }
+
+    /// Returns up to [`HISTORY_MAX`](ifrit_node::internals::HISTORY_MAX) of the most recent events across
+    /// all members, oldest first.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn history(&self) -> Result<Vec<PastEvent>, Stopped> {
+        self.query(|node| past_events(node, None)).await
+    }
+
+    /// Returns the digest of the view. Members with equal views have equal digests.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn digest(&self) -> Result<Hash, Stopped> {
+        self.query(|node| node.view().digest()).await
+    }
+
+    /// Returns whether a ring neighbour's view equals this member's, based on the neighbour's last
+    /// ping or pong. Sends no messages. Returns `None` if `id` is not a neighbour.
+    ///
+    /// Views differ briefly while an event propagates. To wait for agreement, use
+    /// [`Client::wait_for`] with [`View::agrees_with`], or exchange [`Client::digest`] in your own
+    /// requests.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn agrees_with(&self, id: MemberId) -> Result<Option<bool>, Stopped> {
+        self.query(move |node| node.view().agrees_with(&id)).await
+    }
+
+    /// Runs `f` on the event loop with read access to the node. All read methods are built on this
+    /// one.
+    ///
+    /// `f` blocks the event loop, so it must be fast. If it panics, the member stops.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, but `f` may still run.
+    pub async fn query<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        self.apply(|node, _| f(node)).await
+    }
+
+    /// Sends `frame` unmodified on the Urgent lane of the link to a member. Returns `true` if such
+    /// a link exists.
+    ///
+    /// Intended for demos and tests of Byzantine behaviour; see [`Node::send_raw`].
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the data may still be sent, but never in
+    /// part.
+    #[doc(hidden)]
+    pub async fn send_raw(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
+        self.apply(move |node, now| node.send_raw(now, to, ifrit_core::Lane::Urgent, &frame)).await
+    }
+
+    /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
+    ///
+    /// The first subscription receives all events since startup if it is created within
+    /// [`STARTUP_EVENTS_RETENTION`](ifrit_node::internals::STARTUP_EVENTS_RETENTION). Any other
+    /// subscription receives only subsequent events.
+    pub fn events(&self) -> Events {
+        Events(self.shared.member.events.subscribe_with_backlog(Name::default()))
+    }
+
+    /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the response.
+    ///
+    /// Both sides are authenticated by their certificates. The request is delivered at most once.
+    /// After an error, [`RequestError::may_have_run`] says whether the peer may have processed it.
+    /// The request fails as soon as the peer is down, and with [`RequestError::Cancelled`] if this
+    /// member stops. A request addressed to this member is passed to the local handler.
+    ///
+    /// ```no_run
+    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for peer in me.peers().await? {
+    ///     let response = me.request(peer.id, "how are you?").await?;
+    ///     println!("{}: {response:?}", peer.id);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request(
+        &self,
+        to: MemberId,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, RequestError> {
+        self.request_with(to, body, REQUEST_TIMEOUT).await
+    }
+
+    /// Like [`Client::request`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request_with(
+        &self,
+        to: MemberId,
+        body: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError> {
+        self.default_name().request_with(to, body, timeout).await
+    }
+
+    /// Sends the same request to several members, up to [`REQUEST_EACH_CONCURRENCY`] at a time, and
+    /// yields the responses as they arrive.
+    ///
+    /// The stream yields exactly one response or error per member. It keeps this member running
+    /// until it is dropped, which cancels the remaining requests.
+    ///
+    /// ```no_run
+    /// # use futures_util::StreamExt;
+    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let databases = me.peers().await?.into_iter().filter(|peer| peer.tag("role") == Some("db"));
+    /// let mut responses = me.request_each(databases.map(|peer| peer.id), "version");
+    /// while let Some((member, response)) = responses.next().await {
+    ///     println!("{member}: {response:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn request_each(
+        &self,
+        members: impl IntoIterator<Item = MemberId>,
+        body: impl Into<Bytes>,
+    ) -> Responses {
+        self.default_name().request_each(members, body)
+    }
+
+    /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from
+    /// the peer's node, not from its application.
+    ///
+    /// To measure the round-trip time, time this call. For monitored members, it is already
+    /// available from [`View::monitored`].
+    ///
+    /// # Errors
+    /// Same as [`Client::request`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
+        self.send_request(Target::Echo(to), Name::default(), Bytes::new(), timeout).await.map(drop)
+    }
+
+    /// Sends a request to whichever member is listening on `addr` and waits up to
+    /// [`REQUEST_TIMEOUT`]. Returns the member's id, authenticated by its certificate, and its
+    /// response. Otherwise behaves like [`Client::request`].
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request_addr(
+        &self,
+        addr: SocketAddr,
+        body: impl Into<Bytes>,
+    ) -> Result<(MemberId, Bytes), RequestError> {
+        self.request_addr_with(addr, body, REQUEST_TIMEOUT).await
+    }
+
+    /// Like [`Client::request_addr`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request_addr_with(
+        &self,
+        addr: SocketAddr,
+        body: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<(MemberId, Bytes), RequestError> {
+        self.send_request(Target::Addr(dialable(addr)), Name::default(), body.into(), timeout).await
+    }
+
+    async fn send_request(
+        &self,
+        to: Target,
+        name: Name,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<(MemberId, Bytes), RequestError> {
+        let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
+        let (reply, response) = oneshot::channel();
+        self.call(Call::Request { ticket, to, name, body, timeout, reply })
+            .await
+            .map_err(|_| RequestError::Cancelled)?;
+        let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
+        let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
+        let result = response.await.unwrap_or(Err(RequestError::Cancelled));
+        cancel.calls = None;
+        result
+    }
+
+    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to any member, including this one,
+    /// and dials it if necessary. The recipient handles it in [`Handlers::on_message`].
+    ///
+    /// Returns `Ok` once the recipient has queued the message for its handler. A message is
+    /// delivered at most once, and messages to one member arrive in the order in which they were
+    /// sent. To avoid a round trip per message, await several calls concurrently. If the
+    /// recipient's handler is slow, the call waits, without a timeout.
+    ///
+    /// ```no_run
+    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for peer in me.peers().await? {
+    ///     me.send(peer.id, "invalidate user/17").await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The message may still have been delivered after [`SendError::Lost`] and
+    /// [`MessageError::Stopped`], but not after any other error.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the message may still be sent, but never
+    /// in part.
+    pub async fn send(&self, to: MemberId, message: impl Into<Bytes>) -> Result<(), MessageError> {
+        let message = message.into();
+        if message.len() > MESSAGE_MAX {
+            return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
+        }
+        let (reply, sent) = oneshot::channel();
+        self.call(Call::Send(to, message, reply)).await?;
+        Ok(sent.await.map_err(|_| Stopped)??)
+    }
+
+    /// Broadcasts `body` to all other members and returns its sequence number within the current
+    /// run and name. Each member receives the broadcast once, in send order for each name; the sender does not.
+    /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
+    ///
+    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
+    /// broadcasts, and save how far it has received those of others. Broadcasts are stored in memory only, so
+    /// one is lost if all members that have it stop before the others fetch it. **After a crash**, the
+    /// sender's last broadcasts may be lost. A receiver that has crashed receives the broadcasts of the
+    /// last ten minutes again, back to its last clean stop and including its own; it can recognise them by author, run, name and
+    /// sequence number.
+    ///
+    /// A member receives nothing from before its first start, unless it asks for
+    /// [history](Builder::broadcast_history). Without a data directory, every start is the first. The
+    /// exceptions are broadcasts that were still in transit, also across a partition, those that a
+    /// Byzantine neighbour replays, and, when a neighbour restarts, those that are younger than the clock
+    /// skew. Check the timestamp if that matters.
+    ///
+    /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own
+    /// clock, is older than the retention time plus the network's max clock skew.
+    ///
+    /// Waits if this member would exceed the rate that peers accept
+    /// ([`BROADCAST_RATE`](ifrit_node::internals::BROADCAST_RATE)), or outrun its fastest neighbour. A member whose
+    /// links cannot carry that rate gets [`Broadcast::Missed`], and delays nobody.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the broadcast may still be sent, but
+    /// never in part.
+    pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
+        self.default_name().broadcast(body).await
+    }
+
+    /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
+    ///
+    /// The first subscription or handler for a name receives all broadcasts since startup if it is
+    /// created within [`STARTUP_EVENTS_RETENTION`](ifrit_node::internals::STARTUP_EVENTS_RETENTION).
+    /// Any other subscription receives
+    /// only subsequent broadcasts.
+    pub fn broadcasts(&self) -> Broadcasts {
+        self.default_name().broadcasts()
+    }
+
+    /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1
+    /// ms.
+    ///
+    /// Any member can [verify](Client::verify) the signature, now or later. The signature also
+    /// covers a [domain separation prefix](ifrit_core::records), so it is safe to sign untrusted
+    /// data.
+    pub fn sign(&self, bytes: &[u8]) -> Signature {
+        self.shared.member.signer.sign(bytes)
+    }
+
+    /// Verifies that the application on member `id` signed `bytes`. `id` may be this member's own
+    /// id. If the signer's certificate is unknown, returns [`Verdict::Unknown`] rather than
+    /// [`Verdict::Invalid`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn verify(
+        &self,
+        id: MemberId,
+        bytes: &[u8],
+        signature: &Signature,
+    ) -> Result<Verdict, Stopped> {
+        let key = self.query(move |node| node.view().key(&id)).await?;
+        Ok(self.shared.member.signer.verify(&id, key, bytes, signature))
+    }
+
+    /// Like [`Client::verify`], but waits up to `timeout` for the signer to become known.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn verify_within(
+        &self,
+        id: MemberId,
+        bytes: &[u8],
+        signature: &Signature,
+        timeout: Duration,
+    ) -> Result<Verdict, Stopped> {
+        let until = self.now().mono + timeout;
+        let is_known = move |node: &Node| id == node.view().me() || node.view().key(&id).is_some();
+        self.wait(move |now, node| now >= until || is_known(node)).await?;
+        self.verify(id, bytes, signature).await
+    }
+
+    /// Opens a message stream to a member, possibly this one, waiting up to [`STREAM_OPEN_TIMEOUT`]
+    /// for a link. If the member does not accept streams, the first send or receive fails.
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
+    pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
+        self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
+    }
+
+    /// Like [`Client::open_stream`], but with a custom timeout.
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
+    pub async fn open_stream_with(
+        &self,
+        to: MemberId,
+        timeout: Duration,
+    ) -> Result<MessageStream, StreamError> {
+        self.default_name().open_stream_with(to, timeout).await
+    }
+
+    /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links
+    /// and in other members' records. The certificate is stored in the data directory, if any. Not
+    /// needed with automatic renewal; see [`Builder::ca`](self::Builder::ca).
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_certificate(
+        &self,
+        certificate: impl Into<Vec<u8>>,
+    ) -> Result<(), ClientError> {
+        self.command(CoreCommand::SetCertificate(certificate.into())).await
+    }
+
+    /// Installs a [revocation list](ifrit_core::records) issued by the CA, as written by `ifrit ca
+    /// revoke --out`.
+    ///
+    /// This member immediately removes the revoked members and forwards the list. A list that is
+    /// not newer than the current list is ignored. Not needed if the member polls the CA; see
+    /// [`Builder::ca`](self::Builder::ca).
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_revocations(&self, list: impl Into<Vec<u8>>) -> Result<(), ClientError> {
+        self.command(CoreCommand::SetRevocations(list.into())).await
+    }
+
+    /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](ifrit_node::GOSSIP_MAX)
+    /// bytes. `None` stops gossiping.
+    ///
+    /// Once per [interval](Builder::gossip_interval), the content is sent to the nearest live
+    /// member in each direction on one ring, cycling through the rings. Recipients do not forward
+    /// it. They reply from [`Handlers::on_gossip`], and this member receives the replies in
+    /// [`Handlers::on_gossip_reply`]. An unresponsive neighbour does not delay gossip to other
+    /// members.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
+        Ok(self.apply(|node, now| node.set_gossip(now, content)).await??)
+    }
+
+    /// Replaces the seeds (`host:port`). Seeds in excess of
+    /// [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) are ignored.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_seeds(&self, seeds: Vec<String>) -> Result<(), Stopped> {
+        let address = self.shared.member.address.clone();
+        self.apply(move |node, now| {
+            address.set_seeds(seeds.clone());
+            node.set_seeds(now, seeds);
+        })
+        .await
+    }
+
+    async fn command(&self, command: CoreCommand) -> Result<(), ClientError> {
+        self.retry(move |node, now| Ok(node.handle(now, Input::Command(command.clone()))?)).await
+    }
+
+    /// Runs `operation` on the event loop, and repeats it while the node applies back-pressure.
+    async fn retry<T: Send + 'static>(
+        &self,
+        mut operation: impl FnMut(&mut Node, Now) -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let (reply, result) = oneshot::channel();
+        let mut reply = Some(reply);
+        self.call(Call::Apply(Box::new(move |node, now| match operation(node, now) {
+            Err(ClientError::Refused(Refused::Backpressure)) => false,
+            result => {
+                _ = reply.take().map(|reply| reply.send(result));
+                true
+            }
+        })))
+        .await?;
+        result.await.map_err(|_| Stopped)?
+    }
+
+    /// Runs `operation` once on the event loop.
+    async fn apply<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce(&mut Node, Now) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let mut operation = Some(operation);
+        let once =
+            move |node: &mut Node, now| Ok(operation.take().map(|operation| operation(node, now)));
+        self.retry(once).await.ok().flatten().ok_or(Stopped)
+    }
+
+    async fn call(&self, call: Call) -> Result<(), Stopped> {
+        self.calls.send(call).await.map_err(|_| Stopped)
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client")
+            .field("id", &self.id())
+            .field("local_addr", &self.local_addr())
+            .finish()
+    }
+}
+
+/// Guard that cancels a request when its future is dropped. If the queue is full, it sets a flag
+/// that makes the event loop scan for cancelled requests.
+struct CancelOnDrop<'a> {
+    ticket: Ticket,
+    calls: Option<&'a Sender<Call>>,
+    has_cancelled_calls: &'a AtomicBool,
+}
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(calls) = self.calls
+            && calls.try_send(Call::Cancel(self.ticket)).is_err()
+        {
+            self.has_cancelled_calls.store(true, Ordering::Relaxed);
+        }
+    }
+}

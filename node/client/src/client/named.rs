@@ -1,0 +1,133 @@
+//! Requests, streams and broadcasts addressed to a name.
+
+use super::{
+    BroadcastError, Broadcasts, Bytes, Client, MemberId, MessageStream, Name, NameTooLong,
+    REQUEST_EACH_CONCURRENCY, REQUEST_TIMEOUT, RequestError, Responses, STREAM_OPEN_TIMEOUT,
+    Stopped, StreamError,
+};
+use crate::driver::inbox::Call;
+use futures_channel::oneshot;
+use futures_util::StreamExt;
+use ifrit_core::BROADCAST_MAX;
+use ifrit_node::Target;
+use std::time::Duration;
+
+/// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::named)
+/// for one name. Created by [`Client::named`]. It keeps the member running.
+///
+/// A request to a member without a handler for the name fails with
+/// [`CODE_NO_HANDLER`](super::CODE_NO_HANDLER), and so does the first receive on a stream. Members
+/// relay all broadcasts, and ignore those for names that they do not use.
+#[derive(Clone, Debug)]
+pub struct Named {
+    client: Client,
+    name: Name,
+}
+
+impl Client {
+    /// Returns a handle that addresses `name` on other members.
+    ///
+    /// # Errors
+    /// Fails if the name is not a valid [`Name`].
+    pub fn named(&self, name: impl Into<String>) -> Result<Named, NameTooLong> {
+        Ok(Named { client: self.clone(), name: Name::new(name)? })
+    }
+
+    pub(super) fn default_name(&self) -> Named {
+        Named { client: self.clone(), name: Name::default() }
+    }
+}
+
+impl Named {
+    /// See [`Client::request`].
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request(
+        &self,
+        to: MemberId,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, RequestError> {
+        self.request_with(to, body, REQUEST_TIMEOUT).await
+    }
+
+    /// See [`Client::request_with`].
+    ///
+    /// # Cancel safety
+    /// Cancelling this method cancels the request and drops the peer's handler, which may already
+    /// have run in part or in full.
+    pub async fn request_with(
+        &self,
+        to: MemberId,
+        body: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError> {
+        Ok(self
+            .client
+            .send_request(Target::Member(to), self.name.clone(), body.into(), timeout)
+            .await?
+            .1)
+    }
+
+    /// See [`Client::request_each`].
+    pub fn request_each(
+        &self,
+        members: impl IntoIterator<Item = MemberId>,
+        body: impl Into<Bytes>,
+    ) -> Responses {
+        let (named, body, members) = (self.clone(), body.into(), Vec::from_iter(members));
+        let send = move |member| {
+            let (named, body) = (named.clone(), body.clone());
+            async move { (member, named.request(member, body).await) }
+        };
+        futures_util::stream::iter(members)
+            .map(send)
+            .buffer_unordered(REQUEST_EACH_CONCURRENCY)
+            .boxed()
+    }
+
+    /// See [`Client::open_stream`].
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
+    pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
+        self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
+    }
+
+    /// See [`Client::open_stream_with`].
+    ///
+    /// # Cancel safety
+    /// If cancelled, a stream that has already been opened is reset.
+    pub async fn open_stream_with(
+        &self,
+        to: MemberId,
+        timeout: Duration,
+    ) -> Result<MessageStream, StreamError> {
+        let (reply, opened) = oneshot::channel();
+        let call = Call::OpenStream { to, name: self.name.clone(), timeout, reply };
+        self.client.call(call).await.map_err(|Stopped| StreamError::Stopped)?;
+        opened.await.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
+    }
+
+    /// See [`Client::broadcast`].
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe: if it is cancelled, the broadcast may still be sent, but
+    /// never in part.
+    pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
+        let body = body.into();
+        if body.len() > BROADCAST_MAX {
+            return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
+        }
+        let (done, sent) = oneshot::channel();
+        let call = Call::Broadcast(self.name.clone(), body, done);
+        self.client.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
+        sent.await.unwrap_or(Err(BroadcastError::Stopped))
+    }
+
+    /// See [`Client::broadcasts`].
+    pub fn broadcasts(&self) -> Broadcasts {
+        Broadcasts(self.client.shared.member.broadcasts.subscribe_with_backlog(self.name.clone()))
+    }
+}

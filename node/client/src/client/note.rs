@@ -1,0 +1,117 @@
+//! Changes to the member's own note: its name, tags and addresses.
+
+use super::{Client, ClientError, Tags};
+use ifrit_core::Command as CoreCommand;
+use ifrit_node::{Input, Node};
+use std::net::SocketAddr;
+
+impl Client {
+    /// Replaces this member's name and tags, and publishes them. To change a single tag, use
+    /// [`Client::set_tag`].
+    ///
+    /// ```no_run
+    /// # use ifrit_client::{Client, ClientError, Tags};
+    /// # async fn ready(me: &Client) -> Result<(), ClientError> {
+    /// me.set_tags([("role", "db"), ("ready", "yes")]).await?;
+    /// me.set_tags(Tags::new().name("db-1").tag("role", "db")).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails without making any change if the name or a tag is invalid, or if their combined size
+    /// is too large; see [`Tags`].
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_tags(&self, tags: impl Into<Tags>) -> Result<(), ClientError> {
+        self.command(CoreCommand::SetTags(tags.into().encode()?)).await
+    }
+
+    /// Sets one tag and publishes it. The name and the other tags are unaffected, even if another
+    /// task is changing them.
+    ///
+    /// # Errors
+    /// Same as [`Client::set_tags`].
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_tag(
+        &self,
+        key: impl Into<String>,
+        value: impl Into<String>,
+    ) -> Result<(), ClientError> {
+        let (key, value) = (key.into(), value.into());
+        self.update_tags(move |tags| _ = tags.tags.insert(key.clone(), value.clone())).await
+    }
+
+    /// Removes one tag, if it is set, and publishes the change.
+    ///
+    /// # Errors
+    /// Fails if the member has stopped.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn remove_tag(&self, key: impl Into<String>) -> Result<(), ClientError> {
+        let key = key.into();
+        self.update_tags(move |tags| _ = tags.tags.remove(&key)).await
+    }
+
+    async fn update_tags(
+        &self,
+        change: impl Fn(&mut Tags) + Send + 'static,
+    ) -> Result<(), ClientError> {
+        self.retry(move |node, now| {
+            let own = node.view().member(&node.view().me());
+            let mut tags = own.and_then(|own| Tags::decode(&own.tags)).unwrap_or_default();
+            change(&mut tags);
+            Ok(node.handle(now, Input::Command(CoreCommand::SetTags(tags.encode()?)))?)
+        })
+        .await
+    }
+
+    /// Replaces and publishes this member's advertised addresses, of which there can be at most
+    /// [`ADDRS_MAX`](ifrit_core::ADDRS_MAX). Port 0 is replaced with the listening port. An
+    /// empty list restores automatic address detection.
+    ///
+    /// # Cancel safety
+    /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
+    pub async fn set_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
+        let is_automatic = addrs.is_empty() && self.local_addr().ip().is_unspecified();
+        let address = &self.shared.member.address;
+        let addrs = match addrs.is_empty() {
+            true if is_automatic => vec![address.cached_or_detect()],
+            true => vec![self.local_addr()],
+            false => addrs,
+        };
+        let (address, command) = (address.clone(), CoreCommand::SetAddrs(self.with_port(addrs)));
+        self.retry(move |node, now| {
+            node.handle(now, Input::Command(command.clone()))?;
+            address.set_automatic(is_automatic);
+            address.clear_host();
+            Ok(())
+        })
+        .await
+    }
+
+    pub(super) async fn publish_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
+        self.command(CoreCommand::SetAddrs(self.with_port(addrs))).await
+    }
+
+    /// Replaces port 0 with the listening port.
+    pub(super) fn with_port(&self, mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        for addr in addrs.iter_mut().filter(|addr| addr.port() == 0) {
+            addr.set_port(self.local_addr().port());
+        }
+        addrs
+    }
+
+    /// Handles a change of the host's addresses: migrates or re-establishes links and publishes the
+    /// new addresses.
+    pub(super) async fn on_address_changed(
+        &self,
+        addrs: Vec<SocketAddr>,
+    ) -> Result<(), ClientError> {
+        self.apply(Node::local_address_changed).await?;
+        self.publish_addrs(addrs).await
+    }
+}

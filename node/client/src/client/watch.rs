@@ -1,0 +1,233 @@
+//! Stream of snapshots of the live members.
+
+use super::{Client, Stopped, WeakClient};
+use crate::driver::events::Subscription;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, poll_fn},
+    stream::Stream,
+};
+use ifrit_core::{MemberId, view::State};
+use ifrit_node::{Event, Member};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+/// A snapshot of the live members, excluding the local member, and the changes since the previous
+/// snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Live {
+    /// All other live members. The map is shared with the [`Watch`], which clones it only if a
+    /// snapshot is still in use when the next change occurs.
+    pub members: Arc<BTreeMap<MemberId, Member>>,
+    /// The local member. It owns no keys while its state is not live.
+    pub me: Member,
+    /// Whether the local member is [ready](Client::readiness).
+    pub is_ready: bool,
+    /// Changes to `members` since the previous snapshot, in order. Empty if only `me` or `is_ready`
+    /// has changed. The first snapshot reports every member as added.
+    pub changes: Vec<Change>,
+}
+
+/// A change to the set of live members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A member became live.
+    Added(Member),
+    /// The state, addresses or tags of a live member changed.
+    Updated(Member),
+    /// A live member has restarted, so its sessions are gone. Its addresses and tags may have
+    /// changed.
+    Restarted(Member),
+    /// A member is no longer live. Its state gives the reason.
+    Removed(Member),
+}
+
+/// A stream of snapshots of the live members, created by [`Client::watch`].
+///
+/// The first snapshot is available immediately. Changes that occur between two reads are coalesced,
+/// so a slow reader receives fewer snapshots, but never an incorrect one. The stream ends when the
+/// member stops, and does not keep the member running.
+#[must_use = "a watch does nothing unless polled"]
+pub struct Watch {
+    me: Member,
+    is_ready: bool,
+    client: WeakClient,
+    events: Subscription<Event>,
+    members: Arc<BTreeMap<MemberId, Member>>,
+    changes: Vec<Change>,
+    /// Pending query that reloads all members after the join, or after events were missed.
+    refresh: Option<BoxFuture<'static, Result<Reloaded, Stopped>>>,
+    /// Whether a snapshot is due even if `changes` is empty.
+    is_due: bool,
+}
+
+impl Client {
+    /// Watches the live members and the state of the local member. A snapshot follows every change
+    /// to either, and therefore every change of a key's [owner](Live::owner).
+    ///
+    /// ```
+    /// # use ifrit_client::{Change, Client, Stopped};
+    /// async fn balance(me: Client) -> Result<(), Stopped> {
+    ///     let mut watch = me.watch().await?;
+    ///     while let Some(live) = watch.next().await {
+    ///         println!("{} other members are live", live.members.len());
+    ///         for change in &live.changes {
+    ///             if let Change::Removed(member) = change {
+    ///                 println!("{member}: reassigning its work");
+    ///             }
+    ///         }
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn watch(&self) -> Result<Watch, Stopped> {
+        let events = self.shared.member.events.clone();
+        // Subscribe inside the event loop, so that no event is lost between subscribing and taking
+        // the snapshot.
+        let snapshot = move |node: &ifrit_node::Node| {
+            let view = node.view();
+            let me = Member::in_view(view.me(), &view, State::Expired);
+            (events.subscribe(), live_members(node), me, view.is_ready())
+        };
+        let (events, members, me, is_ready) = self.query(snapshot).await?;
+        let members: BTreeMap<_, _> =
+            members.into_iter().map(|member| (member.id, member)).collect();
+        let changes = members.values().cloned().map(Change::Added).collect();
+        let (client, members) = (self.downgrade(), Arc::new(members));
+        Ok(Watch { me, is_ready, client, events, members, changes, refresh: None, is_due: true })
+    }
+}
+
+/// Returns the live members other than the local member, sorted by id.
+pub(super) fn live_members(node: &ifrit_node::Node) -> Vec<Member> {
+    let (view, me) = (node.view(), node.view().me());
+    let others = view.live_members().filter(|id| *id != me);
+    others.filter_map(|id| view.member(&id)).map(Member::new).collect()
+}
+
+/// All known members, and whether the local member is ready.
+type Reloaded = (Vec<Member>, bool);
+
+/// Returns all members, regardless of state, sorted by id, and whether the local member is ready.
+fn all_members(node: &ifrit_node::Node) -> Reloaded {
+    let view = node.view();
+    (view.members().map(Member::new).collect(), view.is_ready())
+}
+
+impl Watch {
+    /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: if it is cancelled, no item is lost.
+    pub async fn next(&mut self) -> Option<Live> {
+        poll_fn(|cx| self.poll(cx)).await
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Live>> {
+        loop {
+            if let Some(refresh) = &mut self.refresh {
+                let members = ready!(refresh.poll_unpin(cx));
+                self.refresh = None;
+                match members {
+                    Ok((members, is_ready)) => {
+                        self.replace(members);
+                        self.is_due |= is_ready != std::mem::replace(&mut self.is_ready, is_ready);
+                    }
+                    Err(Stopped) => return Poll::Ready(None),
+                }
+            }
+            match self.events.poll(cx) {
+                Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => {
+                    // The queued events are older than the reload, and must not undo it.
+                    let (client, events) = (self.client.clone(), self.events.clone());
+                    let reload = move |node: &ifrit_node::Node| {
+                        while events.try_next().is_some() {}
+                        all_members(node)
+                    };
+                    self.refresh = Some(async move { client.query(reload).await }.boxed());
+                }
+                Poll::Ready(Some(event)) => {
+                    if let Some(member) = event.member() {
+                        self.apply(member);
+                    }
+                }
+                Poll::Ready(None) if self.changes.is_empty() => return Poll::Ready(None),
+                Poll::Pending if self.changes.is_empty() && !self.is_due => return Poll::Pending,
+                Poll::Ready(None) | Poll::Pending => {
+                    self.is_due = false;
+                    let changes = std::mem::take(&mut self.changes);
+                    return Poll::Ready(Some(Live {
+                        members: self.members.clone(),
+                        me: self.me.clone(),
+                        is_ready: self.is_ready,
+                        changes,
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Applies the member state carried by an event. Every event carries the full state, so the
+    /// latest one wins regardless of its kind.
+    fn apply(&mut self, member: &Member) {
+        if member.id == self.me.id {
+            self.is_ready &= !member.state.is_gone();
+            self.is_due |= *member != std::mem::replace(&mut self.me, member.clone());
+            return;
+        }
+        let known = self.members.get(&member.id);
+        let change = match (known, member.state.is_live()) {
+            (None, false) => return,
+            (Some(known), true) if known == member => return,
+            (None, true) => Change::Added(member.clone()),
+            (Some(known), true) if known.run != member.run => Change::Restarted(member.clone()),
+            (Some(_), true) => Change::Updated(member.clone()),
+            (Some(_), false) => Change::Removed(member.clone()),
+        };
+        let members = Arc::make_mut(&mut self.members);
+        match &change {
+            Change::Added(member) | Change::Updated(member) | Change::Restarted(member) => {
+                members.insert(member.id, member.clone());
+            }
+            Change::Removed(member) => {
+                members.remove(&member.id);
+            }
+        }
+        self.changes.push(change);
+    }
+
+    fn replace(&mut self, members: Vec<Member>) {
+        let is_gone =
+            |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
+        let gone: Vec<Member> = self.members.values().filter(is_gone).cloned().collect();
+        for mut member in gone {
+            member.state = State::Expired; // removed from the view
+            self.apply(&member);
+        }
+        for member in &members {
+            self.apply(member);
+        }
+    }
+}
+
+impl Stream for Watch {
+    type Item = Live;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Live>> {
+        self.poll(cx)
+    }
+}
+
+impl fmt::Debug for Watch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("members", &self.members.len()).finish_non_exhaustive()
+    }
+}

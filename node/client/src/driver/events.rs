@@ -1,0 +1,475 @@
+//! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
+//! notified of how many events it missed. The sources of the items share that queue fairly.
+
+use ifrit_core::MemberId;
+use ifrit_node::{
+    Broadcast, Event, Limits, Name,
+    internals::{EVENT_BYTES_MAX, EVENTS_MAX},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    future::poll_fn,
+    ops::Bound,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    task::{Context, Poll, Waker},
+};
+
+/// An item that can be published.
+pub(crate) trait Publish: Clone {
+    /// Returns the number of bytes that count towards [`Limits::event_bytes`].
+    fn bytes(&self) -> usize;
+
+    fn source(&self) -> Source {
+        None
+    }
+
+    /// Creates the item that reports `missed` dropped items of a source.
+    fn lagged(missed: u64, source: &Source) -> Self;
+}
+
+/// The author and name of a broadcast. Items without a source concern every name.
+type Source = Option<(MemberId, Name)>;
+
+fn author(source: &Source) -> Option<MemberId> {
+    source.as_ref().map(|(author, _)| *author)
+}
+
+fn is_for(source: &Source, wanted: &Name) -> bool {
+    source.as_ref().is_none_or(|(_, name)| name == wanted)
+}
+
+impl Publish for Event {
+    /// Events do not count towards the byte limit: their number is bounded, and a member entry is
+    /// at most 1 kB.
+    fn bytes(&self) -> usize {
+        0
+    }
+
+    fn lagged(missed: u64, _: &Source) -> Self {
+        Self::Lagged { missed }
+    }
+}
+
+impl Publish for Broadcast {
+    fn source(&self) -> Source {
+        let (Self::Message { author, name, .. } | Self::Missed { author, name, .. }) = self else {
+            return None;
+        };
+        Some((*author, name.clone()))
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Message { body, .. } => body.len(),
+            Self::Equivocation { one, other, .. } => one.len() + other.len(),
+            _ => 0,
+        }
+    }
+
+    fn lagged(missed: u64, source: &Source) -> Self {
+        Self::Lagged { author: author(source), missed }
+    }
+}
+
+/// The share of a queue that each author occupies.
+#[derive(Debug, Default)]
+struct Shares {
+    by_author: BTreeMap<Option<MemberId>, usize>,
+    by_size: BTreeSet<(usize, Option<MemberId>)>,
+}
+
+impl Shares {
+    fn update(&mut self, source: &Source, change: impl FnOnce(usize) -> usize) {
+        let author = author(source);
+        let old = self.by_author.remove(&author).unwrap_or(0);
+        self.by_size.remove(&(old, author));
+        if let new @ 1.. = change(old) {
+            self.by_author.insert(author, new);
+            self.by_size.insert((new, author));
+        }
+    }
+}
+
+/// Size added to each item's share, so that either default limit is reached at about the same share.
+const ITEM_COST: usize = EVENT_BYTES_MAX / EVENTS_MAX;
+
+/// Serves its sources round-robin. When it is full, drops the oldest item of the largest name of the
+/// largest author.
+#[derive(Debug)]
+struct EventQueue<T> {
+    name: Name,
+    sources: BTreeMap<Source, SourceQueue<T>>,
+    shares: Shares,
+    /// The source that was served last.
+    served: Source,
+    len: usize,
+    bytes: usize,
+    ended: bool,
+    reader: Option<Waker>,
+    limits: Limits,
+}
+
+#[derive(Debug)]
+struct SourceQueue<T> {
+    missed: u64,
+    items: VecDeque<T>,
+    bytes: usize,
+}
+
+impl<T: Publish> EventQueue<T> {
+    fn new(name: Name, ended: bool, limits: Limits) -> Self {
+        Self {
+            name,
+            sources: BTreeMap::new(),
+            shares: Shares::default(),
+            served: None,
+            len: 0,
+            bytes: 0,
+            ended,
+            reader: None,
+            limits,
+        }
+    }
+
+    fn source(&mut self, source: Source) -> &mut SourceQueue<T> {
+        self.sources.entry(source).or_insert(SourceQueue {
+            missed: 0,
+            items: VecDeque::new(),
+            bytes: 0,
+        })
+    }
+
+    fn next(&mut self) -> Option<T> {
+        let later = self.sources.range((Bound::Excluded(&self.served), Bound::Unbounded));
+        self.served = later.chain(&self.sources).next()?.0.clone();
+        let source = self.served.clone();
+        let item = match std::mem::take(&mut self.sources.get_mut(&source)?.missed) {
+            0 => self.pop(&source),
+            missed => Some(T::lagged(missed, &source)),
+        };
+        if self.sources[&source].items.is_empty() {
+            self.sources.remove(&source);
+        }
+        item
+    }
+
+    fn pop(&mut self, source: &Source) -> Option<T> {
+        let queue = self.sources.get_mut(source)?;
+        let item = queue.items.pop_front()?;
+        queue.bytes -= item.bytes();
+        self.bytes -= item.bytes();
+        self.len -= 1;
+        self.shares.update(source, |share| share - item.bytes() - ITEM_COST);
+        Some(item)
+    }
+
+    fn push(&mut self, event: T) {
+        self.len += 1;
+        self.shares.update(&event.source(), |share| share + event.bytes() + ITEM_COST);
+        self.bytes += event.bytes();
+        let queue = self.source(event.source());
+        queue.bytes += event.bytes();
+        queue.items.push_back(event);
+        while self.len > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
+            let Some(&(_, largest)) = self.shares.by_size.last() else { return };
+            let names = self.sources.range(largest.map(|author| (author, Name::default()))..);
+            let names = names.take_while(|(source, _)| author(source) == largest);
+            let largest = names.max_by_key(|(_, it)| it.bytes + it.items.len() * ITEM_COST);
+            let Some(mut source) = largest.map(|(source, _)| source.clone()) else { return };
+            self.pop(&source);
+            let mut missed = 1;
+            // Counts take memory too, so beyond a limit they lose their source.
+            if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
+                missed += self.sources.remove(&source.take()).map_or(0, |queue| queue.missed);
+            }
+            self.source(source).missed += missed;
+        }
+    }
+}
+
+/// The receiving end of a subscriber's queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Subscription<T>(Arc<Mutex<EventQueue<T>>>);
+
+impl<T: Publish> Subscription<T> {
+    /// See [`Events::next`](crate::client::Events::next).
+    pub(crate) async fn next(&self) -> Option<T> {
+        poll_fn(|cx| self.poll(cx)).await
+    }
+
+    pub(crate) fn try_next(&self) -> Option<T> {
+        lock(&self.0).next()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        let queue = lock(&self.0);
+        queue.len.max(queue.sources.len())
+    }
+
+    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Option<T>> {
+        let mut queue = lock(&self.0);
+        if let Some(event) = queue.next() {
+            return Poll::Ready(Some(event));
+        }
+        if queue.ended {
+            return Poll::Ready(None);
+        }
+        queue.reader = Some(cx.waker().clone());
+        Poll::Pending
+    }
+}
+
+/// The queues of all subscribers. The event loop publishes, and clients subscribe.
+#[derive(Clone, Debug)]
+pub(crate) struct Publisher<T> {
+    subscribers: Arc<Mutex<Subscribers<T>>>,
+}
+
+#[derive(Debug)]
+struct Subscribers<T> {
+    queues: Vec<Weak<Mutex<EventQueue<T>>>>,
+    backlog: Option<Backlog<T>>,
+    ended: bool,
+    limits: Limits,
+}
+
+/// The items published since startup. The event loop starts before the application can subscribe.
+#[derive(Debug)]
+struct Backlog<T> {
+    /// The items for all names.
+    queue: EventQueue<T>,
+    /// The names whose first subscriber has received the backlog.
+    claimed: BTreeSet<Name>,
+}
+
+impl<T: Publish> Publisher<T> {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let subscribers = Subscribers { queues: Vec::new(), backlog: None, ended: false, limits };
+        Self { subscribers: Arc::new(Mutex::new(subscribers)) }
+    }
+
+    /// Starts retaining items for [`Publisher::subscribe_with_backlog`].
+    pub(crate) fn start_backlog(&self) {
+        let mut subscribers = lock(&self.subscribers);
+        let queue = EventQueue::new(Name::default(), false, subscribers.limits);
+        subscribers.backlog = Some(Backlog { queue, claimed: BTreeSet::new() });
+    }
+
+    pub(super) fn drop_backlog(&self) {
+        lock(&self.subscribers).backlog = None;
+    }
+
+    /// Subscribes to the subsequent items for the default name.
+    pub(crate) fn subscribe(&self) -> Subscription<T> {
+        lock(&self.subscribers).add(Name::default())
+    }
+
+    /// Subscribes to the items for `name`. The first such subscription also receives the backlog.
+    pub(crate) fn subscribe_with_backlog(&self, name: Name) -> Subscription<T> {
+        let mut subscribers = lock(&self.subscribers);
+        let subscription = subscribers.add(name.clone());
+        if let Some(Backlog { queue: backlog, claimed }) = &mut subscribers.backlog
+            && claimed.insert(name.clone())
+        {
+            let mut queue = lock(&subscription.0);
+            for (source, stored) in
+                backlog.sources.iter().filter(|(source, _)| is_for(source, &name))
+            {
+                queue.source(source.clone()).missed = stored.missed;
+                stored.items.iter().for_each(|item| queue.push(item.clone()));
+            }
+        }
+        subscription
+    }
+
+    pub(super) fn publish(&self, event: &T) {
+        let mut subscribers = lock(&self.subscribers);
+        if let Some(backlog) = &mut subscribers.backlog {
+            backlog.queue.push(event.clone());
+        }
+        let source = event.source();
+        subscribers.for_each_queue(|queue| {
+            if is_for(&source, &queue.name) {
+                queue.push(event.clone());
+            }
+        });
+    }
+
+    /// Signals to all subscribers that no more events will follow.
+    pub(super) fn end(&self) {
+        let mut subscribers = lock(&self.subscribers);
+        subscribers.ended = true;
+        subscribers.for_each_queue(|queue| queue.ended = true);
+    }
+}
+
+impl<T: Publish> Subscribers<T> {
+    fn add(&mut self, name: Name) -> Subscription<T> {
+        let queue = Arc::new(Mutex::new(EventQueue::new(name, self.ended, self.limits)));
+        self.queues.retain(|queue| queue.strong_count() > 0);
+        self.queues.push(Arc::downgrade(&queue));
+        Subscription(queue)
+    }
+
+    fn for_each_queue(&mut self, mut change: impl FnMut(&mut EventQueue<T>)) {
+        self.queues.retain(|queue| {
+            let Some(queue) = queue.upgrade() else { return false };
+            let waker = {
+                let mut queue = lock(&queue);
+                change(&mut queue);
+                queue.reader.take()
+            };
+            if let Some(waker) = waker {
+                waker.wake();
+            }
+            true
+        });
+    }
+}
+
+/// Locks `mutex`, ignoring poisoning: no code in this module can panic in the middle of an update.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use futures_util::FutureExt;
+    use ifrit_core::Wall;
+
+    const NOTICE: Event = Event::SeedsUnreachable;
+
+    #[test]
+    fn full_queue_drops_events_and_reports_lag() {
+        for limit in [
+            Limits::default(),
+            crate::driver::testing::limits(|it| {
+                it.events = 5;
+            }),
+        ] {
+            let publisher = Publisher::new(limit);
+            let events = publisher.subscribe();
+            for _ in 0..limit.events + 3 {
+                publisher.publish(&NOTICE);
+            }
+            assert_eq!(lock(&events.0).len, limit.events);
+            assert_eq!(events.try_next(), Some(Event::Lagged { missed: 3 }));
+            for _ in 0..limit.events {
+                assert_eq!(events.try_next(), Some(NOTICE));
+            }
+            assert_eq!(events.try_next(), None);
+        }
+    }
+
+    #[test]
+    fn broadcast_queue_enforces_byte_limit_and_reports_lag() {
+        let limits = crate::driver::testing::limits(|it| {
+            it.event_bytes = 2 * 1024 * 1024;
+        });
+        let publisher = Publisher::new(limits);
+        let broadcasts = publisher.subscribe();
+        let author = MemberId([1; 32]);
+        let body = Bytes::from(vec![7; 64 * 1024]);
+        let capacity = (limits.event_bytes / body.len()) as u64;
+        for sequence in 0..capacity + 3 {
+            publisher.publish(&Broadcast::Message {
+                author,
+                run: 1,
+                sequence,
+                timestamp: Wall(0),
+                name: Name::default(),
+                body: body.clone(),
+            });
+        }
+        assert_eq!(
+            broadcasts.try_next(),
+            Some(Broadcast::Lagged { author: Some(author), missed: 3 })
+        );
+        for expected in 3..capacity + 3 {
+            let Some(Broadcast::Message { sequence, .. }) = broadcasts.try_next() else {
+                panic!("expected a queued message")
+            };
+            assert_eq!(sequence, expected);
+        }
+        assert_eq!(broadcasts.try_next(), None);
+    }
+
+    fn message(author: u8, name: &str, len: usize) -> Broadcast {
+        Broadcast::Message {
+            author: MemberId([author; 32]),
+            run: 1,
+            sequence: 0,
+            timestamp: Wall(0),
+            name: Name::new(name).expect("name is valid"),
+            body: vec![0; len].into(),
+        }
+    }
+
+    #[test]
+    fn many_names_do_not_increase_an_authors_share() {
+        let publisher = Publisher::new(Limits::default());
+        publisher.start_backlog();
+        (0..1_000).for_each(|_| publisher.publish(&message(2, "", 1)));
+        (0..2 * EVENTS_MAX)
+            .for_each(|n| publisher.publish(&message(1, &format!("n{}", n % 64), 1)));
+        let broadcasts = publisher.subscribe_with_backlog(Name::default());
+        assert_eq!(std::iter::from_fn(|| broadcasts.try_next()).count(), 1_000);
+    }
+
+    #[test]
+    fn flood_displaces_and_delays_no_other_author_or_name() {
+        for (flooder, name, len) in [(1, "", 1), (1, "", 60_000), (2, "bulk", 1)] {
+            let publisher = Publisher::new(Limits::default());
+            publisher.start_backlog();
+            publisher.publish(&message(2, "", 1));
+            let flood = message(flooder, name, len);
+            (0..2 * EVENTS_MAX).for_each(|_| publisher.publish(&flood));
+            let broadcasts = publisher.subscribe_with_backlog(Name::default());
+            let first: Vec<_> = std::iter::from_fn(|| broadcasts.try_next()).take(2).collect();
+            assert_eq!(first.last(), Some(&message(2, "", 1)));
+            let is_gap = |it: &Broadcast| matches!(it, Broadcast::Lagged { author, .. } if *author == Some(MemberId([1; 32])));
+            assert_eq!(first.iter().any(is_gap), flooder == 1);
+        }
+    }
+
+    #[test]
+    fn subscription_ends_after_queue_is_drained() {
+        let publisher = Publisher::new(Limits::default());
+        let events = publisher.subscribe();
+        assert_eq!(events.next().now_or_never(), None);
+        publisher.publish(&NOTICE);
+        publisher.end();
+        assert_eq!(events.next().now_or_never(), Some(Some(NOTICE)));
+        assert_eq!(events.next().now_or_never(), Some(None));
+        assert_eq!(publisher.subscribe().next().now_or_never(), Some(None));
+    }
+
+    #[test]
+    fn first_subscriber_receives_backlog_unless_released() {
+        for is_late in [false, true] {
+            let publisher = Publisher::new(Limits::default());
+            publisher.start_backlog();
+            publisher.publish(&NOTICE);
+            if is_late {
+                publisher.drop_backlog();
+                publisher.publish(&NOTICE);
+                assert!(lock(&publisher.subscribers).queues.is_empty());
+            }
+            assert_eq!(
+                publisher.subscribe_with_backlog(Name::default()).try_next(),
+                (!is_late).then_some(NOTICE)
+            );
+            assert_eq!(publisher.subscribe_with_backlog(Name::default()).try_next(), None);
+        }
+    }
+
+    #[test]
+    fn dropped_subscription_is_removed() {
+        let publisher = Publisher::new(Limits::default());
+        drop(publisher.subscribe());
+        publisher.publish(&NOTICE);
+        assert!(lock(&publisher.subscribers).queues.is_empty());
+    }
+}

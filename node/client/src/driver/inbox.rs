@@ -1,0 +1,310 @@
+//! Messages sent to the event loop: client calls and results of background tasks.
+
+use crate::store::{Store, StoreError};
+use async_channel::Sender;
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::future::BoxFuture;
+use ifrit_core::{MemberId, Mono, Now, SendError, certificate::Grant};
+use ifrit_node::{
+    Broadcast, BroadcastError, CODE_DROPPED, CODE_PANIC, CaResponse, Event, Failure, Name,
+    NameTooLong, Node, RequestError, RequestToken, Save, StreamError, StreamId, Target, Unfinished,
+};
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
+
+/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
+/// capacity.
+pub const CALLS_MAX: usize = 256;
+
+/// Client-side request identifier, used before the node has assigned a request id.
+pub(crate) type Ticket = u64;
+/// Predicate over the current time and the node, evaluated until it returns `true`.
+pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
+/// Reply channel for a request. Carries the responding member and its response.
+pub(crate) type RequestReply = oneshot::Sender<Result<(MemberId, Bytes), RequestError>>;
+/// Reply channel for the sequence number of a broadcast.
+pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
+/// Reply channel for the result of a stream operation.
+pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
+/// Reply channel for the outcome of a message.
+pub(crate) type MessageReply = oneshot::Sender<Result<(), SendError>>;
+/// Callback for each event, and once with `None` when it is added. Returns `false` to be removed.
+pub(crate) type Observer = Box<dyn FnMut(&Node, Option<&Event>) -> bool + Send>;
+/// An operation on the node. Returns `false` to be retried, because of back-pressure.
+pub(crate) type Operation = Box<dyn FnMut(&mut Node, Now) -> bool + Send>;
+/// Result of a handler: the response body or a failure.
+pub(crate) type HandlerResult = Result<Bytes, Failure>;
+
+/// A call from a client to the event loop.
+pub(crate) enum Call {
+    Apply(Operation),
+    Request {
+        ticket: Ticket,
+        to: Target,
+        name: Name,
+        body: Bytes,
+        timeout: Duration,
+        reply: RequestReply,
+    },
+    Cancel(Ticket),
+    OpenStream {
+        to: MemberId,
+        name: Name,
+        timeout: Duration,
+        reply: StreamReply<StreamHalves>,
+    },
+    Send(MemberId, Bytes, MessageReply),
+    Broadcast(Name, Bytes, BroadcastReply),
+    Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
+    /// Evaluates a condition after each notification and at the given interval.
+    WaitFor(Condition, Duration, oneshot::Sender<()>),
+    Observe(Observer),
+    /// Drains the member for at most `timeout`, shuts it down, and reports what was cut off.
+    Shutdown {
+        mode: Shutdown,
+        timeout: Duration,
+        done: oneshot::Sender<ShutdownOutcome>,
+    },
+}
+
+/// A type-erased async function.
+pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Send + Sync>;
+/// The sender of a request, message or stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) id: MemberId,
+    pub(crate) grant: Grant,
+}
+
+impl Peer {
+    pub(crate) fn new(id: MemberId, node: &Node) -> Self {
+        Self { id, grant: node.view().grant(&id) }
+    }
+}
+
+/// A request or message body, and its sender.
+pub(crate) type Message = (Peer, Bytes);
+
+/// An application handler, and what it handles.
+#[derive(Clone)]
+pub(crate) enum Registration {
+    Request(Name, AsyncFn<Message, HandlerResult>),
+    Stream(Name, AsyncFn<(Peer, StreamHalves)>),
+    Broadcast(Name, AsyncFn<Broadcast>),
+    Message(AsyncFn<Message>),
+    Gossip(AsyncFn<Message, HandlerResult>),
+    GossipReply(AsyncFn<Message, HandlerResult>),
+}
+
+/// Error returned when handlers cannot be registered. None of them has been registered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HandlerError {
+    /// There is already a handler of this kind for this name.
+    #[error(
+        "duplicate {kind} handler for {name}: give each component its own name with `Handlers::named`"
+    )]
+    Duplicate {
+        /// The kind of handler, such as `request`.
+        kind: &'static str,
+        /// The name.
+        name: Name,
+    },
+    /// Messages and gossip are not addressed to a name.
+    #[error("a {0} handler cannot have a name: register it with `Handlers::new`")]
+    CannotBeNamed(&'static str),
+    /// The name is too long.
+    #[error(transparent)]
+    Name(#[from] NameTooLong),
+    /// The member has stopped.
+    #[error("the member has stopped: start a new one")]
+    Stopped,
+}
+
+/// What a shutdown has achieved.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShutdownOutcome {
+    /// Work that was unfinished when draining ended.
+    pub(crate) cut_off: Unfinished,
+    /// Whether the departure ran to its end, rather than being interrupted.
+    pub(crate) has_left: bool,
+}
+
+/// Identifies a running handler for a request, gossip or a gossip reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JobId {
+    Request(RequestToken),
+    /// A gossip reply, whose handler does not respond.
+    Reply(u64),
+}
+
+/// An operation on one half of a stream. Each half has at most one outstanding operation, which
+/// bounds the number of queued operations.
+pub(crate) enum StreamCall {
+    /// The stream's handler was dropped before it returned.
+    Abort,
+    Send(Bytes, StreamReply<()>),
+    /// Sends bytes without a length prefix.
+    #[cfg(feature = "testing")]
+    SendRaw(Bytes, StreamReply<()>),
+    Finish(StreamReply<()>),
+    Receive(oneshot::Sender<Batch>),
+    /// The application dropped the half.
+    Release(Side, Release),
+}
+
+/// What to do with a half of a stream that the application has dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Release {
+    /// The half has already ended.
+    Closed,
+    /// Abort it, and send this error code to the peer.
+    Abort(u32),
+    /// A handler has returned: finish sending, and abort receiving only if another message arrives.
+    Finish,
+}
+
+/// How to shut down a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    Leave,
+    Stop,
+    Abort,
+}
+
+/// The result of a background task. An inner `None` means that the task panicked.
+pub(crate) enum TaskResult {
+    Saved(Option<FinishedSave>),
+    /// A DNS lookup finished. `addrs` is empty if the name did not resolve.
+    Resolved {
+        seed: u16,
+        addrs: Vec<SocketAddr>,
+    },
+    CaResponded(CaResponse),
+    /// The application performed an operation on a stream.
+    Stream(StreamId, StreamCall),
+    StreamHandled {
+        from: MemberId,
+    },
+    /// A handler has ended. `response` is `None` if it was cancelled.
+    Responded {
+        id: JobId,
+        response: Option<HandlerResult>,
+    },
+    /// The handler for the broadcasts to this name has emptied its queue.
+    BroadcastsHandled(Name),
+    MessagesHandled,
+    /// The application's runtime has shut down.
+    RuntimeGone,
+}
+
+/// A pending save, which also covers the older saves of the same kind that it superseded.
+pub(crate) struct SaveRequest {
+    /// Sequence numbers to confirm to the node. Epoch ceilings accumulate one per block of epochs,
+    /// so a day-long disk failure costs a few kB. Other kinds of save keep only the newest.
+    pub(super) seqs: Vec<u64>,
+    pub(super) data: Save,
+}
+
+pub(crate) struct FinishedSave {
+    pub(super) store: Box<Store>,
+    pub(super) request: SaveRequest,
+    pub(super) result: Result<(), StoreError>,
+}
+
+/// A batch of complete messages, followed by the final status of the stream if it has ended.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) messages: VecDeque<Bytes>,
+    pub(crate) end: Option<Result<(), StreamError>>,
+}
+
+/// One direction of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Sending,
+    Receiving,
+}
+
+pub(crate) type StreamHalves = (StreamHalf, StreamHalf);
+
+/// The application's handle to one half of a stream. Dropping the handle releases the half.
+pub(crate) struct StreamHalf {
+    id: StreamId,
+    peer: MemberId,
+    side: Side,
+    /// Channel to the event loop. It is unbounded, so the release on drop is never lost, and does
+    /// not keep the member running.
+    results: Sender<TaskResult>,
+    /// Whether the half is still usable.
+    is_open: bool,
+    /// Error code to send to the peer, if the application set one.
+    code: Option<u32>,
+    /// Whether dropping the half finishes the stream, as it does for a stream that the peer opened.
+    finishes_on_drop: bool,
+}
+
+impl StreamHalf {
+    pub(super) fn pair(
+        id: StreamId,
+        peer: MemberId,
+        is_incoming: bool,
+        results: &Sender<TaskResult>,
+    ) -> StreamHalves {
+        let half = |side| Self {
+            id,
+            peer,
+            side,
+            results: results.clone(),
+            is_open: true,
+            code: None,
+            finishes_on_drop: is_incoming,
+        };
+        (half(Side::Sending), half(Side::Receiving))
+    }
+
+    pub(crate) fn id(&self) -> StreamId {
+        self.id
+    }
+
+    /// Returns the id of the remote member.
+    pub(crate) fn peer(&self) -> MemberId {
+        self.peer
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Marks the half as closed, so that no error code is sent to the peer on drop.
+    pub(crate) fn close(&mut self) {
+        self.is_open = false;
+    }
+
+    /// Releases the half and sends `code` to the peer.
+    pub(crate) fn abandon(mut self, code: u32) {
+        self.code = Some(code);
+    }
+
+    pub(crate) fn finish_on_drop(&mut self) {
+        self.finishes_on_drop = true;
+    }
+
+    /// Sends `call` to the event loop. Returns `false` if the loop has exited.
+    pub(crate) fn call(&self, call: StreamCall) -> bool {
+        self.results.try_send(TaskResult::Stream(self.id, call)).is_ok()
+    }
+}
+
+impl Drop for StreamHalf {
+    fn drop(&mut self) {
+        let release = match self.code {
+            _ if !self.is_open => Release::Closed,
+            Some(code) => Release::Abort(code),
+            None if std::thread::panicking() => Release::Abort(CODE_PANIC),
+            None if self.finishes_on_drop => Release::Finish,
+            None => Release::Abort(CODE_DROPPED),
+        };
+        self.call(StreamCall::Release(self.side, release));
+    }
+}

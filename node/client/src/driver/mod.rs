@@ -1,0 +1,797 @@
+//! The runtime-independent event loop that drives a [`Node`].
+//!
+//! ```text
+//!   your code ── Client ──┐ calls (bounded)           ┌── handler tasks (bounded, timed)
+//!                         ▼                           │
+//!   UDP socket ◄──► the loop: owns the Node ──────────┼── saves: one at a time, the newest of each kind
+//!   (Runtime)        one timer, a budget per turn     └── DNS lookups, requests to the CA
+//! ```
+//!
+//! By default the loop has its own thread, and only handlers run on the application's runtime.
+//!
+//! The loop works with any runtime: the tokio and smol driver crates differ only in their
+//! implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done
+//! immediately, queued subject to a named limit, or dropped.
+
+mod datagrams;
+pub(crate) mod events;
+mod handler;
+pub(crate) mod inbox;
+mod log;
+mod overflow;
+mod pause;
+mod persister;
+pub(crate) mod registry;
+mod run_queue;
+mod runtime;
+pub(crate) mod socket;
+mod streams;
+pub(crate) mod tasks;
+#[cfg(test)]
+pub(crate) mod testing;
+pub(crate) mod thread;
+pub(crate) mod trace;
+mod udp;
+mod waits;
+mod workers;
+
+pub use self::{
+    datagrams::{Datagrams, ReadBuffer},
+    runtime::{Isolation, Runtime, Socket, Task},
+    udp::Udp,
+};
+use crate::{driver::inbox::ShutdownOutcome, enrol};
+
+use self::{
+    events::Publisher,
+    handler::{HandlerPool, Job},
+    inbox::{AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, TaskResult},
+    log::EventLog,
+    pause::{Alarm, cooperative, when, yield_now},
+    persister::Persister,
+    registry::Registry,
+    run_queue::RunQueue,
+    socket::{BufferedSocket, Path},
+    streams::StreamMux,
+    tasks::{Lookups, Spawner, Tasks},
+    trace::TraceWriter,
+    waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
+};
+use crate::{clock::Clock, store::Store};
+use async_channel::{Receiver, Sender};
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
+use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
+use ifrit_node::{
+    Broadcast, CODE_NO_HANDLER, CaResponse, Event, Failure, Input, Limits, Name, Node, NodeEvent,
+    Output, Unfinished, internals::STARTUP_EVENTS_RETENTION,
+};
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+/// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes
+/// about 3 ms.
+const DATAGRAMS_PER_TURN: usize = 64;
+/// Number of datagrams or node outputs handled between clock reads. Handling this many takes a
+/// fraction of a millisecond.
+const DATAGRAMS_PER_CLOCK: usize = 8;
+/// Maximum number of client calls handled per turn.
+const CALLS_PER_TURN: usize = 32;
+/// Maximum number of task results and stream operations handled per turn. The limit is needed
+/// because the application may issue another operation as soon as the previous one completes.
+const RESULTS_PER_TURN: usize = 256;
+/// Maximum number of node outputs handled per turn.
+const OUTPUTS_PER_TURN: usize = 256;
+/// Delay before retrying a command that the node rejected because of back-pressure.
+const BACKPRESSURE_RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Time after which a paused inbox suggests a deadlock rather than a burst.
+const INBOX_WARNING_DELAY: Duration = Duration::from_secs(10);
+/// Delay after a socket polling error, so that a broken socket does not cause a busy loop.
+const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
+
+/// Default time for which leaving or stopping waits for unfinished work. Together with the other
+/// phases, it fits in the 10 s that `docker stop` allows, unless the disk is slow.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time beyond Δ allowed for leaving. The core closes its links after Δ/2.
+pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
+/// Timeout for stopping, not counting draining and leaving. Allows for a slow disk.
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting
+/// clients.
+pub(crate) struct Driver<R: Runtime> {
+    node: Node,
+    udp: BufferedSocket<R::Socket>,
+    clock: Clock,
+    run_queue: Option<RunQueue>,
+    tasks: Tasks<R>,
+    results: Pin<Box<Receiver<TaskResult>>>,
+    calls: Pin<Box<Receiver<Call>>>,
+    /// A command that the node rejected because of back-pressure. Later calls queue behind it.
+    deferred_call: Option<Call>,
+    events: Publisher<Event>,
+    /// Time until which startup events and broadcasts are buffered for the first subscriber.
+    backlog_until: Option<Mono>,
+    log: EventLog,
+    broadcasts: Publisher<Broadcast>,
+    pending_broadcasts: PendingBroadcasts,
+    requests: PendingRequests,
+    messages: PendingMessages,
+    observers: Vec<Observer>,
+    /// Set when a request cancellation could not be sent because the call queue was full.
+    has_cancelled_calls: Arc<AtomicBool>,
+    conditions: Conditions,
+    persister: Persister,
+    lookups: Lookups,
+    registry: Registry,
+    handlers: HandlerPool,
+    /// Number of gossip replies so far, which identifies their handlers.
+    gossip_replies: u64,
+    inbox: Inbox,
+    /// Time at which to warn that the inbox is still paused.
+    inbox_warning: Option<Mono>,
+    mux: StreamMux,
+    trace: Option<TraceWriter>,
+    alarm: Alarm,
+    node_state: NodeState,
+    phase: Phase,
+    shutdown_waiters: Vec<oneshot::Sender<ShutdownOutcome>>,
+    outcome: ShutdownOutcome,
+}
+
+/// Configuration and resources for a [`Driver`].
+pub(crate) struct DriverConfig<R: Runtime> {
+    pub(crate) runtime: R,
+    pub(crate) udp: BufferedSocket<R::Socket>,
+    pub(crate) node: Node,
+    pub(crate) clock: Clock,
+    pub(crate) calls: Receiver<Call>,
+    pub(crate) events: Publisher<Event>,
+    pub(crate) broadcasts: Publisher<Broadcast>,
+    pub(crate) store: Option<Store>,
+    pub(crate) spawner: Option<Spawner>,
+    pub(crate) registry: Registry,
+    pub(crate) limits: Limits,
+    pub(crate) has_cancelled_calls: Arc<AtomicBool>,
+    pub(crate) trace: Option<TraceWriter>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// Unfinished work has until this deadline to complete. The member then leaves or stops.
+    Draining(Mono, Shutdown),
+    /// The departure note has until this deadline to be sent.
+    Leaving(Mono),
+    /// The links are closed. Pending socket and disk writes have until this deadline to complete.
+    Stopping(Mono),
+    /// The member was aborted. An in-flight save has until this deadline to complete.
+    Aborted(Mono),
+}
+
+/// State of the node after the last turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NodeState {
+    /// The node may have more output, so the next turn must follow immediately.
+    Busy,
+    /// The node is waiting for input or for this deadline.
+    Waiting(Option<Mono>),
+}
+
+enum WakeReason {
+    Ready,
+    SocketError,
+    TaskResult(TaskResult),
+    /// A client call, or `None` if the last client was dropped.
+    Call(Option<Call>),
+}
+
+impl<R: Runtime> Driver<R> {
+    pub(crate) fn new(config: DriverConfig<R>) -> Self {
+        // Only a loop with its own thread stays on the thread that creates it.
+        let run_queue = config.spawner.as_ref().and_then(|_| RunQueue::of_this_thread());
+        let (tasks, results) = Tasks::new(config.runtime, config.spawner, config.node.view().me());
+        let mux = StreamMux::new(tasks.results.clone());
+        let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
+        Self {
+            node: config.node,
+            udp: config.udp,
+            clock: config.clock,
+            run_queue,
+            tasks,
+            results: Box::pin(results),
+            calls: Box::pin(config.calls),
+            deferred_call: None,
+            events: config.events,
+            backlog_until,
+            log: EventLog::default(),
+            broadcasts: config.broadcasts,
+            pending_broadcasts: PendingBroadcasts::default(),
+            requests: PendingRequests::default(),
+            has_cancelled_calls: config.has_cancelled_calls,
+            conditions: Conditions::default(),
+            persister: Persister::new(config.store),
+            messages: PendingMessages::default(),
+            observers: Vec::new(),
+            registry: config.registry,
+            gossip_replies: 0,
+            inbox: Inbox::Open,
+            inbox_warning: None,
+            outcome: ShutdownOutcome::default(),
+            lookups: Lookups::default(),
+            handlers: HandlerPool::new(config.limits),
+            mux,
+            trace: config.trace,
+            alarm: Alarm::default(),
+            node_state: NodeState::Waiting(Some(Mono(0))),
+            phase: Phase::Running,
+            shutdown_waiters: Vec::new(),
+        }
+    }
+
+    pub(crate) fn results(&self) -> Sender<TaskResult> {
+        self.tasks.results.clone()
+    }
+
+    /// Runs the event loop until a client stops it or the last client is dropped.
+    pub(crate) async fn run(mut self) {
+        self.run_message_handler(self.now());
+        let mut reason = WakeReason::Ready;
+        while !self.turn(reason) {
+            reason =
+                if (self.node_state == NodeState::Busy || self.udp.has_more()) && self.is_alive() {
+                    yield_now().await;
+                    WakeReason::Ready
+                } else {
+                    // With multiple requests in flight, let all ready tasks submit their calls
+                    // first, so that a single turn handles them all.
+                    let is_concurrent =
+                        self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
+                    cooperative(self.wait(), is_concurrent).await
+                };
+            if matches!(reason, WakeReason::SocketError) {
+                self.tasks.runtime.sleep_until(self.tasks.runtime.now() + SOCKET_ERROR_DELAY).await;
+            }
+        }
+        let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
+        let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
+        let (runtime, outcome) = (self.tasks.runtime.clone(), self.outcome);
+        self.tasks.drop_on_application_runtime(std::mem::take(&mut self.registry));
+        // Release the socket and the directory and finish the trace before reporting that shutdown
+        // is complete.
+        drop(self);
+        if let Some(tail) = trace {
+            tail.write(&runtime, STOP_TIMEOUT).await;
+        }
+        for done in shutdown_waiters {
+            _ = done.send(outcome);
+        }
+    }
+
+    fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    /// Processes input, up to a budget per source, and then the node's output. Returns `true` if
+    /// this was the last turn.
+    fn turn(&mut self, reason: WakeReason) -> bool {
+        let mut now = self.now();
+        if let Some(delay) = self.run_queue.as_mut().and_then(|queue| queue.poll(now.mono)) {
+            self.feed(now, Input::RunQueueDelay(delay));
+        }
+        self.on_wake(now, reason);
+        for _ in 0..RESULTS_PER_TURN {
+            let Ok(result) = self.results.try_recv() else { break };
+            self.on_task_result(now, result);
+        }
+        if self.is_alive() {
+            // R4: process received responses before firing the timers that they cancel.
+            now = self.receive(now);
+            self.wake(now);
+            self.process_calls(now);
+            self.cancel_abandoned(now);
+            self.pending_broadcasts.send(now, &mut self.node);
+            self.messages.retry(now, &mut self.node);
+        }
+        // A call may have aborted the member.
+        if self.is_alive() {
+            now = self.drain(now);
+        }
+        self.write_trace();
+        if self.backlog_until.take_if(|until| *until <= now.mono).is_some() {
+            self.events.drop_backlog();
+            self.broadcasts.drop_backlog();
+        }
+        if self.inbox_warning.take_if(|at| *at <= now.mono).is_some() {
+            tracing::warn!(
+                "the message handler has blocked its senders for {INBOX_WARNING_DELAY:?}: if it awaits `send`, spawn a task instead"
+            );
+        }
+        self.persister.retry(&self.tasks, now.mono);
+        self.conditions.check(now.mono, &self.node);
+        self.advance(now)
+    }
+
+    fn on_wake(&mut self, now: Now, reason: WakeReason) {
+        match reason {
+            WakeReason::TaskResult(result) => self.on_task_result(now, result),
+            WakeReason::Call(Some(call)) => self.on_call(now, call),
+            // Do not interrupt a graceful leave.
+            WakeReason::Call(None) if self.phase == Phase::Running => {
+                self.begin_shutdown(now, Shutdown::Stop, DRAIN_TIMEOUT)
+            }
+            WakeReason::Call(None) | WakeReason::Ready | WakeReason::SocketError => {}
+        }
+    }
+
+    fn is_alive(&self) -> bool {
+        !matches!(self.phase, Phase::Aborted(_))
+    }
+
+    fn node_deadline(&self) -> Option<Mono> {
+        match self.node_state {
+            NodeState::Busy => None,
+            NodeState::Waiting(deadline) => deadline,
+        }
+    }
+
+    fn wake(&mut self, now: Now) {
+        if self.node_deadline().is_some_and(|deadline| deadline <= now.mono) {
+            self.feed(now, Input::Wake);
+        }
+    }
+
+    /// Passes received datagrams to the node. Returns the updated time.
+    fn receive(&mut self, mut now: Now) -> Now {
+        // A slow member would otherwise spend its turns on retransmissions whose acknowledgements are
+        // waiting in its socket (R34).
+        for count in 1..=DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize {
+            let Some((from, local, bytes)) = self.udp.receive() else { break };
+            if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
+                now = self.clock.now();
+            }
+            if let Err(refused) =
+                self.node.handle(now, Input::Datagram { from, local, ecn: None, bytes })
+            {
+                tracing::debug!(%from, %refused, "node rejected a datagram");
+            }
+        }
+        now
+    }
+
+    fn process_calls(&mut self, now: Now) {
+        for _ in 0..CALLS_PER_TURN {
+            let Some(call) = self.deferred_call.take().or_else(|| self.calls.try_recv().ok())
+            else {
+                return;
+            };
+            self.on_call(now, call);
+            if self.deferred_call.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Cancels requests whose callers were dropped but could not queue a cancellation.
+    fn cancel_abandoned(&mut self, now: Now) {
+        if self.has_cancelled_calls.swap(false, Ordering::Relaxed) {
+            for ticket in self.requests.abandoned() {
+                self.on_call(now, Call::Cancel(ticket));
+            }
+        }
+    }
+
+    /// Handles the node's output. Returns the updated time.
+    fn drain(&mut self, mut now: Now) -> Now {
+        self.udp.flush(now.mono);
+        let network = self.node.view().root().params;
+        for count in 1..=OUTPUTS_PER_TURN {
+            if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
+                now = self.now();
+            }
+            match self.node.poll(now) {
+                Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
+                    self.udp.send_probe(to, bytes, now.mono);
+                }
+                Output::Datagram { to, local, segment, bytes, .. } => {
+                    self.udp.send(Path { to, local }, bytes, segment);
+                }
+                Output::Resolve { seed, name } => {
+                    self.lookups.resolve(&self.tasks, seed, name.to_owned())
+                }
+                Output::Ca(request) => self.tasks.blocking(
+                    || enrol::perform(request),
+                    |response| {
+                        TaskResult::CaResponded(
+                            response.unwrap_or_else(|| CaResponse::failed("the task panicked")),
+                        )
+                    },
+                ),
+                Output::Persist { seq, what } => {
+                    if let Some(seq) = self.persister.save(&self.tasks, seq, what) {
+                        self.feed(now, Input::Persisted { seq });
+                    }
+                }
+                Output::Notify(event) => self.on_event(now, event),
+                Output::Wait { until, .. } => {
+                    self.node_state = NodeState::Waiting(until);
+                    return now;
+                }
+            }
+        }
+        self.node_state = NodeState::Busy;
+        now
+    }
+
+    fn write_trace(&mut self) {
+        if let (Some(trace), Some(recorder)) = (&mut self.trace, self.node.recorder()) {
+            trace.write(recorder);
+        }
+    }
+
+    fn on_event(&mut self, now: Now, event: NodeEvent) {
+        let no_name = Name::default();
+        match event {
+            NodeEvent::Member(notification) => {
+                self.conditions.schedule_check();
+                let Some(event) = Event::new(&notification, &self.node.view()) else { return };
+                self.log.write(&event, self.tasks.runtime.now());
+                self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
+                self.events.publish(&event);
+            }
+            NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
+            NodeEvent::Request { token, from, name, body } => {
+                let handler = self.registry.requests.get(&name).cloned();
+                self.start_handler(now, JobId::Request(token), (handler, &name), (from, body));
+            }
+            NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
+            NodeEvent::Gossip { token, from, content } => {
+                let handler = self.registry.gossip.clone();
+                self.start_handler(
+                    now,
+                    JobId::Request(token),
+                    (handler, &no_name),
+                    (from, content),
+                );
+            }
+            NodeEvent::GossipReply { from, body } => {
+                self.gossip_replies += 1;
+                let handler = self.registry.gossip_reply.clone();
+                self.start_handler(
+                    now,
+                    JobId::Reply(self.gossip_replies),
+                    (handler, &no_name),
+                    (from, body),
+                );
+            }
+            NodeEvent::Message { from, body } => {
+                // Without a handler, the inbox is closed.
+                if let Some(worker) = &mut self.registry.messages {
+                    worker.push((Peer::new(from, &self.node), body));
+                }
+                self.run_message_handler(now);
+            }
+            NodeEvent::Sent { to, token, result } => {
+                self.messages.on_sent(now, &mut self.node, to, token, result)
+            }
+            NodeEvent::Stream(event) => {
+                self.mux.on_event(now, &mut self.node, (&self.tasks, &self.registry), event)
+            }
+            NodeEvent::Broadcast(broadcast) => {
+                self.broadcasts.publish(&broadcast);
+                self.registry.run_broadcast_handlers(&self.tasks);
+            }
+            // A disk, name server or CA is slow. The node has logged a warning.
+            NodeEvent::Unreported(_) => {}
+        }
+    }
+
+    fn start_handler(
+        &mut self,
+        now: Now,
+        id: JobId,
+        (handler, name): (Option<AsyncFn<Message, HandlerResult>>, &Name),
+        (from, body): (MemberId, Bytes),
+    ) {
+        let message = (Peer::new(from, &self.node), body);
+        let started = match handler {
+            Some(handler) => self.handlers.start(&self.tasks, Job { id, handler, message }),
+            None => {
+                Err(Failure::new(CODE_NO_HANDLER, format!("no handler is registered for {name}")))
+            }
+        };
+        if let Err(failure) = started {
+            self.respond(now, id, Err(failure));
+        }
+    }
+
+    fn respond(&mut self, now: Now, id: JobId, response: HandlerResult) {
+        if let JobId::Request(token) = id {
+            self.node.requests(now).respond(token, response);
+        }
+    }
+
+    /// Passes queued messages to their handler, and pauses the inbox while it is behind.
+    fn run_message_handler(&mut self, now: Now) {
+        let inbox =
+            self.registry.messages.as_mut().map_or(Inbox::Closed, |worker| worker.run(&self.tasks));
+        if std::mem::replace(&mut self.inbox, inbox) != inbox {
+            self.node.set_inbox(now, inbox);
+            self.inbox_warning = (inbox == Inbox::Paused).then_some(now.mono + INBOX_WARNING_DELAY);
+        }
+    }
+
+    fn on_task_result(&mut self, now: Now, result: TaskResult) {
+        match result {
+            TaskResult::Saved(saved) => {
+                for seq in self.persister.on_saved(&self.tasks, now.mono, saved) {
+                    self.feed(now, Input::Persisted { seq });
+                }
+            }
+            TaskResult::Resolved { seed, mut addrs } => {
+                self.lookups.on_finished(&self.tasks);
+                // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
+                // each IPv6 address and wait for it to time out.
+                addrs.retain(|addr| self.udp.can_reach(addr));
+                self.feed(now, Input::Resolved { seed, addrs });
+            }
+            TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
+            TaskResult::StreamHandled { from } => self.mux.handler_returned(&from),
+            TaskResult::CaResponded(response) => self.feed(now, Input::Ca(response)),
+            TaskResult::Responded { id, response } => {
+                self.handlers.on_finished(&self.tasks, id);
+                if let Some(response) = response {
+                    self.respond(now, id, response);
+                }
+            }
+            TaskResult::BroadcastsHandled(name) => {
+                if let Some(worker) = self.registry.broadcasts.get_mut(&name) {
+                    worker.on_idle();
+                    worker.run(&name, &self.tasks);
+                }
+            }
+            TaskResult::MessagesHandled => {
+                if let Some(worker) = &mut self.registry.messages {
+                    worker.on_idle();
+                }
+                self.run_message_handler(now);
+            }
+            TaskResult::RuntimeGone => self.begin_shutdown(now, Shutdown::Abort, Duration::ZERO),
+        }
+    }
+
+    fn on_call(&mut self, now: Now, call: Call) {
+        match call {
+            Call::Apply(mut operation) => {
+                if !operation(&mut self.node, now) {
+                    self.deferred_call = Some(Call::Apply(operation));
+                }
+            }
+            // The caller was dropped, and its cancellation may have been lost because the queue was
+            // full.
+            Call::Request { reply, .. } if reply.is_canceled() => {}
+            Call::Request { ticket, to, name, body, timeout, reply } => {
+                let id = self.node.requests(now).send_named(to, name, body, timeout);
+                self.requests.add(id, ticket, reply);
+            }
+            Call::Cancel(ticket) => {
+                if let Some(id) = self.requests.cancel(ticket) {
+                    self.node.requests(now).cancel(id);
+                }
+            }
+            Call::OpenStream { to, name, timeout, reply } => {
+                self.mux.open(now, &mut self.node, (to, name), timeout, reply)
+            }
+            Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
+            Call::Broadcast(name, body, done) => {
+                self.pending_broadcasts.add(name, body, done);
+                self.pending_broadcasts.send(now, &mut self.node);
+            }
+            Call::Register(handlers, done) => {
+                _ = done.send(self.registry.add(&handlers, &self.broadcasts));
+                self.tasks.drop_on_application_runtime(handlers);
+                self.registry.run_broadcast_handlers(&self.tasks);
+                self.run_message_handler(now);
+            }
+            Call::WaitFor(condition, interval, met) => {
+                self.conditions.add(condition, interval, met)
+            }
+            Call::Observe(mut observe) => {
+                if observe(&self.node, None) {
+                    self.observers.push(observe);
+                }
+            }
+            Call::Shutdown { mode, timeout, done } => {
+                self.shutdown_waiters.push(done);
+                self.begin_shutdown(now, mode, timeout);
+            }
+        }
+    }
+
+    /// Feeds the node an input that is not subject to back-pressure.
+    fn feed(&mut self, now: Now, input: Input<'_>) {
+        if let Err(refused) = self.node.handle(now, input) {
+            tracing::debug!(%refused, "node rejected an input");
+        }
+    }
+
+    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
+    /// other requests can only shorten the deadline for draining.
+    fn begin_shutdown(&mut self, now: Now, mode: Shutdown, timeout: Duration) {
+        let deadline = now.mono + timeout;
+        match (mode, self.phase) {
+            (Shutdown::Abort, phase) => {
+                if let Phase::Draining(..) = phase {
+                    self.outcome.cut_off = self.unfinished();
+                }
+                self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT);
+            }
+            (_, Phase::Running) => {
+                self.node.drain(now);
+                self.phase = Phase::Draining(deadline, mode);
+            }
+            (Shutdown::Stop, Phase::Draining(earlier, _)) => {
+                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            }
+            (Shutdown::Leave, Phase::Draining(earlier, mode)) => {
+                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            }
+            (Shutdown::Stop, Phase::Leaving(_)) => self.close(now),
+            (Shutdown::Leave | Shutdown::Stop, _) => {}
+        }
+    }
+
+    fn unfinished(&self) -> Unfinished {
+        let handlers = self.handlers.len() + self.mux.handlers() + self.registry.backlog();
+        let mut unfinished = self.node.unfinished();
+        let values = unfinished.values && matches!(self.phase, Phase::Draining(_, Shutdown::Leave));
+        (unfinished.handlers, unfinished.values) = (handlers, values);
+        unfinished
+    }
+
+    /// Leaves or stops, once all work is complete or `deadline` has passed.
+    fn finish_draining(&mut self, now: Now, deadline: Mono, mode: Shutdown) {
+        let unfinished = self.unfinished();
+        if now.mono < deadline && (self.node_state == NodeState::Busy || !unfinished.is_empty()) {
+            return;
+        }
+        if mode == Shutdown::Stop {
+            self.close(now);
+        } else if self.node.handle(now, Input::Command(Command::Leave))
+            == Err(Refused::Backpressure)
+        {
+            // The next turn takes the node's output, and then tries again.
+            self.node_state = NodeState::Busy;
+            return;
+        } else {
+            self.phase = Phase::Leaving(now.mono + self.node.view().params().delta + LEAVE_MARGIN);
+            self.node_state = NodeState::Busy;
+        }
+        if !unfinished.is_empty() {
+            tracing::warn!("shutting down before all work is complete; {unfinished}");
+        }
+        self.outcome.cut_off = unfinished;
+    }
+
+    fn close(&mut self, now: Now) {
+        self.node.stop(now);
+        self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
+        self.node_state = NodeState::Busy;
+    }
+
+    /// Advances the shutdown phase if it is due. Returns `true` once shutdown is complete.
+    fn advance(&mut self, now: Now) -> bool {
+        match self.phase {
+            Phase::Running => false,
+            Phase::Draining(deadline, mode) => {
+                self.finish_draining(now, deadline, mode);
+                false
+            }
+            Phase::Leaving(limit) => {
+                if self.node_state != NodeState::Busy && self.node.has_left() || now.mono >= limit {
+                    // At the limit, the note has been sent, but the CA may not have responded.
+                    self.outcome.has_left = true;
+                    self.close(now);
+                }
+                false
+            }
+            Phase::Stopping(limit) => {
+                let is_idle = self.node_state != NodeState::Busy
+                    && !self.udp.is_full()
+                    && !self.persister.is_busy();
+                is_idle || now.mono >= limit
+            }
+            Phase::Aborted(limit) => !self.persister.is_busy() || now.mono >= limit,
+        }
+    }
+
+    /// Returns the time at which the next turn is due if no input arrives first.
+    fn deadline(&self) -> Option<Mono> {
+        let limit = match self.phase {
+            Phase::Running => None,
+            Phase::Aborted(limit) => return Some(limit),
+            Phase::Draining(limit, _) | Phase::Leaving(limit) | Phase::Stopping(limit) => {
+                Some(limit)
+            }
+        };
+        let retry_at =
+            self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
+        let timers = [
+            self.persister.deadline(),
+            self.conditions.deadline(),
+            self.pending_broadcasts.deadline(),
+            self.messages.deadline(),
+            self.inbox_warning,
+        ];
+        let deadlines =
+            [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
+        deadlines.flatten().min()
+    }
+
+    /// Waits for the next input or deadline. All branches are cancel-safe.
+    async fn wait(&mut self) -> WakeReason {
+        if let Some(at) = self.deadline().and_then(|at| self.clock.instant(at)) {
+            self.alarm.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
+        }
+        let alive = self.is_alive();
+        let calls_closed = self.phase != Phase::Running && self.calls.is_closed();
+        let socket = self.udp.socket();
+        let readable = when(alive, socket.readable()).fuse();
+        let writable = when(alive && self.udp.is_full(), socket.writable()).fuse();
+        let calls =
+            when(alive && self.deferred_call.is_none() && !calls_closed, self.calls.next()).fuse();
+        let results = self.results.next().fuse();
+        let alarm = self.alarm.wait().fuse();
+        pin_mut!(readable, writable, calls, results, alarm);
+        select_biased! {
+            result = readable => wake_reason(&result),
+            () = alarm => WakeReason::Ready,
+            result = writable => wake_reason(&result),
+            result = results => result.map_or(WakeReason::Ready, WakeReason::TaskResult),
+            call = calls => WakeReason::Call(call),
+        }
+    }
+}
+
+/// Notifies all waiting clients that the member has stopped, even if the event loop panicked.
+impl<R: Runtime> Drop for Driver<R> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            // Include the event that caused the panic.
+            self.write_trace();
+            tracing::error!(
+                "member stopped after a panic; please report this unless your query caused it"
+            );
+        }
+        self.calls.close();
+        while let Ok(call) = self.calls.try_recv() {
+            drop(call);
+        }
+        self.results.close();
+        while let Ok(result) = self.results.try_recv() {
+            drop(result);
+        }
+        self.events.end();
+        self.broadcasts.end();
+    }
+}
+
+fn wake_reason(result: &std::io::Result<()>) -> WakeReason {
+    match result {
+        Ok(()) => WakeReason::Ready,
+        Err(error) => {
+            tracing::error!(%error, "failed to poll the socket");
+            WakeReason::SocketError
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

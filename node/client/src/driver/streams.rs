@@ -1,0 +1,310 @@
+//! Connects application tasks that use message streams to the node, and runs handlers for incoming
+//! streams.
+
+use super::{
+    inbox::{
+        AsyncFn, Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamReply,
+        TaskResult,
+    },
+    registry::Registry,
+    runtime::Runtime,
+    tasks::{Report, Tasks},
+    workers::{call_caught, spawn},
+};
+use async_channel::Sender;
+use futures_channel::oneshot;
+use futures_util::future::BoxFuture;
+use ifrit_core::{MemberId, Now};
+use ifrit_node::{
+    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, Name, Node, Received, STREAMS_FROM_PEER, Sent,
+    Stream, StreamError, StreamEvent, StreamId,
+    internals::{STREAMS_TOTAL, fair_share},
+};
+use std::{
+    collections::BTreeMap,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+/// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
+const BATCH_BYTES: usize = 64 * 1024;
+/// Per-message overhead counted towards the batch size, so that a batch of empty messages is also
+/// bounded.
+const MESSAGE_OVERHEAD: usize = 4;
+
+/// Pending operations on a stream.
+#[derive(Default)]
+struct Waiters {
+    send: Option<StreamReply<()>>,
+    finish: Option<StreamReply<()>>,
+    receive: Option<oneshot::Sender<Batch>>,
+    /// Error to return from the next receive, after an eviction or link loss.
+    receive_error: Option<StreamError>,
+    /// Error to return from the next send or finish, after link loss.
+    send_error: Option<StreamError>,
+    /// Number of halves that the application has dropped.
+    released: usize,
+    /// Whether the handler has returned while its last message was still being sent.
+    is_finishing: bool,
+    /// Whether the handler has returned before the peer finished the stream.
+    is_discarding: bool,
+}
+
+impl Waiters {
+    /// Completes the pending send, unless flow control still blocks it.
+    fn on_sent(&mut self, result: Result<Sent, StreamError>) {
+        if let Some(done) = self.send.take_if(|_| result != Ok(Sent::Pending)) {
+            _ = done.send(result.map(drop).map_err(|error| self.send_error.unwrap_or(error)));
+        }
+    }
+
+    /// Ends the halves that a handler has left open. Returns `true` if nothing remains to be done
+    /// for this stream.
+    fn wind_down(&mut self, mut stream: Stream<'_>) -> bool {
+        if self.is_finishing && self.send.is_none() {
+            self.is_finishing = false;
+            // An error means that the peer has stopped reading, and there is nobody left to tell.
+            _ = stream.finish();
+        }
+        if self.is_discarding {
+            // Stopping right away would fail the peer's `finish`, although all its messages were
+            // read.
+            let received = stream.recv();
+            self.is_discarding = received == Ok(Received::Blocked);
+            if let Ok(Received::Message(_)) = received {
+                stream.stop(CODE_DROPPED);
+            }
+        }
+        self.released == 2 && !self.is_finishing && !self.is_discarding
+    }
+
+    /// Completes the pending receive, if a message has arrived or the receiving half has ended.
+    fn poll_receive(&mut self, mut stream: Stream<'_>) {
+        if self.receive.is_none() {
+            return;
+        }
+        let mut batch = Batch { end: self.receive_error.map(Err), ..Batch::default() };
+        let mut bytes = 0;
+        while bytes < BATCH_BYTES && batch.end.is_none() {
+            match stream.recv() {
+                Ok(Received::Message(message)) => {
+                    bytes += MESSAGE_OVERHEAD + message.len();
+                    batch.messages.push_back(message);
+                }
+                Ok(Received::Blocked) => break,
+                Ok(Received::Finished) => batch.end = Some(Ok(())),
+                Err(error) => batch.end = Some(Err(error)),
+            }
+        }
+        if let Some(reply) = self.receive.take_if(|_| bytes > 0 || batch.end.is_some()) {
+            _ = reply.send(batch);
+        }
+    }
+}
+
+/// A running stream handler. If its runtime shuts down, the peer must not mistake the dropped
+/// stream for a finished one.
+struct Handling {
+    /// Declared first, so that it is dropped before the stream.
+    abort: Option<Report>,
+    /// Catches panics. They drop the stream, which notifies the peer.
+    call: BoxFuture<'static, ()>,
+}
+
+impl Future for Handling {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        self.call.as_mut().poll(cx).map(|()| _ = self.abort.take().map(|abort| abort.replace(None)))
+    }
+}
+
+/// All message streams of one member.
+pub(crate) struct StreamMux {
+    /// Number of running handlers, per peer and in total.
+    running: BTreeMap<MemberId, usize>,
+    total: usize,
+    opening: BTreeMap<StreamId, (MemberId, StreamReply<StreamHalves>)>,
+    streams: BTreeMap<StreamId, Waiters>,
+    results: Sender<TaskResult>,
+}
+
+impl StreamMux {
+    /// Creates a multiplexer whose streams send their calls to `results`.
+    pub(crate) fn new(results: Sender<TaskResult>) -> Self {
+        Self {
+            running: BTreeMap::new(),
+            total: 0,
+            opening: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            results,
+        }
+    }
+
+    pub(crate) fn open(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        (to, name): (MemberId, Name),
+        timeout: Duration,
+        reply: StreamReply<StreamHalves>,
+    ) {
+        self.opening.insert(node.open_named_stream(now, to, name, timeout), (to, reply));
+    }
+
+    /// Handles a call on one half of a stream. The stream stays registered until both halves are
+    /// released.
+    pub(crate) fn on_call(&mut self, now: Now, node: &mut Node, id: StreamId, call: StreamCall) {
+        let Some(waiters) = self.streams.get_mut(&id) else { return };
+        let mut stream = node.stream(now, id);
+        match call {
+            StreamCall::Send(message, done) => {
+                waiters.send = Some(done);
+                waiters.on_sent(stream.send(message));
+            }
+            #[cfg(feature = "testing")]
+            StreamCall::SendRaw(bytes, done) => {
+                waiters.send = Some(done);
+                waiters.on_sent(stream.send_raw(bytes));
+            }
+            StreamCall::Finish(done) => match stream.finish() {
+                Ok(()) => waiters.finish = Some(done),
+                Err(error) => _ = done.send(Err(waiters.send_error.unwrap_or(error))),
+            },
+            StreamCall::Receive(reply) => {
+                waiters.receive = Some(reply);
+                waiters.poll_receive(stream);
+            }
+            StreamCall::Abort => stream.reset(CODE_DROPPED),
+            StreamCall::Release(side, release) => {
+                match (side, release) {
+                    (Side::Sending, Release::Abort(code)) => stream.reset(code),
+                    (Side::Receiving, Release::Abort(code)) => stream.stop(code),
+                    (Side::Sending, Release::Finish) => waiters.is_finishing = true,
+                    (Side::Receiving, Release::Finish) => waiters.is_discarding = true,
+                    (_, Release::Closed) => {}
+                }
+                match side {
+                    Side::Sending if waiters.is_finishing => {}
+                    Side::Sending => waiters.send = None,
+                    Side::Receiving => waiters.receive = None,
+                }
+                waiters.released += 1;
+                self.wind_down(now, node, id);
+            }
+        }
+    }
+
+    fn wind_down(&mut self, now: Now, node: &mut Node, id: StreamId) {
+        let waiters = self.streams.get_mut(&id).filter(|waiters| waiters.released > 0);
+        if waiters.is_some_and(|waiters| waiters.wind_down(node.stream(now, id))) {
+            self.streams.remove(&id);
+        }
+    }
+
+    /// Returns the number of running stream handlers.
+    pub(crate) fn handlers(&self) -> usize {
+        self.total
+    }
+
+    pub(crate) fn on_event<R: Runtime>(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        (tasks, registry): (&Tasks<R>, &Registry),
+        event: StreamEvent,
+    ) {
+        match event {
+            StreamEvent::Connected { id, result } => {
+                let Some((peer, reply)) = self.opening.remove(&id) else { return };
+                // If the caller was dropped, the halves are dropped too, which releases the stream.
+                _ = reply.send(result.map(|()| self.register(id, peer, false)));
+            }
+            StreamEvent::Incoming { id, from, name } => {
+                if let Err(code) =
+                    self.accept(tasks, registry.streams.get(&name), id, Peer::new(from, node))
+                {
+                    let mut stream = node.stream(now, id);
+                    stream.reset(code);
+                    stream.stop(code);
+                }
+            }
+            StreamEvent::Readable { id } => {
+                let Some(waiters) = self.streams.get_mut(&id) else { return };
+                waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
+            }
+            StreamEvent::Writable { id } => {
+                let Some(waiters) = self.streams.get_mut(&id) else { return };
+                waiters.on_sent(node.stream(now, id).flush());
+                self.wind_down(now, node, id);
+            }
+            StreamEvent::Delivered { id, result } => {
+                if let Some(done) =
+                    self.streams.get_mut(&id).and_then(|waiters| waiters.finish.take())
+                {
+                    _ = done.send(result);
+                }
+            }
+            StreamEvent::Evicted { id } => {
+                let Some(waiters) = self.streams.get_mut(&id) else { return };
+                waiters.receive_error = Some(StreamError::Busy);
+                waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
+            }
+            StreamEvent::Ended { id, reason } => {
+                let Some(waiters) = self.streams.get_mut(&id) else { return };
+                waiters.send_error = Some(reason);
+                waiters.receive_error = Some(reason);
+                for done in waiters.send.take().into_iter().chain(waiters.finish.take()) {
+                    _ = done.send(Err(reason));
+                }
+                waiters.poll_receive(node.stream(now, id));
+                self.wind_down(now, node, id);
+            }
+        }
+    }
+
+    fn register(&mut self, id: StreamId, peer: MemberId, is_incoming: bool) -> StreamHalves {
+        self.streams.insert(id, Waiters::default());
+        StreamHalf::pair(id, peer, is_incoming, &self.results)
+    }
+
+    /// Starts the handler for an incoming stream, or returns the error code with which to refuse
+    /// the stream.
+    fn accept<R: Runtime>(
+        &mut self,
+        tasks: &Tasks<R>,
+        handler: Option<&AsyncFn<(Peer, StreamHalves)>>,
+        id: StreamId,
+        peer: Peer,
+    ) -> Result<(), u32> {
+        let from = peer.id;
+        let handler = handler.cloned().ok_or(CODE_NO_HANDLER)?;
+        let running = self.running.get(&from).copied().unwrap_or(0);
+        if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {
+            return Err(CODE_BUSY);
+        }
+        self.running.insert(from, running + 1);
+        self.total += 1;
+        let stream = self.register(id, from, true);
+        let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
+        let handling = Handling {
+            abort,
+            call: Box::pin(async move { _ = call_caught(&handler, (peer, stream)).await }),
+        };
+        spawn(tasks, handling, TaskResult::StreamHandled { from });
+        Ok(())
+    }
+
+    pub(crate) fn handler_returned(&mut self, from: &MemberId) {
+        self.total -= 1;
+        if let Some(running) = self.running.get_mut(from) {
+            *running -= 1;
+            if *running == 0 {
+                self.running.remove(from);
+            }
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! Writes a member's trace to a file on a dedicated thread, so that the event loop never blocks on
+//! disk I/O.
+
+use super::{runtime::Runtime, tasks::in_span};
+use crate::store::file;
+use futures_util::{FutureExt, pin_mut, select_biased};
+use ifrit_core::recorder::{MAGIC, Recorder};
+use std::{
+    ffi::OsString,
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+    sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+/// Maximum number of chunks queued for the writer thread. Each chunk holds at most
+/// [`RECORD_WAITING_MAX`](ifrit_node::internals::RECORD_WAITING_MAX) bytes. Further data stays in the
+/// recorder, which has the same limit, for a total of 24 MiB.
+const CHUNKS_MAX: usize = 4;
+/// Maximum number of traces of earlier runs, so that a crash loop does not fill the directory.
+const OLD_TRACES_MAX: usize = 20;
+
+/// The event loop's handle to the writer thread.
+pub(crate) struct TraceWriter {
+    /// Channel to the writer thread, or `None` if the thread has exited with an error.
+    chunks: Option<SyncSender<Vec<u8>>>,
+    /// Bytes that could not be sent because the channel was full.
+    pending: Vec<u8>,
+    writer: Option<JoinHandle<()>>,
+    has_logged_gap: bool,
+}
+
+/// Trace data that remains to be written at shutdown.
+pub(crate) struct TraceTail {
+    trace: TraceWriter,
+    last: Vec<u8>,
+}
+
+impl TraceWriter {
+    /// Creates the trace file, after rotating the traces of earlier runs so that all of them
+    /// together stay within `limit` bytes. This function blocks. If startup fails later, an empty
+    /// file is left behind, which is reused at the next startup.
+    pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
+        rotate(path, limit / 2)?;
+        let output = Capped { file: file::create_private(path)?, left: limit / 2 };
+        Self::start(path.display().to_string(), output, |output| output.file.sync_all())
+    }
+
+    fn start<W: Write + Send + 'static>(
+        name: String,
+        output: W,
+        sync: impl FnOnce(&W) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Self> {
+        let (chunks, receiver) = sync_channel(CHUNKS_MAX);
+        let writer =
+            thread::Builder::new().name("ifrit-record".into()).spawn(in_span(move || {
+                if let Err(error) = write(&receiver, output, sync) {
+                    tracing::error!(%name, %error, "failed to write the trace; recording stopped");
+                }
+            }))?;
+        Ok(Self {
+            chunks: Some(chunks),
+            pending: Vec::new(),
+            writer: Some(writer),
+            has_logged_gap: false,
+        })
+    }
+
+    /// Forwards new recorder output to the writer thread, if the channel has capacity.
+    pub(super) fn write(&mut self, recorder: &mut Recorder) {
+        if self.pending.is_empty() {
+            self.pending = recorder.take();
+        }
+        if recorder.has_gap() && !self.has_logged_gap {
+            self.has_logged_gap = true;
+            tracing::error!("the disk cannot keep up with the trace; recording stopped");
+        }
+        if self.pending.is_empty() {
+            return;
+        }
+        let chunk = std::mem::take(&mut self.pending);
+        match self.chunks.as_ref().map(|chunks| chunks.try_send(chunk)) {
+            Some(Err(TrySendError::Full(chunk))) => self.pending = chunk,
+            Some(Err(TrySendError::Disconnected(_))) => self.chunks = None,
+            Some(Ok(())) | None => {}
+        }
+    }
+
+    /// Finishes the trace. Writing the remaining data blocks, so it is left to the caller.
+    pub(super) fn end(self, recorder: Option<&mut Recorder>) -> TraceTail {
+        let mut last = Vec::new();
+        if let Some(recorder) = recorder {
+            recorder.finish();
+            last = recorder.take();
+        }
+        TraceTail { trace: self, last }
+    }
+}
+
+impl TraceTail {
+    /// Waits until all data is on disk, or until `timeout` elapses.
+    pub(super) async fn write<R: Runtime>(self, runtime: &R, timeout: Duration) {
+        let written = runtime.spawn_blocking(move || self.write_blocking()).fuse();
+        let timeout = runtime.sleep_until(runtime.now() + timeout).fuse();
+        pin_mut!(written, timeout);
+        select_biased! {
+            _ = written => {}
+            () = timeout => tracing::warn!("timed out waiting for the trace to be written"),
+        }
+    }
+
+    fn write_blocking(mut self) {
+        if let Some(chunks) = self.trace.chunks.take() {
+            for chunk in [std::mem::take(&mut self.trace.pending), self.last] {
+                // If the writer thread has exited, it has already logged the error.
+                drop(chunks.send(chunk));
+            }
+        }
+        if let Some(writer) = self.trace.writer.take() {
+            drop(writer.join());
+        }
+    }
+}
+
+/// Renames the trace at `path` to `path.1`, that one to `path.2`, and so on. Keeps the newest
+/// traces that fit in `limit` bytes. Files that are not traces are never renamed or deleted.
+fn rotate(path: &Path, limit: u64) -> io::Result<()> {
+    let numbered = |n: usize| match n {
+        0 => path.to_owned(),
+        n => PathBuf::from(OsString::from_iter([path.into(), OsString::from(format!(".{n}"))])),
+    };
+    let (mut kept, mut total) = (0, 0);
+    for n in 0..=OLD_TRACES_MAX {
+        let Some(len) = trace_len(&numbered(n))? else { break };
+        total += len;
+        if total <= limit && n < OLD_TRACES_MAX {
+            kept = n + 1;
+        } else {
+            fs::remove_file(numbered(n))?;
+        }
+    }
+    (0..kept).rev().try_for_each(|n| fs::rename(numbered(n), numbered(n + 1)))
+}
+
+/// Returns the size of a trace, or `None` if the file is missing or empty. Fails with
+/// `AlreadyExists` if it has other content.
+fn trace_len(path: &Path) -> io::Result<Option<u64>> {
+    let len = match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_file() && metadata.len() > 0 => metadata.len(),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => return Ok(None),
+    };
+    let mut start = Vec::new();
+    File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut start)?;
+    if MAGIC.starts_with(&start) { Ok(Some(len)) } else { Err(io::ErrorKind::AlreadyExists.into()) }
+}
+
+/// A file that accepts a limited number of bytes.
+struct Capped {
+    file: File,
+    left: u64,
+}
+
+impl Write for Capped {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.left == 0 {
+            return Err(io::Error::other("the trace has reached its size limit"));
+        }
+        let len = usize::try_from(self.left).map_or(bytes.len(), |left| left.min(bytes.len()));
+        let written = self.file.write(&bytes[..len])?;
+        self.left -= written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+fn write<W: Write>(
+    chunks: &Receiver<Vec<u8>>,
+    mut output: W,
+    sync: impl FnOnce(&W) -> io::Result<()>,
+) -> io::Result<()> {
+    for chunk in chunks {
+        output.write_all(&chunk)?;
+    }
+    output.flush()?;
+    sync(&output)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::testing;
+    use ifrit_core::{
+        Action, Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
+        RngSeed, Seeds,
+        recorder::{Ended, replay},
+    };
+    use ifrit_node::pki::RingVerifier;
+    use std::sync::{Arc, Mutex, mpsc};
+
+    /// A mock disk that appends to a shared buffer. Each write blocks until it receives a permit.
+    struct SlowDisk {
+        permits: Receiver<()>,
+        written: Arc<Mutex<Vec<u8>>>,
+    }
+
+    impl Write for SlowDisk {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.permits.recv().map_err(|_| io::ErrorKind::StorageFull)?;
+            self.written.lock().expect("lock is not poisoned").extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn now() -> Now {
+        Now { mono: Mono(1), wall: testing::START + std::time::Duration::from_secs(60) }
+    }
+
+    fn recorded_member(waiting_max: usize) -> (Protocol, Recorder) {
+        let me = testing::identity();
+        let verifier = Arc::new(RingVerifier);
+        let config = Config {
+            has_packets: true,
+            root: me.root.clone(),
+            addrs: vec![],
+            tags: vec![],
+            seeds: Seeds::named(0),
+            recovery: RecoveryPolicy::default(),
+            verifier,
+        };
+        let started = Recorder::start(
+            config,
+            me.local(),
+            PersistedState::default(),
+            RngSeed([3; 32]),
+            now(),
+            waiting_max,
+        );
+        started.expect("valid configuration")
+    }
+
+    /// Handles one event and drains the resulting actions.
+    fn step(member: &mut Protocol, recorder: &mut Recorder, n: u8) {
+        let tags = Event::Command(Command::SetTags(vec![n; 100]));
+        recorder.handle(member, now(), tags).expect("command is accepted");
+        while !matches!(recorder.poll_action(member), Action::Wait { .. }) {}
+    }
+
+    #[test]
+    fn stalled_disk_causes_gap_without_blocking_member() {
+        let (permit_tx, permits) = mpsc::sync_channel(1_000);
+        let written = Arc::<Mutex<Vec<u8>>>::default();
+        let disk = SlowDisk { permits, written: Arc::clone(&written) };
+        let mut trace =
+            TraceWriter::start("slow".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let (mut member, mut recorder) = recorded_member(4_000);
+        for n in 0..=250 {
+            step(&mut member, &mut recorder, n);
+            trace.write(&mut recorder);
+        }
+        assert!(recorder.has_gap() && trace.has_logged_gap);
+        for _ in 0..100 {
+            permit_tx.send(()).expect("channel is open");
+        }
+        trace.end(Some(&mut recorder)).write_blocking();
+        let replayed =
+            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+                .expect("replay matches");
+        assert_eq!(replayed.ended, Ended::Gap);
+        assert!((5..100).contains(&replayed.events), "{replayed:?}");
+    }
+
+    #[test]
+    fn disk_failure_only_stops_recording() {
+        let (permit_tx, permits) = mpsc::sync_channel(1_000);
+        let written = Arc::<Mutex<Vec<u8>>>::default();
+        let disk = SlowDisk { permits, written: Arc::clone(&written) };
+        let mut trace =
+            TraceWriter::start("full".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let (mut member, mut recorder) = recorded_member(usize::MAX);
+        permit_tx.send(()).expect("channel is open");
+        drop(permit_tx);
+        for n in 0..=250 {
+            step(&mut member, &mut recorder, n);
+            trace.write(&mut recorder);
+        }
+        trace.end(Some(&mut recorder)).write_blocking();
+        let replayed =
+            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+                .expect("replay matches");
+        assert_eq!(replayed.ended, Ended::Truncated { mid_record: false });
+    }
+
+    #[test]
+    fn only_empty_regular_file_is_overwritten() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let create = |name: &str| match TraceWriter::create(&dir.path().join(name), 1000) {
+            Ok(trace) => {
+                trace.end(None).write_blocking();
+                None
+            }
+            Err(error) => Some(error.kind()),
+        };
+        assert_eq!((create("new"), create("new")), (None, None), "an empty file should be reused");
+        std::fs::write(dir.path().join("full"), b"x").expect("write file");
+        assert_eq!(create("full"), Some(io::ErrorKind::AlreadyExists));
+        assert_eq!(
+            create(""),
+            Some(io::ErrorKind::AlreadyExists),
+            "a directory should be rejected"
+        );
+        assert_eq!(create("no/such"), Some(io::ErrorKind::NotFound));
+        assert!(!file::is_accessible_to_others(&dir.path().join("new")));
+    }
+
+    #[test]
+    fn traces_of_earlier_runs_are_kept_within_the_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, limit) = (dir.path().join("trace"), 1000);
+        for run in 0..10 {
+            let len = if run == 9 { 5000 } else { 200 };
+            let last = [&MAGIC[..], &vec![run; len - MAGIC.len()]].concat();
+            TraceTail { trace: TraceWriter::create(&path, limit).unwrap(), last }.write_blocking();
+        }
+        let mut files: Vec<_> =
+            fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path()).collect();
+        files.sort();
+        let contents: Vec<_> = files.iter().map(|file| fs::read(file).unwrap()).collect();
+        let runs: Vec<_> = contents.iter().map(|bytes| (bytes[MAGIC.len()], bytes.len())).collect();
+        assert_eq!(runs, [(9, 500), (8, 200), (7, 200)], "{files:?}");
+    }
+}

@@ -1,0 +1,270 @@
+//! Pending client calls: requests, messages, conditions and broadcasts.
+
+use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket};
+use bytes::Bytes;
+use futures_channel::oneshot;
+use ifrit_core::{MemberId, Mono, Now, Refused, SendError};
+use ifrit_node::{BroadcastError, Name, Node, RequestError, RequestId};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+/// Callers waiting for responses from other members. The node limits the number of requests in
+/// flight.
+#[derive(Default)]
+pub(crate) struct PendingRequests {
+    callers: BTreeMap<RequestId, (Ticket, RequestReply)>,
+    ids: BTreeMap<Ticket, RequestId>,
+}
+
+impl PendingRequests {
+    pub(crate) fn add(&mut self, id: RequestId, ticket: Ticket, reply: RequestReply) {
+        self.ids.insert(ticket, id);
+        self.callers.insert(id, (ticket, reply));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.callers.len()
+    }
+
+    /// Delivers the response to the caller, unless the caller was dropped.
+    pub(crate) fn complete(
+        &mut self,
+        id: RequestId,
+        from: Option<MemberId>,
+        result: Result<Bytes, RequestError>,
+    ) {
+        if let Some((ticket, reply)) = self.callers.remove(&id) {
+            self.ids.remove(&ticket);
+            // `from` is always set for a successful response.
+            let from = from.ok_or(RequestError::Unreachable);
+            drop(reply.send(result.and_then(|body| Ok((from?, body)))));
+        }
+    }
+
+    /// Returns the tickets of requests whose callers were dropped.
+    pub(crate) fn abandoned(&self) -> Vec<Ticket> {
+        let abandoned = self.callers.values().filter(|(_, reply)| reply.is_canceled());
+        abandoned.map(|(ticket, _)| *ticket).collect()
+    }
+
+    /// Removes an abandoned request. Returns its id if it still needs to be cancelled in the node.
+    pub(crate) fn cancel(&mut self, ticket: Ticket) -> Option<RequestId> {
+        let id = self.ids.remove(&ticket)?;
+        self.callers.remove(&id);
+        Some(id)
+    }
+}
+
+/// Callers waiting for the outcome of a message. Each queued message belongs to a waiting caller.
+#[derive(Default)]
+pub(crate) struct PendingMessages {
+    /// Messages that the node has rejected because of back-pressure, by recipient.
+    queues: BTreeMap<MemberId, VecDeque<(Bytes, MessageReply)>>,
+    sent: BTreeMap<u64, MessageReply>,
+    /// Time at which to retry all queues, which may be blocked by a limit that they share.
+    retry_at: Option<Mono>,
+}
+
+/// Interval between retries of all queued messages.
+const MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl PendingMessages {
+    pub(crate) fn send(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        to: MemberId,
+        body: Bytes,
+        reply: MessageReply,
+    ) {
+        let queue = self.queues.entry(to).or_default();
+        queue.push_back((body, reply));
+        if queue.len() == 1 {
+            self.flush(now, node, to);
+        }
+    }
+
+    pub(crate) fn on_sent(
+        &mut self,
+        now: Now,
+        node: &mut Node,
+        to: MemberId,
+        token: u64,
+        result: Result<(), SendError>,
+    ) {
+        if let Some(reply) = self.sent.remove(&token) {
+            _ = reply.send(result);
+        }
+        self.flush(now, node, to);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.sent.len()
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.retry_at
+    }
+
+    pub(crate) fn retry(&mut self, now: Now, node: &mut Node) {
+        if self.retry_at.take_if(|at| *at <= now.mono).is_some() {
+            for queue in self.queues.values_mut() {
+                queue.retain(|(_, reply)| !reply.is_canceled());
+            }
+            for to in self.queues.keys().copied().collect::<Vec<_>>() {
+                self.flush(now, node, to);
+            }
+        }
+    }
+
+    /// Passes queued messages to the node until it applies back-pressure.
+    fn flush(&mut self, now: Now, node: &mut Node, to: MemberId) {
+        let Some(queue) = self.queues.get_mut(&to) else { return };
+        while let Some((body, reply)) = queue.pop_front() {
+            if reply.is_canceled() {
+                continue;
+            }
+            match node.send(now, to, &body) {
+                Ok(token) => _ = self.sent.insert(token, reply),
+                Err(Refused::Backpressure) => {
+                    self.retry_at.get_or_insert(now.mono + MESSAGE_RETRY_INTERVAL);
+                    return queue.push_front((body, reply));
+                }
+                // The client has checked the size, so the member is shutting down. Dropping the
+                // reply channel reports that.
+                Err(_) => {}
+            }
+        }
+        self.queues.remove(&to);
+    }
+}
+
+/// Callers waiting for a condition on the view.
+#[derive(Default)]
+pub(crate) struct Conditions {
+    waiting: Vec<Waiter>,
+    /// Time at which the next check is due. Zero forces a check of all conditions.
+    due: Mono,
+}
+
+struct Waiter {
+    condition: Condition,
+    /// Polling interval in the absence of events.
+    interval: Duration,
+    due: Mono,
+    met: oneshot::Sender<()>,
+}
+
+impl Conditions {
+    pub(crate) fn add(
+        &mut self,
+        condition: Condition,
+        interval: Duration,
+        met: oneshot::Sender<()>,
+    ) {
+        self.waiting.push(Waiter { condition, interval, due: Mono(0), met });
+        self.schedule_check();
+    }
+
+    /// Schedules a check of all conditions for the next turn, because the view may have changed.
+    pub(crate) fn schedule_check(&mut self) {
+        self.due = Mono(0);
+    }
+
+    /// Returns the time at which to call [`Conditions::check`].
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        (!self.waiting.is_empty()).then_some(self.due)
+    }
+
+    /// Wakes callers whose condition is met, and removes callers that were dropped.
+    pub(crate) fn check(&mut self, now: Mono, node: &Node) {
+        if self.waiting.is_empty() || now < self.due {
+            return;
+        }
+        let check_all = self.due == Mono(0);
+        self.waiting.retain(|waiter| !waiter.met.is_canceled());
+        let is_met = |waiter: &mut Waiter| {
+            let is_due = check_all || waiter.due <= now;
+            if is_due {
+                waiter.due = now + waiter.interval;
+            }
+            is_due && (waiter.condition)(now, node)
+        };
+        for waiter in self.waiting.extract_if(.., is_met) {
+            _ = waiter.met.send(());
+        }
+        self.due = self.waiting.iter().map(|waiter| waiter.due).min().unwrap_or_default();
+    }
+}
+
+/// Broadcasts queued until the local member is allowed to send again. Once
+/// [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
+#[derive(Default)]
+pub(crate) struct PendingBroadcasts {
+    queue: VecDeque<((Name, Bytes), BroadcastReply)>,
+    /// Time of the next attempt.
+    due: Option<Mono>,
+}
+
+/// Maximum number of queued broadcasts, totalling at most 16 MiB.
+const PENDING_BROADCASTS_MAX: usize = 256;
+
+impl PendingBroadcasts {
+    pub(crate) fn add(&mut self, name: Name, body: Bytes, done: BroadcastReply) {
+        if self.queue.len() < PENDING_BROADCASTS_MAX {
+            self.queue.push_back(((name, body), done));
+        } else {
+            _ = done.send(Err(BroadcastError::Busy { wait: Duration::from_secs(1) }));
+        }
+    }
+
+    /// Returns the time at which to call [`PendingBroadcasts::send`].
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.due
+    }
+
+    /// Sends as many queued broadcasts as allowed, in FIFO order. Discards broadcasts whose callers
+    /// were dropped.
+    pub(crate) fn send(&mut self, now: Now, node: &mut Node) {
+        if self.due.is_some_and(|due| due > now.mono) {
+            return;
+        }
+        self.due = None;
+        self.queue.retain(|(_, done)| !done.is_canceled());
+        while let Some(((name, body), _)) = self.queue.front() {
+            let result = node.broadcast_named(now, name, body);
+            if let Err(BroadcastError::Busy { wait }) = result {
+                self.due = Some(now.mono + wait);
+                return;
+            }
+            if let Some((_, done)) = self.queue.pop_front() {
+                _ = done.send(result);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_is_either_completed_or_cancelled() {
+        let mut requests = PendingRequests::default();
+        let (reply, mut response) = oneshot::channel();
+        requests.add(RequestId(1), 10, reply);
+        let from = MemberId([1; 32]);
+        requests.complete(RequestId(1), Some(from), Ok(Bytes::from_static(&[7])));
+        assert_eq!(response.try_recv(), Ok(Some(Ok((from, Bytes::from_static(&[7]))))));
+        assert_eq!(requests.cancel(10), None, "cancelling a completed request is a no-op");
+
+        let (reply, response) = oneshot::channel();
+        requests.add(RequestId(2), 11, reply);
+        drop(response);
+        assert_eq!(requests.cancel(11), Some(RequestId(2)));
+        requests.complete(RequestId(2), None, Err(RequestError::Cancelled));
+        assert!(requests.callers.is_empty() && requests.ids.is_empty());
+    }
+}

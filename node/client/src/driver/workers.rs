@@ -1,0 +1,126 @@
+//! Runs the handlers that process their input in order: those for broadcasts and messages. Each has
+//! at most one task, which ends when its input does, so the event loop knows when it is idle.
+
+use super::{
+    events::Subscription,
+    inbox::{AsyncFn, Message, TaskResult},
+    pause::yield_now,
+    runtime::Runtime,
+    tasks::{Report, Tasks},
+};
+use futures_util::{FutureExt, pin_mut, select_biased};
+use ifrit_core::{Inbox, internals::MESSAGE_OVERHEAD};
+use ifrit_node::{Broadcast, Name};
+use std::{future::Future, panic::AssertUnwindSafe};
+
+/// Bytes of messages queued for the handler at which the inbox is paused. Resuming adds at most one
+/// window per sender.
+const MESSAGE_QUEUE_BYTES: usize = 256 * 1024;
+/// Number of items after which a task yields, in case its handler never does.
+const ITEMS_PER_YIELD: usize = 32;
+
+pub(super) struct BroadcastWorker {
+    handler: AsyncFn<Broadcast>,
+    queue: Subscription<Broadcast>,
+    is_running: bool,
+}
+
+impl BroadcastWorker {
+    pub(super) fn new(handler: AsyncFn<Broadcast>, queue: Subscription<Broadcast>) -> Self {
+        Self { handler, queue, is_running: false }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + usize::from(self.is_running)
+    }
+
+    pub(super) fn on_idle(&mut self) {
+        self.is_running = false;
+    }
+
+    /// Starts a task if there are broadcasts and no task is running.
+    pub(super) fn run<R: Runtime>(&mut self, name: &Name, tasks: &Tasks<R>) {
+        if !self.is_running && self.queue.len() > 0 {
+            self.is_running = true;
+            let queue = self.queue.clone();
+            let handling =
+                handle_each(self.handler.clone(), std::iter::from_fn(move || queue.try_next()));
+            spawn(tasks, handling, TaskResult::BroadcastsHandled(name.clone()));
+        }
+    }
+}
+
+pub(super) struct MessageWorker {
+    handler: AsyncFn<Message>,
+    queue: Vec<Message>,
+    queued_bytes: usize,
+    /// Number of messages given to the running task.
+    running: usize,
+}
+
+impl MessageWorker {
+    pub(super) fn new(handler: AsyncFn<Message>) -> Self {
+        Self { handler, queue: Vec::new(), queued_bytes: 0, running: 0 }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + self.running
+    }
+
+    pub(super) fn push(&mut self, message: Message) {
+        self.queued_bytes += MESSAGE_OVERHEAD + message.1.len();
+        self.queue.push(message);
+    }
+
+    pub(super) fn on_idle(&mut self) {
+        self.running = 0;
+    }
+
+    /// Starts a task if there are messages and no task is running. Returns the state that the inbox
+    /// should be in.
+    pub(super) fn run<R: Runtime>(&mut self, tasks: &Tasks<R>) -> Inbox {
+        if self.running == 0 && !self.queue.is_empty() {
+            let batch = std::mem::take(&mut self.queue);
+            self.running = batch.len();
+            self.queued_bytes = 0;
+            spawn(
+                tasks,
+                handle_each(self.handler.clone(), batch.into_iter()),
+                TaskResult::MessagesHandled,
+            );
+        }
+        if self.queued_bytes < MESSAGE_QUEUE_BYTES { Inbox::Open } else { Inbox::Paused }
+    }
+}
+
+async fn handle_each<T>(handler: AsyncFn<T>, items: impl Iterator<Item = T>) {
+    for (count, item) in (1usize..).zip(items) {
+        call_caught(&handler, item).await;
+        if count.is_multiple_of(ITEMS_PER_YIELD) {
+            yield_now().await;
+        }
+    }
+}
+
+/// Calls a handler. Returns `None` if it panics, which the panic hook has then already reported.
+pub(super) async fn call_caught<T, R>(handler: &AsyncFn<T, R>, input: T) -> Option<R> {
+    AssertUnwindSafe(async { handler(input).await }).catch_unwind().await.ok()
+}
+
+/// Runs `handling` on the application's runtime until it completes or the event loop exits.
+pub(super) fn spawn<R: Runtime>(
+    tasks: &Tasks<R>,
+    handling: impl Future<Output = ()> + Send + 'static,
+    done: TaskResult,
+) {
+    let (results, report) = (tasks.results.clone(), Report::new(tasks, done));
+    tasks.spawn_handler(async move {
+        let _report = report;
+        let (handling, ended) = (handling.fuse(), results.closed().fuse());
+        pin_mut!(handling, ended);
+        select_biased! {
+            () = ended => {}
+            () = handling => {}
+        }
+    });
+}

@@ -1,0 +1,143 @@
+//! Errors of enrolment and renewal.
+
+use crate::store::StoreError;
+use ifrit_core::NetworkId;
+use ifrit_node::pki::{IdentityError, InviteError};
+use std::{io, path::PathBuf, time::Duration};
+
+/// An enrolment error. The generated key remains in the directory, so if the response was lost,
+/// retrying with the same invite yields the same certificate.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EnrolError {
+    /// The invite could not be parsed.
+    #[error(transparent)]
+    Invite(#[from] InviteError),
+    /// The CA is unreachable or timed out.
+    #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
+    Unreachable {
+        /// The CA's address.
+        ca: String,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// `HTTPS_PROXY` is not the URL of an HTTP proxy.
+    #[error(
+        "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT; to bypass it, add the CA to NO_PROXY"
+    )]
+    Proxy,
+    /// The CA at this address has a different root.
+    #[error(
+        "the root of the CA at {ca} does not match the invite or fingerprint: request a new invite or fingerprint; if the problem persists, \
+             the connection to the CA is being intercepted"
+    )]
+    WrongFingerprint {
+        /// The CA's address.
+        ca: String,
+    },
+    /// A certificate is not valid according to the local clock.
+    #[error("{0}")]
+    Clock(String),
+    /// The directory holds a member of another network than the invite's.
+    #[error(
+        "{} holds a member of network {stored}, but the invite or root given is for network {given}: remove that \
+         setting to keep the member, or use a new directory to join the other network", dir.display()
+    )]
+    OtherNetwork {
+        /// The directory.
+        dir: PathBuf,
+        /// The network of the stored identity.
+        stored: NetworkId,
+        /// The id of the other network, in hex.
+        given: String,
+    },
+    /// The stored certificate has expired, and the CA could not be asked to renew it.
+    #[error("this member's certificate expired {} s ago, and renewing it failed: {cause}", ago.as_secs())]
+    Expired {
+        /// Time since the certificate expired.
+        ago: Duration,
+        /// The temporary error that prevented the renewal.
+        cause: Box<Self>,
+    },
+    /// The CA never issued this invite, or has since deleted it.
+    #[error("unknown invite (it may be too old or belong to another CA): request a new one")]
+    UnknownInvite,
+    /// The invite has expired.
+    #[error("the invite has expired: request a new one")]
+    ExpiredInvite,
+    /// The invite has reached its usage limit.
+    #[error("the invite has been used up: request a new one")]
+    ExhaustedInvite,
+    /// The operator has withdrawn the invite.
+    #[error("the invite has been withdrawn: request a new one")]
+    WithdrawnInvite,
+    /// This machine or member has sent too many requests.
+    #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
+    RateLimited,
+    /// The certificate cannot be renewed, because its grace period has ended or the CA does not
+    /// know it.
+    #[error(
+        "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite"
+    )]
+    NotRenewable,
+    /// The CA has an internal problem, such as a full disk.
+    #[error("the CA is currently unable to issue certificates: check its log")]
+    Unavailable,
+    /// The CA has revoked this member.
+    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
+    Revoked,
+    /// The token's file cannot be read.
+    #[error("failed to read the token from {}: {source}", path.display())]
+    TokenFile {
+        /// The file.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// The member's key belongs to another workload than its token.
+    #[error(
+        "this member's key belongs to another workload than its token: restart it to enrol anew"
+    )]
+    OtherWorkload,
+    /// The CA may accept the request later.
+    #[error("{0}.")]
+    NotYet(String),
+    /// The CA rejected the request for another reason.
+    #[error("the CA rejected the request: {0}")]
+    Refused(String),
+    /// The server is not an Ifrit CA.
+    #[error("the server at {ca} is not an Ifrit CA: {what}")]
+    Malformed {
+        /// The server's address.
+        ca: String,
+        /// Description of the problem.
+        what: String,
+    },
+    /// The CA's response does not contain a valid identity.
+    #[error("invalid identity in the CA's response: {0}")]
+    Identity(IdentityError),
+    /// Writing to the directory failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl EnrolError {
+    /// Returns `true` if the error is transient, so that retrying the same call may succeed.
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable { .. }
+                | Self::NotYet(_)
+                | Self::RateLimited
+                | Self::Unavailable
+                | Self::Expired { .. }
+        )
+    }
+
+    /// Returns `true` if a renewal may have failed because the CA no longer accepts the
+    /// certificate. Such requests share the rate limit of their source address, whereas enrolments
+    /// do not.
+    pub(super) fn may_be_unrenewable(&self) -> bool {
+        matches!(self, Self::NotRenewable | Self::RateLimited)
+    }
+}

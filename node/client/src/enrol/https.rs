@@ -1,0 +1,223 @@
+//! Sends a single request over TLS 1.3 to a CA that is pinned by its root's fingerprint, directly
+//! or through an HTTP proxy.
+
+use super::{
+    error::EnrolError,
+    http::{HEADERS_MAX, TimedStream, content_length, read_body, read_head},
+    proxy::{self, Proxy},
+};
+use ifrit_core::{Wall, certificate::Root, crypto::Hash};
+use ifrit_node::{
+    internals::{CA_REQUEST_TIMEOUT, LINEAGE_MAX, SERVICE_NAME},
+    pki::RingVerifier,
+};
+use rustls::{
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore,
+    SignatureScheme, StreamOwned,
+    client::{
+        Resumption, WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    crypto::CryptoProvider,
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use std::{
+    io::{self, Read, Write},
+    net::{TcpStream, ToSocketAddrs},
+    sync::{Arc, mpsc},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// Timeout for connecting, which the addresses of a host share.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum size of a response body. Each of its four revocation lists takes up to 60 kB in base64,
+/// and everything else up to 90 kB.
+const RESPONSE_MAX: usize = 512 * 1024;
+
+/// Sends a `POST` request, and returns the status and body of the response.
+pub(super) fn post(
+    ca: &str,
+    fingerprint: &Hash,
+    path: &str,
+    body: &[u8],
+    now: Wall,
+) -> Result<(u16, Vec<u8>), EnrolError> {
+    let proxy = proxy::from_env(ca)?;
+    let exchange = || {
+        let socket = connect(ca, proxy.as_ref())?;
+        let mut stream =
+            StreamOwned::new(client(fingerprint, now).map_err(io::Error::other)?, socket);
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: {ca}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), body].concat())?;
+        stream.flush()?;
+        read_response(&mut stream, true)
+    };
+    exchange().map_err(|error| classify_error(ca, proxy.map(|proxy| proxy.addr), error))
+}
+
+/// Opens a connection to `ca`, or a tunnel through `proxy`.
+#[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
+fn connect(ca: &str, proxy: Option<&Proxy>) -> io::Result<TimedStream> {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "invalid address");
+    if !ca.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(invalid());
+    }
+    let began = Instant::now();
+    // The system's resolver cannot be interrupted, so a slow lookup finishes in the background.
+    let (host, (done, resolved)) =
+        (proxy.map_or(ca, |proxy| &proxy.addr).to_owned(), mpsc::sync_channel(1));
+    thread::Builder::new()
+        .spawn(move || done.send(host.to_socket_addrs().map(Vec::from_iter)).is_ok())?;
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
+    let addrs = resolved.recv_timeout(CA_REQUEST_TIMEOUT).map_err(timed_out)??;
+    let timeout = CONNECT_TIMEOUT.min(CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
+    let mut socket = Err(invalid());
+    for addr in &addrs {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(addr, timeout / addrs.len() as u32));
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    let mut stream =
+        TimedStream::new(socket.into(), CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
+    if let Some(Proxy { headers, .. }) = proxy {
+        stream.write_all(
+            format!("CONNECT {ca} HTTP/1.1\r\nHost: {ca}\r\n{headers}\r\n").as_bytes(),
+        )?;
+        let (status, _) = read_response(&mut stream, false)?;
+        if status / 100 != 2 {
+            return Err(io::Error::other(format!("the proxy responded with status {status}")));
+        }
+    }
+    Ok(stream)
+}
+
+/// Reads the status of a response, and its body if it `has_body`.
+fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<(u16, Vec<u8>)> {
+    let malformed =
+        || io::Error::new(io::ErrorKind::InvalidData, "invalid or oversized HTTP response");
+    let (head, rest) = read_head(stream)?.ok_or_else(malformed)?;
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut response = httparse::Response::new(&mut headers);
+    let status = response.parse(&head).ok().and(response.code).ok_or_else(malformed)?;
+    let len = if has_body { content_length(response.headers) } else { Some(0) };
+    let len = len.filter(|len| *len <= RESPONSE_MAX).ok_or_else(malformed)?;
+    Ok((status, read_body(stream, rest, len)?))
+}
+
+fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
+    let provider = Arc::new(ifrit_node::internals::suites::default_provider());
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
+    let verifier =
+        Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    let name = ServerName::try_from(SERVICE_NAME).expect("service name is a valid DNS name");
+    ClientConnection::new(Arc::new(config), name)
+}
+
+/// Trusts only the root with the given fingerprint and its successors.
+#[derive(Debug)]
+struct PinnedRoot {
+    fingerprint: Hash,
+    now: UnixTime,
+    provider: Arc<CryptoProvider>,
+}
+
+impl ServerCertVerifier for PinnedRoot {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let root = current_root(intermediates, &self.fingerprint)
+            .ok_or(CertificateError::UnknownIssuer)?;
+        let mut roots = RootCertStore::empty();
+        roots.add(root.der().to_vec().into())?;
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
+                .build()
+                .map_err(|error| rustls::Error::General(error.to_string()))?;
+        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, self.now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _cert: &CertificateDer<'_>,
+        _dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Err(rustls::Error::General("only TLS 1.3 is supported".into()))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        rustls::crypto::verify_tls13_signature(message, cert, dss, algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+/// Returns the first root in `chain` if it descends from the pinned root. Each root is followed by
+/// its cross certificate and the root that signed it. The expiry of a cross certificate ends trust
+/// in the older root, not in the newer one, so it is ignored.
+fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root> {
+    let (first, older) = chain.split_first()?;
+    let current = Root::parse(first, &RingVerifier).ok()?;
+    let (mut root, mut older) = (current.clone(), older.chunks_exact(2).take(LINEAGE_MAX + 1));
+    while root.fingerprint != *fingerprint {
+        let [cross, former] = older.next()? else { return None };
+        let former = Root::parse(former, &RingVerifier).ok()?;
+        root.with_former(former.clone(), cross, &RingVerifier).ok()?;
+        root = former;
+    }
+    Some(current)
+}
+
+/// Converts an HTTP, socket or TLS error into an [`EnrolError`].
+fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolError {
+    use CertificateError::{
+        Expired, ExpiredContext, NotValidYet, NotValidYetContext, UnknownIssuer,
+    };
+    let ca = ca.to_owned();
+    // A socket reports its timeout as `WouldBlock`.
+    let error = if error.kind() == io::ErrorKind::WouldBlock {
+        io::ErrorKind::TimedOut.into()
+    } else {
+        error
+    };
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => EnrolError::WrongFingerprint { ca },
+        Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
+            EnrolError::Clock("the CA's certificate is not yet valid: this machine's clock is behind".into())
+        }
+        Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => EnrolError::Clock(
+            "the CA's certificate has expired: the network is too old, or this machine's clock is ahead"
+                .into(),
+        ),
+        Some(error) => EnrolError::Malformed { ca, what: error.to_string() },
+        None if error.kind() == io::ErrorKind::InvalidData => EnrolError::Malformed { ca, what: error.to_string() },
+        None => {
+            let via = proxy.map(|proxy| format!(" through the proxy {proxy} (see HTTPS_PROXY and NO_PROXY)"));
+            EnrolError::Unreachable { ca: ca + &via.unwrap_or_default(), source: error }
+        }
+    }
+}

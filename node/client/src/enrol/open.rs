@@ -1,0 +1,107 @@
+//! Open networks, which have no CA: anyone with the root certificate can join.
+
+use super::{
+    error::EnrolError,
+    stored::{check_network, load_or_generate_key},
+};
+use crate::store::{Store, StoreError, save_identity};
+use ifrit_core::{
+    NetworkId, Wall,
+    certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
+    crypto::{P256Signer, Signer},
+    params::NetworkSpec,
+};
+use ifrit_node::{
+    internals::{ROOT_VALIDITY, backdated, fill_random},
+    pki::{Authority, AuthorityError, Identity, RingVerifier, generate_key, pem},
+};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+
+/// An error that occurred while joining an open network. Nothing is modified, unless noted
+/// otherwise.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The input is not a PEM-encoded certificate.
+    #[error("the open network's root is not a PEM file containing a certificate: {0}")]
+    Pem(String),
+    /// The certificate is not a valid root.
+    #[error("invalid open network root: {0}")]
+    Root(#[from] CertificateError),
+    /// The network has a CA.
+    #[error("network {0} is not open: join it with an invite from its CA")]
+    NotOpen(NetworkId),
+    /// The directory holds a member of another network.
+    #[error(transparent)]
+    OtherNetwork(EnrolError),
+    /// Writing to the directory failed. A key may be left behind, which the next attempt reuses.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and
+/// its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].
+///
+/// One member creates the network and distributes its root certificate to the other members, which
+/// pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no
+/// protection against Byzantine members:** a single machine can join as any number of members, and
+/// generate keys until it obtains the ring positions it wants. Use it among mutually trusting
+/// members, in tests, or to migrate from a library without admission control. See
+/// [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
+///
+/// # Errors
+/// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied.
+pub fn create_open_network(
+    spec: &NetworkSpec,
+    now: Wall,
+) -> Result<(Root, String), AuthorityError> {
+    let mut network = NetworkId([0; 32]);
+    fill_random(&mut network.0);
+    let (begin, end) = (backdated(now, 600), now + ROOT_VALIDITY);
+    let authority = Authority::create(open_signer(&network), network, spec, begin, end)?;
+    let root = authority.root().clone();
+    let text = pem("CERTIFICATE", root.der());
+    Ok((root, text))
+}
+
+/// Creates a new identity in the open network with the given PEM-encoded root.
+///
+/// # Errors
+/// Returns an [`OpenError`] if `root` is invalid or the network is not open.
+pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
+    identity_for_key(root, generate_key())
+}
+
+/// Creates an identity in an open network and saves it in the store's directory. Reuses the key in
+/// that directory, if any, and therefore returns the same identity every time.
+///
+/// # Errors
+/// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot
+/// be written.
+pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
+    if let Ok(Some(stored)) = store.identity() {
+        let given = identity_for_key(root, stored.signer.clone())?.root.params.id;
+        check_network(store, &stored.root, given.prefix()).map_err(OpenError::OtherNetwork)?;
+        return Ok(stored);
+    }
+    let key = load_or_generate_key(store)?;
+    let identity = identity_for_key(root, key)?;
+    save_identity(&identity, store.dir()).map_err(StoreError::from)?;
+    Ok(identity)
+}
+
+/// Derives the identity for `key`. The result is deterministic.
+fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
+    let der =
+        CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
+    let root = Root::parse(&der, &RingVerifier)?;
+    let network = root.params.id;
+    let authority =
+        Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
+    let (public, begin, end) = (key.public_key(), root.not_before, root.not_after);
+    let certificate = authority.issue(&public, open_id(&public), begin, end, OPEN_SERIAL.into());
+    Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))
+}
+
+#[cfg(test)]
+mod tests;

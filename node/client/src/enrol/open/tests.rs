@@ -1,0 +1,155 @@
+use super::*;
+use crate::store::{CERTIFICATE_FILE, KEY_FILE, load_identity};
+use ifrit_core::{MemberId, certificate::Certificate, crypto::P256Verifier};
+use rcgen::{CertificateParams, CustomExtension, DnType};
+use std::time::Duration;
+
+type Change<'a> = &'a dyn Fn(&mut CertificateParams);
+
+const NOW: Wall = Wall(1_767_225_600_000);
+
+fn network() -> (Root, String) {
+    create_open_network(&NetworkSpec::default(), NOW).expect("default spec is valid")
+}
+
+#[test]
+fn joining_with_root_yields_distinct_valid_identities() {
+    let (root, pem) = network();
+    assert!(root.is_open());
+    let (one, two) = (
+        join_open_network(pem.as_bytes()).expect("join"),
+        join_open_network(pem.as_bytes()).expect("join"),
+    );
+    assert_ne!(one.id(), two.id());
+    assert_eq!(one.id(), open_id(&one.certificate.key()));
+    assert_eq!(one.check_dates(NOW).ok(), Some(()));
+    let parsed = Certificate::parse(two.certificate.der(), &one.root)
+        .expect("certificate belongs to the network");
+    assert!(parsed.verify(&one.root, &P256Verifier) && parsed.verify(&one.root, &RingVerifier));
+}
+
+#[test]
+fn identity_is_stable_across_restarts_and_retries() {
+    let ((_, pem), dir) = (network(), tempfile::tempdir().expect("create temp dir"));
+    let store = Store::open(dir.path()).expect("open store");
+    let first = join_open_network_in(pem.as_bytes(), &store).expect("join");
+    std::fs::remove_file(dir.path().join(CERTIFICATE_FILE)).expect("certificate file exists");
+    let again = join_open_network_in(pem.as_bytes(), &store).expect("join again");
+    assert_eq!(again.certificate, first.certificate);
+    assert_eq!(load_identity(dir.path()).expect("identity was saved").id(), first.id());
+    assert!(dir.path().join(KEY_FILE).exists());
+}
+
+#[test]
+fn network_with_ca_is_not_open() {
+    let (begin, end) = (NOW, NOW + ROOT_VALIDITY);
+    let ca =
+        Authority::create(generate_key(), NetworkId([3; 32]), &NetworkSpec::default(), begin, end)
+            .expect("create CA");
+    assert!(!ca.root().is_open());
+    let root = pem("CERTIFICATE", ca.root().der());
+    assert!(matches!(
+        join_open_network(root.as_bytes()),
+        Err(OpenError::NotOpen(NetworkId([3, ..])))
+    ));
+    assert!(matches!(join_open_network(b"not PEM"), Err(OpenError::Pem(_))));
+    // In a closed network, the CA may assign arbitrary ids.
+    let key = generate_key().public_key();
+    let der = ca.issue(&key, MemberId([9; 32]), begin, end, 7);
+    assert_eq!(Certificate::parse(&der, ca.root()).map(|cert| cert.id), Ok(MemberId([9; 32])));
+}
+
+/// Covers the certificate variants that an attacker could issue with the root's key, which is
+/// public in an open network.
+#[test]
+fn key_has_exactly_one_valid_certificate() {
+    let (root, pem) = network();
+    let victim = join_open_network(pem.as_bytes()).expect("join");
+    let attacker =
+        Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
+    let (key, id) = (victim.certificate.key(), victim.id());
+    let (begin, end) = (root.not_before, root.not_after);
+    let second = Duration::from_secs(1);
+    let parse = |der: Vec<u8>| Certificate::parse(&der, &root).map(|cert| cert.hash);
+    let same = attacker.issue(&key, id, begin, end, OPEN_SERIAL.into());
+    assert_eq!(parse(same), Ok(victim.certificate.hash));
+    for (case, der) in [
+        ("different id", attacker.issue(&key, MemberId([9; 32]), begin, end, OPEN_SERIAL.into())),
+        (
+            "different key",
+            attacker.issue(&generate_key().public_key(), id, begin, end, OPEN_SERIAL.into()),
+        ),
+        ("later start", attacker.issue(&key, id, begin + second, end, OPEN_SERIAL.into())),
+        ("earlier expiry", attacker.issue(&key, id, begin, begin + second, OPEN_SERIAL.into())),
+        ("different serial", attacker.issue(&key, id, begin, end, 3)),
+    ] {
+        assert!(matches!(parse(der), Err(CertificateError::Profile(_))), "{case}");
+    }
+}
+
+#[test]
+fn certificate_with_modified_fields_is_rejected() {
+    let (root, pem) = network();
+    let victim = join_open_network(pem.as_bytes()).expect("join");
+    let attacker =
+        Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
+    let issue_with = |change: Change<'_>| {
+        let der = attacker.issue_modified(
+            &victim.certificate.key(),
+            victim.id(),
+            OPEN_SERIAL.into(),
+            change,
+        );
+        Certificate::parse(&der, &root).map(|cert| cert.hash)
+    };
+    assert_eq!(issue_with(&|_| ()), Ok(victim.certificate.hash));
+    let extension =
+        |oid: &[u64], value: &[u8]| CustomExtension::from_oid_content(oid, value.to_vec());
+    let changes: [(&str, Change<'_>); 4] = [
+        ("subject name", &|cert| cert.distinguished_name.push(DnType::CommonName, "me")),
+        ("extra extension", &|cert| cert.custom_extensions.push(extension(&[1, 2, 3, 4], &[5, 0]))),
+        ("no key usage", &|cert| cert.extended_key_usages.clear()),
+        // Basic constraints: not a CA.
+        ("extra constraint", &|cert| {
+            cert.custom_extensions.push(extension(&[2, 5, 29, 19], &[0x30, 0]))
+        }),
+    ];
+    for (case, change) in changes {
+        assert!(matches!(issue_with(change), Err(CertificateError::Profile(_))), "{case}");
+    }
+}
+
+/// Anyone can sign with the root's key in an open network, so its revocation lists cannot be
+/// trusted.
+#[test]
+fn r14_open_network_rejects_revocations() {
+    use ifrit_core::{
+        Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy, Refused,
+        RngSeed, Seeds,
+        records::{RevocationEntry, RevocationFields},
+    };
+    let (root, pem) = network();
+    let [one, two] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
+    let config = Config {
+        has_packets: true,
+        root: one.root.clone(),
+        addrs: Vec::new(),
+        tags: Vec::new(),
+        seeds: Seeds::named(0),
+        recovery: RecoveryPolicy::default(),
+        verifier: std::sync::Arc::new(RingVerifier),
+    };
+    let now = Now { mono: Mono(0), wall: NOW };
+    let member =
+        Protocol::new(config, one.local(), PersistedState::default(), RngSeed([1; 32]), now);
+    let fields = RevocationFields {
+        sequence: 1,
+        entries: vec![RevocationEntry { id: two.id(), until: NOW }],
+        succession: vec![],
+    };
+    let list =
+        fields.sign(&root.params, &mut open_signer(&root.params.id)).expect("sign revocation list");
+    let command = Command::SetRevocations(list.signed().bytes().to_vec());
+    let result = member.expect("valid configuration").handle(now, Event::Command(command));
+    assert_eq!(result, Err(Refused::WrongRevocations));
+}

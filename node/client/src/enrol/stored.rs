@@ -1,0 +1,306 @@
+//! Obtains a usable identity for a data directory: the stored one, a renewed one, or a new one.
+
+use super::{
+    error::EnrolError,
+    requests::{Enrolment, request_enrolment, request_renewal, request_with_token},
+};
+use crate::store::{
+    CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
+    load_existing_key, load_identity, load_root, read_trusted, save_identity, save_key,
+};
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use ifrit_core::{
+    Wall,
+    certificate::{Root, claimed_id},
+    crypto::P256Signer,
+};
+use ifrit_node::{
+    Contact,
+    pki::{Admission, Identity, IdentityError, Invite, PlatformToken, RingVerifier, generate_key},
+};
+use serde_json::Value;
+use std::{collections::BTreeMap, net::SocketAddr, path::Path};
+
+/// Returns a usable identity for the store's directory, and saves it there.
+///
+/// | the directory holds | result |
+/// |---|---|
+/// | a valid identity | that identity; renewed first only if the invite names an unknown root |
+/// | an expired certificate | renewed, if the CA's grace period allows; otherwise as in the next row |
+/// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
+/// | a revoked member | [`EnrolError::Revoked`] |
+/// | a member of another network than the invite's | [`EnrolError::OtherNetwork`] |
+///
+/// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed
+/// certificate is used without being saved. `addrs` are the addresses at which peers will reach
+/// this member; the CA hands out the first to members that enrol later.
+///
+/// # Errors
+/// Returns an [`EnrolError`] on failure. A generated key remains in the directory and is reused by
+/// the next attempt.
+pub fn obtain_identity(
+    invite: Option<&str>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let mut files = Files::read(store)?;
+    if let (Some(root), Some(der)) = (&mut files.root, &files.certificate) {
+        let revoked = store.persisted().revocations(root, &RingVerifier, now);
+        if claimed_id(der, root).is_some_and(|id| revoked.contains(&id)) {
+            return Err(EnrolError::Revoked);
+        }
+    }
+    let stored =
+        files.identity(store).and_then(|identity| identity.check_dates(now).map(|()| identity));
+    let invite = match invite.map(str::parse::<Invite>).transpose() {
+        Err(error) if files.certificate.is_some() && stored.is_ok() => {
+            tracing::warn!(%error, "the invite is invalid; using the stored identity");
+            None
+        }
+        parsed => parsed?,
+    };
+    if let (Some(invite), Some(root), Some(_)) = (&invite, &files.root, &files.certificate) {
+        check_network(store, root, invite.network)?;
+    }
+    let identity = match (stored, &invite) {
+        (Ok(identity), None) => identity,
+        (Ok(identity), Some(invite)) if identity.root.matches_fingerprint(&invite.fingerprint) => {
+            tracing::info!("already enrolled, so the invite is not used; the member keeps its id, name and roles");
+            identity
+        }
+        // Either this member has missed a rotation of the root, or the invite is very old.
+        (Ok(identity), Some(invite)) => replace(&files, Some(invite), store, addrs, now).or_else(|error| {
+            if let EnrolError::Revoked = error {
+                return Err(error);
+            }
+            tracing::warn!(%error, "the invite is for another root of this network; using the stored identity");
+            Ok(identity)
+        })?,
+        (Err(error @ IdentityError::NotYetValid { .. }), _) => return Err(StoreError::from(error).into()),
+        (Err(error), None) if files.renewal().is_none() || store.ca().is_none() => return Err(StoreError::from(error).into()),
+        (Err(problem), invite) => {
+            let identity = replace(&files, invite.as_ref(), store, addrs, now);
+            let identity = identity.map_err(|error| match problem {
+                IdentityError::Expired { ago, .. } if error.is_temporary() => EnrolError::Expired { ago, cause: Box::new(error) },
+                _ => error,
+            })?;
+            if files.key.is_some() && files.root.is_some() {
+                let (id, grant) = (identity.id(), identity.certificate.grant());
+                tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the expired or damaged certificate");
+            }
+            identity
+        }
+    };
+    if let Some(invite) = invite.as_ref().filter(|_| store.ca().is_none())
+        && let Err(error) = store.save_ca(&invite.ca)
+    {
+        tracing::warn!(%error, "failed to save the CA's address from the invite");
+    }
+    store.set_identity(identity.clone(), invite.map(Admission::Invite));
+    Ok(identity)
+}
+
+/// Like [`obtain_identity`], but with a platform's token.
+///
+/// The directory may have been another workload's, so this always asks the CA, and then replaces that
+/// workload's key. If the CA is unreachable, a valid stored identity is used, provided that it was
+/// obtained with the same claims. A member that
+/// enrolled with an invite keeps its identity.
+///
+/// # Errors
+/// See [`obtain_identity`].
+pub fn obtain_identity_with_token(
+    token: &PlatformToken,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let files = Files::read(store)?;
+    let stored = files.identity(store).ok();
+    if stored.as_ref().is_some_and(|it| it.certificate.grant().scope.is_none()) {
+        return obtain_identity(None, store, addrs, now);
+    }
+    // The configured root may have been rotated out because its key leaked.
+    let fingerprint = stored.as_ref().map_or(token.fingerprint, |it| it.root.fingerprint);
+    let token = &PlatformToken { fingerprint, ..token.clone() };
+    let (claims, claims_file) = (stable_claims(&token.file), store.dir().join("workload"));
+    let request = || {
+        let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
+        request_with_token(token, &key, files.certificate.as_deref(), addr, now)
+    };
+    let enrolment = request().or_else(|error| {
+        let EnrolError::OtherWorkload = error else { return Err(error) };
+        tracing::info!("the directory was another workload's; enrolling as a new member");
+        for path in [CERTIFICATE_FILE, KEY_FILE]
+            .map(|name| store.dir().join(name))
+            .into_iter()
+            .filter(|it| it.exists())
+        {
+            // A workload's key is useless without its tokens, but any other key is kept.
+            let removed = match stored {
+                Some(_) => std::fs::remove_file(&path),
+                None => file::set_aside(&path).map(drop),
+            };
+            removed.map_err(|source| StoreError::Io { path, source })?;
+        }
+        request()
+    });
+    let identity = match (enrolment, load_identity(store.dir())) {
+        (Ok(enrolment), _) => {
+            if let Err(error) = file::write_atomic(&claims_file, &claims) {
+                tracing::warn!(%error, "failed to save the token's claims");
+            }
+            save(store, &token.ca, enrolment)
+        }
+        (Err(error @ EnrolError::Unreachable { .. }), Ok(stored))
+            if stored.check_dates(now).is_ok()
+                && file::read_regular(&claims_file).is_ok_and(|it| it == claims) =>
+        {
+            tracing::warn!(%error, "using the stored identity");
+            stored
+        }
+        (Err(error), _) => return Err(error),
+    };
+    store.set_identity(identity.clone(), Some(Admission::Token(token.clone())));
+    Ok(identity)
+}
+
+/// Returns the claims that all tokens of a workload share, or nothing if the token is unreadable.
+fn stable_claims(file: &Path) -> Vec<u8> {
+    let token = read_trusted(file).unwrap_or_default();
+    let json =
+        token.split(|byte| *byte == b'.').nth(1).and_then(|it| BASE64URL_NOPAD.decode(it).ok());
+    let mut claims: BTreeMap<String, Value> =
+        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+    claims.retain(|name, _| !["iat", "nbf", "exp", "jti"].contains(&name.as_str()));
+    Value::from_iter(claims).to_string().into()
+}
+
+/// Checks that the network of the stored `root` is the one that the configuration names.
+pub(super) fn check_network(store: &Store, root: &Root, given: [u8; 8]) -> Result<(), EnrolError> {
+    if root.params.id.prefix() == given {
+        return Ok(());
+    }
+    Err(EnrolError::OtherNetwork {
+        dir: store.dir().into(),
+        stored: root.params.id,
+        given: HEXLOWER.encode(&given),
+    })
+}
+
+/// The identity files that are present and intact.
+struct Files {
+    root: Option<Root>,
+    certificate: Option<Vec<u8>>,
+    key: Option<P256Signer>,
+}
+
+impl Files {
+    /// Reads the files. Fails if one cannot be read at the moment.
+    fn read(store: &Store) -> Result<Self, EnrolError> {
+        fn intact<T>(result: Result<T, IdentityError>) -> Result<Option<T>, StoreError> {
+            match result {
+                Err(error @ IdentityError::Io { .. }) => Err(error.into()),
+                result => Ok(result.ok()),
+            }
+        }
+        let dir = store.dir();
+        let root = intact(load_root(&dir.join(ROOT_FILE)))?;
+        let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
+        Ok(Self { root, certificate, key: intact(load_existing_key(dir))?.flatten() })
+    }
+
+    fn renewal(&self) -> Option<(&Root, &[u8], &P256Signer)> {
+        Some((self.root.as_ref()?, self.certificate.as_deref()?, self.key.as_ref()?))
+    }
+
+    fn identity(&self, store: &Store) -> Result<Identity, IdentityError> {
+        match self.renewal() {
+            Some((root, der, key)) => Identity::new(&root.bundle(), der, key.clone()),
+            // The error names the file that is missing or damaged.
+            None => load_identity(store.dir()),
+        }
+    }
+}
+
+/// Obtains a certificate from the CA: by renewal if possible, which does not consume the invite.
+fn replace(
+    files: &Files,
+    invite: Option<&Invite>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let mut refusal = EnrolError::NotRenewable;
+    if let Some((root, der, key)) = files.renewal() {
+        // The invite may have a newer address.
+        let mut cas: Vec<String> =
+            store.ca().into_iter().chain(invite.map(|invite| &invite.ca)).cloned().collect();
+        cas.dedup();
+        for ca in cas {
+            match request_renewal(&ca, root, der, key, now) {
+                Ok(renewed) => {
+                    if invite.is_some() {
+                        tracing::warn!(
+                            "the certificate was renewed, so the invite is not used; the member keeps its name and roles. To change its roles, use `ifrit ca roles`"
+                        );
+                    }
+                    return Ok(save(store, &ca, renewed));
+                }
+                Err(error @ (EnrolError::Revoked | EnrolError::Clock(_))) => return Err(error),
+                Err(error) => refusal = error,
+            }
+        }
+    }
+    let Some(invite) = invite.filter(|_| refusal.may_be_unrenewable() || !refusal.is_temporary())
+    else {
+        return Err(refusal);
+    };
+    let key = load_or_generate_key(store)?;
+    let mut enrolment = request_enrolment(
+        invite,
+        &key,
+        files.certificate.as_deref(),
+        Contact::new(addrs.iter().copied()),
+        now,
+    )?;
+    let contacts = &mut enrolment.contacts.addrs;
+    for member in invite.members.iter().filter(|member| !addrs.contains(member)) {
+        if !contacts.iter().any(|contact| contact.addrs().contains(member)) {
+            contacts.push((*member).into());
+        }
+    }
+    Ok(save(store, &invite.ca, enrolment))
+}
+
+/// Saves what the CA has returned. The key is already on disk, so the next start can obtain the
+/// rest again if this fails.
+fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment) -> Identity {
+    let saved = [
+        store.save_contacts(contacts),
+        store.save_ca(ca),
+        save_identity(&identity, store.dir()).map_err(StoreError::from),
+    ];
+    if let Some(error) = saved.into_iter().find_map(Result::err) {
+        tracing::warn!(%error, "failed to save the new certificate; the next start will need the CA again");
+    }
+    identity
+}
+
+/// Loads the stored key, or generates a new key and saves it before use.
+pub(super) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
+    match load_existing_key(store.dir()) {
+        Ok(Some(key)) => return Ok(key),
+        Ok(None) => {}
+        Err(IdentityError::Damaged { .. }) => {
+            let path = store.dir().join(KEY_FILE);
+            let kept = file::set_aside(&path).map_err(|source| StoreError::Io { path, source })?;
+            tracing::warn!(kept = %kept.display(), "the key is damaged; enrolling as a new member");
+        }
+        Err(error) => return Err(error.into()),
+    }
+    let key = generate_key();
+    save_key(&key, store.dir())?;
+    Ok(key)
+}

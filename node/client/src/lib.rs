@@ -1,0 +1,36 @@
+//! Everything around a sans-IO [`Node`](ifrit_node::Node) that performs I/O. Most applications use it through
+//! `ifrit-tokio` or `ifrit-smol`, which export all of it.
+//!
+//! | | contents | I/O |
+//! |---|---|---|
+//! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
+//! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
+//! | `Client`, `driver` (feature `driver`) | the async API and its event loop, for any runtime | UDP, files, DNS |
+//!
+//! The feature `metrics` adds Prometheus metrics.
+//!
+//! # Custom event loops
+//! A [custom event loop](ifrit_node#custom-event-loops) needs only the first two modules, and a [`Clock`]:
+//!
+//! ```no_run
+#![doc = include_str!("../examples/embed.rs")]
+//! ```
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+#[cfg(feature = "driver")]
+mod client;
+mod clock;
+#[cfg(feature = "driver")]
+pub mod driver;
+pub mod enrol;
+#[cfg(feature = "metrics")]
+mod metrics;
+pub mod store;
+
+#[cfg(feature = "driver")]
+pub use self::client::*;
+pub use self::clock::Clock;
+#[cfg(feature = "metrics")]
+pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
+pub use ifrit_node;

@@ -1,0 +1,354 @@
+//! Definitions of all metrics. The CLI's METRICS.md is generated from this list, and tests check
+//! both against a running member.
+
+use super::sample::MetricsSample;
+use ifrit_core::view::{Readiness, RoundTrips, State};
+use prometheus_client::metrics::MetricType;
+
+/// The definition of a metric.
+#[derive(Clone, Copy, Debug)]
+pub struct Metric {
+    /// Base name, without the `ifrit_` prefix or the unit and `_total` suffixes.
+    name: &'static str,
+    /// Metric type. Counters start at 0 when the member starts, and their names end in `_total`.
+    pub kind: MetricType,
+    /// Unit: `bytes`, `seconds` or empty.
+    pub unit: &'static str,
+    /// Comma-separated label names.
+    pub labels: &'static str,
+    /// Help text.
+    pub help: &'static str,
+    pub(super) read: fn(&MetricsSample) -> Vec<Point>,
+}
+
+impl Metric {
+    /// Returns the name without the unit and `_total` suffixes, which `prometheus-client` appends.
+    pub(super) fn stem(&self) -> String {
+        format!("ifrit_{}", self.name)
+    }
+
+    /// Returns the full Prometheus name.
+    pub fn name(&self) -> String {
+        let unit = if self.unit.is_empty() { String::new() } else { format!("_{}", self.unit) };
+        let total = if self.kind == MetricType::Counter { "_total" } else { "" };
+        format!("ifrit_{}{unit}{total}", self.name)
+    }
+}
+
+/// A data point of a metric. Label values are in the same order as the label names.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Point {
+    pub(super) labels: Vec<String>,
+    pub(super) value: Value,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Value {
+    Count(u64),
+    Number(f64),
+    /// A histogram's sum, and the upper bound and count of each bucket.
+    Histogram(f64, Vec<(f64, u64)>),
+}
+
+fn count(value: u64) -> Vec<Point> {
+    vec![Point { labels: Vec::new(), value: Value::Count(value) }]
+}
+
+fn number(value: f64) -> Vec<Point> {
+    vec![Point { labels: Vec::new(), value: Value::Number(value) }]
+}
+
+fn labelled<'a>(values: impl IntoIterator<Item = (&'a str, u64)>) -> Vec<Point> {
+    let point = |(label, value): (&str, u64)| Point {
+        // Label values must be single words.
+        labels: vec![label.replace(' ', "_")],
+        value: Value::Count(value),
+    };
+    values.into_iter().map(point).collect()
+}
+
+fn histogram(trips: &RoundTrips) -> Vec<Point> {
+    let bounds = RoundTrips::BOUNDS.iter().map(|bound| bound.as_secs_f64()).chain([f64::INFINITY]);
+    let buckets = bounds.zip(trips.counts).collect();
+    vec![Point { labels: Vec::new(), value: Value::Histogram(trips.total.as_secs_f64(), buckets) }]
+}
+
+const fn counter(
+    name: &'static str,
+    labels: &'static str,
+    help: &'static str,
+    read: fn(&MetricsSample) -> Vec<Point>,
+) -> Metric {
+    Metric { name, kind: MetricType::Counter, unit: "", labels, help, read }
+}
+
+const fn gauge(
+    name: &'static str,
+    labels: &'static str,
+    help: &'static str,
+    read: fn(&MetricsSample) -> Vec<Point>,
+) -> Metric {
+    Metric { name, kind: MetricType::Gauge, unit: "", labels, help, read }
+}
+
+impl Metric {
+    const fn with_unit(self, unit: &'static str) -> Self {
+        Self { unit, ..self }
+    }
+}
+
+/// All metrics, in the order in which they are served.
+pub const METRICS: &[Metric] = &[
+    gauge(
+        "build_info",
+        "version,id",
+        "Always 1, labelled with this member's version and id",
+        |s| {
+            let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), s.me.to_string()];
+            vec![Point { labels, value: Value::Number(1.0) }]
+        },
+    ),
+    gauge("uptime", "", "Time since this member started", |s| number(s.uptime.as_secs_f64()))
+        .with_unit("seconds"),
+    gauge(
+        "joined",
+        "",
+        "1 if this member is ready: it has joined the network, and is neither expired nor revoked",
+        |s| number(f64::from(s.readiness == Readiness::Ready)),
+    ),
+    gauge(
+        "unconfirmed",
+        "",
+        "1 if this member joined with too few contacts to be sure that one is correct, 0 otherwise",
+        |s| number(f64::from(s.unconfirmed)),
+    ),
+    gauge("members", "state", "Known members by state, including this member", |s| {
+        labelled(State::ALL.map(State::as_str).into_iter().zip(s.states.map(|count| count as u64)))
+    }),
+    gauge("view_age", "", "Time since this member's view last changed", |s| {
+        number(s.digest_age.as_secs_f64())
+    })
+    .with_unit("seconds"),
+    gauge("neighbours", "", "Ring neighbours with which this member exchanges updates", |s| {
+        number(s.neighbours as f64)
+    }),
+    gauge(
+        "neighbours_agreeing",
+        "",
+        "Ring neighbours that had the same view at the last ping",
+        |s| number(s.agreeing as f64),
+    ),
+    gauge("monitored", "", "Members that this member monitors with pings", |s| {
+        number(s.monitored.len() as f64)
+    }),
+    gauge(
+        "certificate_expiry_timestamp",
+        "",
+        "Expiry of this member's certificate, as Unix time",
+        |s| number(s.certificate_expiry_s as f64),
+    )
+    .with_unit("seconds"),
+    gauge(
+        "message_delay_bound",
+        "",
+        "Delta, the time within which a message must reach all correct members",
+        |s| number(s.delta.as_secs_f64()),
+    )
+    .with_unit("seconds"),
+    counter(
+        "log_lines_dropped",
+        "",
+        "Log lines lost because the output was blocked or broken",
+        |s| count(s.dropped_log_lines),
+    ),
+    counter("accusations_made", "", "Accusations signed by this member", |s| {
+        count(s.core.accusations)
+    }),
+    counter(
+        "accusations_received",
+        "outcome",
+        "Accusations received; outcomes other than `accepted` and `of_self` are reasons for rejection",
+        |s| labelled(s.core.accusations_received.each()),
+    ),
+    counter(
+        "rebuttals_made",
+        "",
+        "Rebuttals signed by this member in response to accusations",
+        |s| count(s.core.rebuttals),
+    ),
+    counter("rebuttals_seen", "", "Rebuttals seen from other members", |s| {
+        count(s.core.notifications.rebutted)
+    }),
+    counter("removals", "reason", "Members that ceased to be live in this member's view", |s| {
+        let reported = s.core.notifications;
+        labelled([
+            ("down", reported.down),
+            ("left", reported.left),
+            ("expired", reported.expired),
+            ("revoked", reported.revoked),
+        ])
+    }),
+    counter("events", "kind", "Events, as printed by `ifrit monitor`", |s| {
+        labelled(s.core.notifications.each())
+    }),
+    counter("links_closed", "reason", "Links closed by this member", |s| {
+        labelled(s.core.disconnects.each())
+    }),
+    counter(
+        "misbehaviour",
+        "peer,kind",
+        "Protocol violations by peer: the 32 worst offenders, and the rest as `other`",
+        |s| {
+            let worst = s
+                .offences
+                .iter()
+                .map(|(peer, kind, count)| (peer.to_string(), kind.name(), *count));
+            let others =
+                (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
+            let point = |(peer, kind, count): (String, &str, u64)| Point {
+                labels: vec![peer, kind.to_owned()],
+                value: Value::Count(count),
+            };
+            worst.chain(others).map(point).collect()
+        },
+    ),
+    counter("pings_sent", "", "Pings sent", |s| count(s.core.pings)),
+    counter("pings_missed", "", "Pings that timed out", |s| count(s.core.pings_missed)),
+    counter(
+        "ping_failures",
+        "",
+        "Number of times a member missed enough consecutive pings to be accused",
+        |s| count(s.core.ping_failures),
+    ),
+    Metric {
+        kind: MetricType::Histogram,
+        ..gauge("round_trip", "", "Round-trip time of pings", |s| histogram(&s.core.round_trips))
+    }
+    .with_unit("seconds"),
+    counter("signatures_verified", "result", "Signatures verified", |s| {
+        labelled([("good", s.core.verified - s.core.failed), ("bad", s.core.failed)])
+    }),
+    counter("signatures_made", "", "Signatures created", |s| count(s.core.signed)),
+    counter("records", "outcome", "Certificates, notes and accusations received", |s| {
+        labelled([
+            ("new", s.core.new_records),
+            ("duplicate", s.core.duplicates),
+            ("refused", s.core.refusals),
+        ])
+    }),
+    counter(
+        "sync_rounds",
+        "",
+        "Anti-entropy rounds, which compare the full view with a neighbour's",
+        |s| count(s.core.syncs),
+    ),
+    gauge(
+        "slowdown",
+        "",
+        "Factor by which a shortage of CPU time currently slows down the member's timers, from 1 to 32",
+        |s| count(s.slowdown.into()),
+    ),
+    counter("sent", "purpose", "Bytes sent to members, by purpose", |s| {
+        let application = [
+            ("requests", s.node.app.request_bytes_out),
+            ("streams", s.node.app.stream_bytes_out),
+            ("broadcasts", s.node.app.broadcast_bytes_out),
+        ];
+        labelled(s.core.sent.each().chain(application))
+    })
+    .with_unit("bytes"),
+    counter("received", "purpose", "Bytes received from members, by purpose", |s| {
+        let application = [
+            ("requests", s.node.app.request_bytes_in),
+            ("streams", s.node.app.stream_bytes_in),
+            ("broadcasts", s.node.app.broadcast_bytes_in),
+        ];
+        labelled(s.core.received.each().chain(application))
+    })
+    .with_unit("bytes"),
+    counter("udp", "direction", "Total UDP payload, including QUIC and TLS overhead", |s| {
+        labelled([("sent", s.node.transport.bytes_out), ("received", s.node.transport.bytes_in)])
+    })
+    .with_unit("bytes"),
+    counter(
+        "udp_datagrams",
+        "direction",
+        "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
+        |s| {
+            labelled([
+                ("sent", s.node.transport.datagrams_out),
+                ("received", s.node.transport.datagrams_in),
+            ])
+        },
+    ),
+    gauge("links", "", "Open links to members", |s| number(s.node.transport.links as f64)),
+    counter("links_lost", "", "Established links that were lost", |s| {
+        count(s.node.transport.links_lost)
+    }),
+    counter("handshakes", "outcome", "Outgoing and incoming handshakes", |s| {
+        let n = &s.node;
+        labelled([
+            ("dialled", n.transport.dials),
+            ("dial_failed", n.transport.dials_failed),
+            ("accepted", n.transport.accepts),
+            ("accept_failed", n.transport.accepts_failed),
+        ])
+    }),
+    counter("inputs_refused", "reason", "Network input rejected by this member", |s| {
+        let n = &s.node;
+        labelled([
+            ("backpressure", s.core.refused),
+            ("queue_full", s.core.dropped),
+            ("unknown", s.core.unknown),
+            ("rule_broken", s.core.misbehaved),
+            ("framing_broken", n.transport.malformed),
+            ("stray_datagram", n.transport.strays),
+            ("ping_flood", n.transport.pings_dropped),
+            ("handshake_retry", n.transport.retries),
+            ("handshake_no_room", n.transport.refusals),
+            ("handshake_displaced", n.transport.accepts_displaced),
+            ("stream", n.app.streams_refused),
+            ("request", n.app.requests_refused),
+            ("broadcast_garbage", n.app.broadcast_garbage),
+            ("quic_panic", n.transport.panics),
+        ])
+    }),
+    counter("requests", "direction", "Application requests", |s| {
+        labelled([("sent", s.node.app.requests_out), ("received", s.node.app.requests_in)])
+    }),
+    counter("streams", "direction", "Message streams opened", |s| {
+        labelled([("sent", s.node.app.streams_out), ("received", s.node.app.streams_in)])
+    }),
+    counter("broadcasts_received", "", "Broadcasts received", |s| count(s.node.app.broadcasts_in)),
+    gauge("queue", "queue", "Length of the longest queue of each kind", |s| {
+        labelled(s.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
+    }),
+    gauge("queue_limit", "queue", "Capacity of each queue", |s| {
+        labelled(s.queues.iter().map(|queue| (queue.name, queue.limit as u64)))
+    }),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn names_are_valid_for_prometheus_and_unique() {
+        let names: BTreeSet<_> = METRICS.iter().map(Metric::name).collect();
+        assert_eq!(names.len(), METRICS.len());
+        let is_name = |text: &str| text.bytes().all(|c| c.is_ascii_lowercase() || c == b'_');
+        for metric in METRICS {
+            assert!(
+                is_name(metric.name) && metric.labels.split(',').all(is_name),
+                "{}",
+                metric.name
+            );
+            assert!(
+                ["", "bytes", "seconds"].contains(&metric.unit),
+                "{} should use a base unit",
+                metric.name
+            );
+        }
+    }
+}

@@ -1,0 +1,499 @@
+//! A member's data directory, which stores its identity and state in a crash-safe way.
+//!
+//! ```text
+//! root.pem cert.pem key.pem   the identity (see [`ifrit_node::pki`])
+//! lock                        locked while the directory is in use; contains the process id
+//! epoch   epoch.old           upper bound on the epochs that may have been used (R15)
+//! records records.old         the last saved view
+//! contacts                    addresses provided by the CA at enrolment
+//! version                     directory format version; older programs reject newer formats
+//! ca                          address of the CA, for renewals
+//! wills                       notes sent to peers if this process exits (see `publish_will`)
+//! ```
+//!
+//! State files contain a magic number, version, kind, length and SHA-256 checksum. They are
+//! replaced atomically, and the previous version is kept. If a file is corrupt, the previous
+//! version is used and a [`Warning`] is reported.
+
+mod access;
+pub(crate) mod file;
+mod identity;
+mod state;
+#[cfg(test)]
+mod tests;
+mod wills;
+
+pub use self::{
+    access::{Untrusted, check_trusted, read_trusted},
+    file::{create_private_dir, read_regular, set_aside, write_atomic},
+    identity::{
+        CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_identity, load_root,
+        save_identity, save_key,
+    },
+    wills::{exit_cause, publish_will},
+};
+
+pub(crate) use self::identity::load_certificate;
+
+use self::{
+    identity::{save_certificate, save_root},
+    wills::WillFile,
+};
+use ifrit_core::{PersistedState, Wall, internals::EPOCH_BLOCK};
+use ifrit_node::{
+    CONTACTS_MAX, Contact, Contacts, NodeConfig, Save,
+    pki::{Admission, Identity, IdentityError},
+};
+use state::{Kind, StateFile, StateRead};
+use std::{
+    fs::{self, File, OpenOptions, TryLockError},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+/// Directory format version, stored in the `version` file. Incremented when files are renamed or
+/// change meaning, or when older versions could no longer parse them. State files are versioned separately.
+const DIRECTORY_VERSION: u32 = 1;
+const VERSION_FILE: &str = "version";
+
+/// A member's data directory, locked by this process until dropped.
+#[derive(Debug)]
+pub struct Store {
+    dir: PathBuf,
+    epoch: StateFile,
+    records: StateFile,
+    contacts: StateFile,
+    ca: StateFile,
+    delivered: StateFile,
+    wills: WillFile,
+    /// Highest epoch ceiling on disk. Never decreases.
+    ceiling: u64,
+    /// Whether this run has written the epoch ceiling. If not, `ceiling` may come from the previous
+    /// version of the file.
+    is_ceiling_written: bool,
+    loaded: SavedState,
+    /// The identity that was obtained for this run, which a read-only directory may not hold.
+    identity: Option<Identity>,
+    _lock: Lock,
+}
+
+/// State saved by an earlier run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SavedState {
+    /// Persisted state of the core.
+    pub stored: PersistedState,
+    /// Members provided by the CA at enrolment, used in addition to the configured seeds.
+    pub contacts: Contacts,
+    /// The CA's address (`host:port`), if known.
+    pub ca: Option<String>,
+    /// The invite or token with which the identity was obtained, if any. It is never saved.
+    pub admission: Option<Admission>,
+    /// The position up to which broadcasts were delivered when the member last stopped.
+    pub delivered: Vec<u8>,
+    /// Problems found in the directory. These should be shown to the operator.
+    pub warnings: Vec<Warning>,
+}
+
+/// A non-fatal problem with the data directory.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Warning {
+    /// The file is corrupt, or an earlier run exited while replacing it. The previous version is
+    /// used instead.
+    #[error("{}: {reason}; falling back to the previous version", path.display())]
+    PreviousUsed {
+        /// Path of the file.
+        path: PathBuf,
+        /// Description of the problem.
+        reason: &'static str,
+    },
+    /// Both the file and its previous version are corrupt. The member starts without that state.
+    #[error("{}: {reason}, and there is no usable previous version; {}", path.display(), loss_consequence(path))]
+    Lost {
+        /// Path of the file.
+        path: PathBuf,
+        /// Description of the problem.
+        reason: &'static str,
+    },
+    /// The directory is not writable, probably because the disk is full. The member runs with the
+    /// state that was loaded.
+    #[error("{}: {reason}; relying on the clock to prevent epoch reuse until the file is writable", path.display())]
+    NotWritable {
+        /// Path of the file.
+        path: PathBuf,
+        /// Description of the underlying error.
+        reason: String,
+    },
+}
+
+/// Rejects a directory with a newer format version.
+fn check_version(dir: &Path) -> Result<(), StoreError> {
+    let path = dir.join(VERSION_FILE);
+    // An unusable file is rewritten later.
+    let text = file::read_regular(&path).map(String::from_utf8);
+    let Ok(Ok(text)) = text else { return Ok(()) };
+    match text.trim().parse() {
+        Ok(version) if version > DIRECTORY_VERSION => Err(StoreError::Newer { path, version }),
+        _ => Ok(()),
+    }
+}
+
+fn write_version(dir: &Path) -> io::Result<()> {
+    let (path, version) = (dir.join(VERSION_FILE), format!("{DIRECTORY_VERSION}\n"));
+    match file::read_regular(&path) {
+        Ok(found) if found == version.as_bytes() => Ok(()),
+        _ => file::write_atomic(&path, version.as_bytes()),
+    }
+}
+
+fn loss_consequence(path: &Path) -> &'static str {
+    match path.file_name().and_then(|name| name.to_str()) {
+        Some("epoch") => "the next epoch depends only on the clock: make sure the clock is correct",
+        Some("records") => "the view will be rebuilt from the seeds",
+        Some("delivered") => "recent broadcasts may be delivered again",
+        Some("ca") => {
+            "the certificate cannot be renewed until the CA's address is configured again"
+        }
+        _ => "specify a seed if no member is found",
+    }
+}
+
+/// Error accessing the data directory. Unless noted otherwise, nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// The directory is in use by another process.
+    #[error("{} is in use by {}: stop it, or use a separate directory for this member",
+            dir.display(), lock_holder(*pid))]
+    Locked {
+        /// Path of the directory.
+        dir: PathBuf,
+        /// Id of the other process, if known.
+        pid: Option<u32>,
+    },
+    /// Reading or writing a file failed. A failed write leaves the old state intact.
+    #[error("{}: {source}", path.display())]
+    Io {
+        /// Path of the file.
+        path: PathBuf,
+        /// The underlying I/O error.
+        source: io::Error,
+    },
+    /// The file was written by a newer version of Ifrit, in an unsupported format.
+    #[error("{} was written by a newer version of Ifrit (format {version}, expected {DIRECTORY_VERSION}): run the newer \
+             version, or use a different directory for this member; nothing was changed", path.display())]
+    Newer {
+        /// Path of the file.
+        path: PathBuf,
+        /// Format version of the file.
+        version: u32,
+    },
+    /// Another local user controls the directory or the identity.
+    #[error(transparent)]
+    Untrusted(#[from] Untrusted),
+    /// The identity files are invalid.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+}
+
+fn lock_holder(pid: Option<u32>) -> String {
+    match pid {
+        Some(pid) if pid == std::process::id() => {
+            format!("another member in this process (pid {pid})")
+        }
+        Some(pid) => format!("another process (pid {pid})"),
+        None => "another process".to_owned(),
+    }
+}
+
+impl StoreError {
+    fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |source| Self::Io { path, source }
+    }
+}
+
+impl SavedState {
+    /// Returns the default configuration for `identity`, combined with this state.
+    pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
+        let Self { stored, contacts, ca, admission, delivered, .. } = self;
+        // Without a CA, no contacts will be supplied later.
+        let contacts = Some(contacts).filter(|known| ca.is_some() || !known.addrs.is_empty());
+        NodeConfig { stored, contacts, ca, admission, delivered, ..NodeConfig::new(identity) }
+    }
+}
+
+impl Store {
+    /// Creates the directory (mode 0700) if missing, locks it and reads its state.
+    ///
+    /// Corrupt state is not an error; see [`SavedState::warnings`].
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
+    /// using the directory, [`StoreError::Newer`] if its format is too new,
+    /// [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on I/O failure.
+    pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        file::create_private_dir(dir).map_err(StoreError::io(dir))?;
+        let lock = lock(dir)?;
+        check_version(dir)?;
+        let mut store = Self {
+            dir: dir.into(),
+            epoch: StateFile::new(dir, Kind::Epoch),
+            records: StateFile::new(dir, Kind::Records),
+            contacts: StateFile::new(dir, Kind::Contacts),
+            ca: StateFile::new(dir, Kind::Ca),
+            delivered: StateFile::new(dir, Kind::Delivered),
+            wills: WillFile::default(),
+            ceiling: 0,
+            is_ceiling_written: false,
+            loaded: SavedState::default(),
+            identity: None,
+            _lock: lock,
+        };
+        store.read()?;
+        // If cleanup fails, the next run retries it.
+        let cleanup = file::remove_temp_files(dir).and_then(|()| write_version(dir));
+        if let Err(error) = cleanup {
+            tracing::warn!(%error, dir = %dir.display(), "failed to clean up the data directory");
+        }
+        Ok(store)
+    }
+
+    /// Returns the path of the directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Loads the member's identity. Returns `None` if the member was never enrolled or enrolment
+    /// was interrupted.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Identity`] if the files are invalid.
+    pub fn identity(&self) -> Result<Option<Identity>, StoreError> {
+        // The certificate is written last, so enrolment is incomplete without it.
+        match fs::exists(self.dir.join(CERTIFICATE_FILE)) {
+            Ok(false) => Ok(None),
+            _ => Ok(Some(load_identity(&self.dir)?)),
+        }
+    }
+
+    /// Takes the state read by [`Store::open`]. Subsequent calls return an empty state.
+    pub fn load(&mut self) -> SavedState {
+        std::mem::take(&mut self.loaded)
+    }
+
+    /// Returns the configuration for a [`Node`](ifrit_node::Node) with everything that this directory
+    /// holds, and reserves the node's first epochs. Set the addresses afterwards.
+    ///
+    /// # Errors
+    /// Fails if the directory has no valid identity, or if no epochs can be reserved.
+    pub fn node_config(&mut self, now: Wall) -> Result<NodeConfig, StoreError> {
+        let identity = self.identity.take().map_or_else(|| load_identity(&self.dir), Ok)?;
+        identity.check_dates(now)?;
+        self.reserve(now)?;
+        Ok(self.load().into_config(identity))
+    }
+
+    /// Saves the automatically chosen UDP port, for [`previous_port`].
+    #[cfg(feature = "driver")]
+    pub(crate) fn save_port(&self, port: u16) -> Result<(), StoreError> {
+        StateFile::new(&self.dir, Kind::Port).write(&port.to_be_bytes())
+    }
+
+    /// Returns the CA's address. Must be called before [`Store::load`].
+    pub(crate) fn ca(&self) -> Option<&String> {
+        self.loaded.ca.as_ref()
+    }
+
+    /// Returns the state of the core. Must be called before [`Store::load`].
+    pub(crate) fn persisted(&self) -> &PersistedState {
+        &self.loaded.stored
+    }
+
+    pub(crate) fn set_identity(&mut self, identity: Identity, admission: Option<Admission>) {
+        self.identity = Some(identity);
+        self.loaded.admission = admission;
+    }
+
+    /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently
+    /// with your event loop, call this before the member sends anything. Otherwise, the member
+    /// could use an epoch that is not yet on disk, be killed, and restart within a second, before
+    /// the clock has passed the ceiling. It would then reuse that epoch for a different note (R15).
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every
+    /// epoch that may have been used. If the clock has passed them, it is enough to prevent epoch
+    /// reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
+    pub fn reserve(&mut self, now: Wall) -> Result<(), StoreError> {
+        let first = self.ceiling.max(now.0);
+        match self.save(&Save::EpochCeiling(first.saturating_add(EPOCH_BLOCK))) {
+            Err(StoreError::Io { path, source }) if self.ceiling < now.0 => {
+                let warning = Warning::NotWritable { path, reason: source.to_string() };
+                tracing::error!(%warning, "failed to reserve epochs");
+                self.loaded.warnings.push(warning);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Durably writes `what` to disk: once this returns, the data survives a system crash. The
+    /// epoch ceiling never decreases.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Io`] if the write fails. The old state is left intact, and the call
+    /// can be retried.
+    pub fn save(&mut self, what: &Save) -> Result<(), StoreError> {
+        match what {
+            Save::EpochCeiling(ceiling) => {
+                let ceiling = self.ceiling.max(*ceiling);
+                if !self.is_ceiling_written || ceiling > self.ceiling {
+                    self.epoch.write(&ceiling.to_be_bytes())?;
+                }
+                self.ceiling = ceiling;
+                self.is_ceiling_written = true;
+                Ok(())
+            }
+            Save::Records(records) => self.records.write(records),
+            Save::Delivered(positions) => self.delivered.write(positions),
+            Save::Certificate(der) => Ok(save_certificate(&self.dir, der)?),
+            Save::Root(bundle) => Ok(save_root(&self.dir, bundle)?),
+            Save::Wills(wills) => {
+                self.wills.save(&self.dir, wills).map_err(StoreError::io(&self.dir))
+            }
+        }
+    }
+
+    /// Saves the address of the CA (`host:port`).
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Io`] if the write fails. The address still applies to this run.
+    pub fn save_ca(&mut self, ca: &str) -> Result<(), StoreError> {
+        self.loaded.ca = Some(ca.to_owned());
+        self.ca.write(ca.as_bytes())
+    }
+
+    /// Saves the first [`CONTACTS_MAX`] addresses from the CA.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply to this run.
+    pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
+        contacts.addrs.truncate(CONTACTS_MAX);
+        let lines: Vec<String> = contacts.addrs.iter().map(Contact::to_string).collect();
+        self.loaded.contacts = contacts;
+        self.contacts.write(lines.join("\n").as_bytes())
+    }
+
+    fn read(&mut self) -> Result<(), StoreError> {
+        let epoch = self.epoch.read()?;
+        // If the current file was lost, its ceiling was at least one block above that of the
+        // previous version.
+        let lost = if matches!(epoch, StateRead::Previous(..)) { EPOCH_BLOCK } else { 0 };
+        let ceiling = self.extract_payload(epoch, |store| store.epoch.path.clone());
+        self.ceiling =
+            u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
+        self.loaded.stored.epoch_ceiling = self.ceiling;
+        let records = self.records.read()?;
+        self.loaded.stored.records =
+            self.extract_payload(records, |store| store.records.path.clone());
+        let contacts = self.contacts.read()?;
+        let contacts = self.extract_payload(contacts, |store| store.contacts.path.clone());
+        let lines = String::from_utf8_lossy(&contacts);
+        let parse = |line: &str| Contact::new(line.split(',').filter_map(|addr| addr.parse().ok()));
+        self.loaded.contacts.addrs = lines.lines().filter_map(parse).take(CONTACTS_MAX).collect();
+        let delivered = self.delivered.read()?;
+        self.loaded.delivered =
+            self.extract_payload(delivered, |store| store.delivered.path.clone());
+        let ca = self.ca.read()?;
+        let ca = self.extract_payload(ca, |store| store.ca.path.clone());
+        self.loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
+        Ok(())
+    }
+
+    /// Extracts the payload from a read result, recording a warning if the file was not intact.
+    fn extract_payload(&mut self, found: StateRead, path: impl Fn(&Self) -> PathBuf) -> Vec<u8> {
+        let (payload, warning) = match found {
+            StateRead::Missing => (Vec::new(), None),
+            StateRead::Current(payload) => (payload, None),
+            StateRead::Previous(payload, reason) => {
+                (payload, Some(Warning::PreviousUsed { path: path(self), reason }))
+            }
+            StateRead::Damaged(reason) => {
+                (Vec::new(), Some(Warning::Lost { path: path(self), reason }))
+            }
+        };
+        if let Some(warning) = &warning {
+            tracing::warn!(%warning, "state file is corrupt or missing");
+        }
+        self.loaded.warnings.extend(warning);
+        payload
+    }
+}
+
+/// Checks that no process is using the data directory `dir`. The directory need not exist.
+///
+/// # Errors
+/// Returns [`StoreError::Locked`] if the directory is in use, [`StoreError::Untrusted`] if another
+/// user controls it, or [`StoreError::Io`] on I/O failure.
+pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
+    if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
+}
+
+/// Returns the UDP port that the member in `dir` last used. It is only a hint, so errors are
+/// ignored.
+#[cfg(feature = "driver")]
+pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
+    let Ok(StateRead::Current(port)) = StateFile::new(dir, Kind::Port).read() else { return None };
+    port.try_into().ok().map(u16::from_be_bytes)
+}
+
+/// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not
+/// enough: a child process being spawned by another thread shares the descriptor until it calls
+/// `exec`.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // If this fails, closing the file still releases the lock.
+        let _ = self.0.unlock();
+    }
+}
+
+/// Locks the directory and writes this process's id into the lock file.
+fn lock(dir: &Path) -> Result<Lock, StoreError> {
+    // The state decides which members are revoked, and `ca` where certificates come from.
+    check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"])?;
+    let path = dir.join("lock");
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    #[cfg(unix)]
+    {
+        use rustix::fs::OFlags;
+        use std::os::unix::fs::OpenOptionsExt;
+        // The file is truncated below, so a symbolic link must not be followed.
+        options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    }
+    // An enrolled member must be able to run from a directory that it cannot write to.
+    let opened = options.open(&path);
+    let is_writable = opened.is_ok();
+    let opened = opened
+        .or_else(|error| File::open(if path.is_file() { &path } else { dir }).map_err(|_| error));
+    let mut lock = opened.map_err(StoreError::io(&path))?;
+    match lock.try_lock() {
+        Ok(()) => {}
+        // NFS grants exclusive locks only on files that are open for writing.
+        Err(TryLockError::Error(error)) if !is_writable => {
+            tracing::warn!(%error, "failed to lock the read-only directory; never run two members from it");
+        }
+        Err(TryLockError::Error(error)) => return Err(StoreError::io(&path)(error)),
+        Err(TryLockError::WouldBlock) => {
+            let pid = file::read_regular(&path).ok();
+            let pid = pid.and_then(|pid| String::from_utf8_lossy(&pid).trim().parse().ok());
+            return Err(StoreError::Locked { dir: dir.into(), pid });
+        }
+    }
+    // The process id is only used in the error above, so failures can be ignored.
+    let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
+    Ok(Lock(lock))
+}

@@ -1,0 +1,189 @@
+//! Saving wills, and publishing one after the process has exited (R25).
+
+use super::{StoreError, check_unused, file};
+use data_encoding::HEXLOWER;
+use ifrit_core::records::{Cause, Note};
+use ifrit_node::Wills;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    path::Path,
+    process::ExitStatus,
+    thread,
+    time::Duration,
+};
+
+/// Name of the wills file in the member's data directory.
+const FILE: &str = "wills";
+/// Delay before each copy of a will is sent to a contact. The copies are spaced out because packet
+/// loss tends to be bursty.
+const SEND_DELAYS: [Duration; 3] =
+    [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Content {
+    /// Id of the process that wrote the file. Keeps these wills from being published for a
+    /// different process that never became a member.
+    pid: u32,
+    to: Vec<SocketAddr>,
+    wills: ByCause,
+}
+
+/// Hex-encoded signed wills, keyed by the cause's string representation.
+type ByCause = BTreeMap<String, String>;
+
+#[derive(Debug, Default)]
+pub(super) struct WillFile {
+    /// The last note and its signed wills, cached because often only the contacts change between
+    /// saves.
+    signed: Option<(Note, ByCause)>,
+}
+
+impl WillFile {
+    pub(super) fn save(&mut self, dir: &Path, wills: &Wills) -> io::Result<()> {
+        let signed = match self.signed.take() {
+            Some((note, signed)) if note == *wills.note() => signed,
+            _ => wills
+                .sign()
+                .map(|(cause, will)| (cause.to_string(), HEXLOWER.encode(will.bytes())))
+                .collect(),
+        };
+        self.signed = Some((wills.note().clone(), signed.clone()));
+        let content =
+            Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
+        file::write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
+    }
+}
+
+/// Converts an exit status to a [`Cause`]. Returns `None` on success, since the member has either
+/// left gracefully or will restart shortly.
+pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
+    #[cfg(unix)]
+    let signal = std::os::unix::process::ExitStatusExt::signal(&status);
+    #[cfg(not(unix))]
+    let signal = None;
+    let number = signal.or_else(|| status.code()).map(u8::try_from);
+    match number {
+        Some(Ok(number)) if signal.is_some() => Some(Cause::Signal(number)),
+        Some(Ok(0)) => None,
+        Some(Ok(code)) => Some(Cause::Exit(code)),
+        Some(Err(_)) | None => Some(Cause::Other),
+    }
+}
+
+/// Notifies peers that process `pid`, which ran the member in `dir`, has exited. The will is sent
+/// to each contact three times, starting immediately, so this blocks for 80 ms.
+///
+/// A member signs one will for each [`Cause`] in advance and stores them in the `wills` file in its
+/// directory, along with the addresses of some peers. Any process that outlives the member can send
+/// the matching will without needing the key. `ifrit agent` uses a parent process for this. If your
+/// program has its own supervisor, call this function from there:
+///
+/// ```no_run
+/// use ifrit_client::store::{exit_cause, publish_will};
+///
+/// let mut service = std::process::Command::new("my-service").spawn()?;
+/// let status = service.wait()?;
+/// if let Some(cause) = exit_cause(status) {
+///     publish_will("state".as_ref(), service.id(), cause)?;
+/// }
+/// # Ok::<(), std::io::Error>(())
+/// ```
+///
+/// A member that is in fact still alive rebuts its will and remains in the network. Anyone who can
+/// read the file can still make the member appear down briefly, so the file is kept as private as
+/// the key. If nothing outlives the process, because the whole machine or container has stopped,
+/// peers detect the failure as they would without a will.
+///
+/// # Errors
+/// Fails if the process left no wills because it never joined, if another process is now running
+/// this member, or if nothing could be sent.
+pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
+    let content: Content = serde_json::from_slice(&super::file::read_regular(&dir.join(FILE))?)?;
+    if content.pid != pid {
+        return Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("process {pid} left no wills"),
+        ));
+    }
+    // Processes in different containers can have the same id, but the lock holder is certainly
+    // alive.
+    if let Err(StoreError::Locked { .. }) = check_unused(dir) {
+        return Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "another process is running this member",
+        ));
+    }
+    let will = content.wills.get(&cause.signed().to_string());
+    let will = will.and_then(|will| HEXLOWER.decode(will.as_bytes()).ok());
+    let will = will.ok_or(io::ErrorKind::InvalidData)?;
+    send_copies(&content.to, |to| send(&will, to))
+}
+
+/// Calls `send` for each contact after each of the [`SEND_DELAYS`]. Fails only if every call fails.
+fn send_copies(
+    contacts: &[SocketAddr],
+    mut send: impl FnMut(SocketAddr) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut results = Vec::new();
+    for delay in SEND_DELAYS {
+        #[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a runtime")]
+        thread::sleep(delay);
+        results.extend(contacts.iter().copied().map(&mut send));
+    }
+    results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+}
+
+fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
+    let socket = match to {
+        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)),
+        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)),
+    };
+    socket?.send_to(will, to).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Store;
+    use std::fs;
+
+    #[test]
+    fn publishing_succeeds_if_any_copy_is_sent() {
+        let contacts = [(Ipv4Addr::LOCALHOST, 1).into()];
+        for succeeding in 0..=SEND_DELAYS.len() {
+            let mut calls = 0..;
+            let result = send_copies(&contacts, |_| {
+                if calls.next() == Some(succeeding) {
+                    Ok(())
+                } else {
+                    Err(io::ErrorKind::Other.into())
+                }
+            });
+            assert_eq!(result.is_ok(), succeeding < SEND_DELAYS.len(), "copy {succeeding}");
+        }
+    }
+
+    #[test]
+    fn r25_will_of_running_member_is_not_published() {
+        let dir = tempfile::tempdir().expect("failed to create temp dir");
+        let wills = ByCause::from([(Cause::Other.to_string(), "00".to_owned())]);
+        let content = Content { pid: 7, to: Vec::new(), wills };
+        fs::write(
+            dir.path().join(FILE),
+            serde_json::to_vec(&content).expect("failed to serialise"),
+        )
+        .expect("failed to write file");
+        let store = Store::open(dir.path()).expect("failed to open store");
+        let result = publish_will(dir.path(), 7, Cause::Other).map_err(|error| error.kind());
+        assert_eq!(
+            result,
+            Err(io::ErrorKind::ResourceBusy),
+            "exit of pid 7 in another container should be ignored"
+        );
+        drop(store);
+        assert!(publish_will(dir.path(), 7, Cause::Other).is_ok());
+    }
+}
