@@ -3,18 +3,18 @@
 /// Version of signed bodies. Newer versions are rejected but do not count as misbehaviour.
 pub const BODY_VERSION: u8 = 1;
 /// Version of revocation lists that contain a new root.
-pub const BODY_VERSION_SUCCESSION: u8 = 2;
+pub(crate) const BODY_VERSION_SUCCESSION: u8 = 2;
 
 /// Domain of a [note](crate::records), the second byte of its body.
-pub const BODY_NOTE: u8 = 1;
+pub(crate) const BODY_NOTE: u8 = 1;
 /// Domain of an [accusation](crate::records).
-pub const BODY_ACCUSATION: u8 = 2;
+pub(crate) const BODY_ACCUSATION: u8 = 2;
 /// Domain of a [revocation list](crate::records).
-pub const BODY_REVOCATION: u8 = 3;
+pub(crate) const BODY_REVOCATION: u8 = 3;
 /// Domain of a [broadcast](crate::records).
-pub const BODY_BROADCAST: u8 = 4;
+pub(crate) const BODY_BROADCAST: u8 = 4;
 /// Domain of [signed application data](crate::records).
-pub const BODY_APPLICATION: u8 = 5;
+pub(crate) const BODY_APPLICATION: u8 = 5;
 
 /// Domain of [a member's values](crate::Command::SetValues).
 pub const BODY_VALUES: u8 = 6;
@@ -72,16 +72,16 @@ pub const FRAME_MESSAGE_PART: u8 = 22;
 /// Reports that the oldest unanswered message was delivered.
 pub const FRAME_MESSAGE_ACCEPTED: u8 = 23;
 /// Reports that the oldest unanswered message was discarded.
-pub const FRAME_MESSAGE_REFUSED: u8 = 24;
+pub(crate) const FRAME_MESSAGE_REFUSED: u8 = 24;
 
 /// Carries a small change to the sender's own values, without a request.
 pub const FRAME_VALUES_PUSH: u8 = 25;
 /// Reports that the sender's messages have all been answered, and that it sends no more on this link.
-pub const FRAME_MESSAGE_CLOSE: u8 = 26;
+pub(crate) const FRAME_MESSAGE_CLOSE: u8 = 26;
 /// Marks a view that was saved after leaving other members. Not a frame tag.
-pub const SAVED_LEFT_PEERS: u8 = 253;
+pub(crate) const SAVED_LEFT_PEERS: u8 = 253;
 /// Marks a saved view that was not confirmed by enough contacts. Not a frame tag.
-pub const SAVED_UNCONFIRMED: u8 = 254;
+pub(crate) const SAVED_UNCONFIRMED: u8 = 254;
 
 /// Reserved for tests, which use it to imitate a frame from a later version.
 pub const FRAME_LATER: u8 = 255;
@@ -97,32 +97,32 @@ pub const DATAGRAM_QUIET_PING: u8 = 3;
 pub const DATAGRAM_PACKET: u8 = 4;
 
 /// Hash domain for ring positions. Each use of the hash function has its own domain.
-pub const HASH_RING: &[u8] = b"ifrit ring 1";
+pub(crate) const HASH_RING: &[u8] = b"ifrit ring 1";
 /// Hash domain for record identities.
 pub const HASH_RECORD: &[u8] = b"ifrit record 1";
 /// Hash domain for trie leaves.
-pub const HASH_LEAF: &[u8] = b"ifrit leaf 1";
+pub(crate) const HASH_LEAF: &[u8] = b"ifrit leaf 1";
 /// Hash domain for buckets of leaves.
 pub const HASH_BUCKET: &[u8] = b"ifrit bucket 1";
 /// Hash domain for inner trie nodes.
 pub const HASH_NODE: &[u8] = b"ifrit node 1";
 /// Hash domain for a view combined with its revocation list.
-pub const HASH_VIEW: &[u8] = b"ifrit view 1";
+pub(crate) const HASH_VIEW: &[u8] = b"ifrit view 1";
 /// Hash domain for the set of accusations sent to an accused member.
-pub const HASH_CHARGES: &[u8] = b"ifrit charges 1";
+pub(crate) const HASH_CHARGES: &[u8] = b"ifrit charges 1";
 /// Hash domain for the key-value pairs of a value set.
 pub const HASH_VALUES: &[u8] = b"ifrit values 1";
 /// Hash domain for the digest of all value sets in a pong.
-pub const HASH_VALUES_DIGEST: &[u8] = b"ifrit shown 1";
+pub(crate) const HASH_VALUES_DIGEST: &[u8] = b"ifrit shown 1";
 /// Hash domain for the nonces in a batch of answers.
-pub const HASH_ANSWER_LEAF: &[u8] = b"ifrit answer leaf 1";
+pub(crate) const HASH_ANSWER_LEAF: &[u8] = b"ifrit answer leaf 1";
 /// Hash domain for the inner nodes of the tree over a batch of answers.
-pub const HASH_ANSWER_NODE: &[u8] = b"ifrit answer node 1";
+pub(crate) const HASH_ANSWER_NODE: &[u8] = b"ifrit answer node 1";
 /// Hash domain for records with an invalid signature.
-pub const HASH_FAILED: &[u8] = b"ifrit failed 1";
+pub(crate) const HASH_FAILED: &[u8] = b"ifrit failed 1";
 /// Hash domain for the root key of an [open network](crate::certificate::open_signer).
-pub const HASH_OPEN: &[u8] = b"ifrit open 1";
+pub(crate) const HASH_OPEN: &[u8] = b"ifrit open 1";
 /// Hash of a role in a revocation list.
-pub const HASH_ROLE: &[u8] = b"ifrit role 1";
+pub(crate) const HASH_ROLE: &[u8] = b"ifrit role 1";
 /// Hash domain for the checksums of [trace](crate::recorder) records.
-pub const HASH_TRACE: &[u8] = b"ifrit trace 1";
+pub(crate) const HASH_TRACE: &[u8] = b"ifrit trace 1";

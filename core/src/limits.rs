@@ -9,7 +9,7 @@ pub const ADDRS_MAX: usize = 4;
 pub const TAGS_MAX: usize = 512;
 /// Maximum size in bytes of the fields after a note's tags. This version needs 24; the rest is
 /// reserved for later versions.
-pub const NOTE_FIELDS_MAX: usize = 256;
+pub(crate) const NOTE_FIELDS_MAX: usize = 256;
 /// Maximum broadcast size in bytes. Every member stores and forwards broadcasts, so use streams for
 /// larger data.
 pub const BROADCAST_MAX: usize = 64 * 1024;
@@ -17,13 +17,13 @@ pub const BROADCAST_MAX: usize = 64 * 1024;
 pub const NAME_MAX: usize = 64;
 /// Maximum certificate size in bytes. Certificates issued by the CA take about 450, and members
 /// cannot modify them.
-pub const CERTIFICATE_MAX: usize = 1024;
+pub(crate) const CERTIFICATE_MAX: usize = 1024;
 /// Maximum combined size in bytes of a root, its predecessor and the cross certificate.
 pub const BUNDLE_MAX: usize = 3 * CERTIFICATE_MAX;
 /// Maximum record size in bytes. Queues are bounded by record count, so records must be small. This
 /// is twice what this version needs: longer records from later versions are rejected, but are not
 /// treated as misbehaviour.
-pub const RECORD_MAX: usize = 2048;
+pub(crate) const RECORD_MAX: usize = 2048;
 /// Maximum number of entries in one revocation list. A full list takes 41 kB, which fits in a
 /// frame. The CA then starts another list.
 pub const REVOKED_MAX: usize = 1024;
@@ -34,16 +34,16 @@ pub const LISTS_ADVERTISED_MAX: usize = 1024;
 
 /// Time for which the link to a revoked member stays open, in multiples of Δ, so that the list that
 /// revokes it arrives despite packet loss (R14).
-pub const CLOSING_DELTAS: u32 = 2;
+pub(crate) const CLOSING_DELTAS: u32 = 2;
 
 /// Maximum number of links to revoked members that are kept open at a time. Other revoked members
 /// are disconnected immediately, and are notified when they dial again.
-pub const CLOSING_MAX: usize = 64;
+pub(crate) const CLOSING_MAX: usize = 64;
 /// Maximum gossip frame size in bytes. Larger responses are split into pages.
 pub const FRAME_MAX: usize = 64 * 1024;
 /// Target size of a page of records in bytes, small enough that pages from eight links do not fill
 /// a connection window.
-pub const PAGE: usize = 16 * 1024;
+pub(crate) const PAGE: usize = 16 * 1024;
 /// Maximum gossip datagram size in bytes. A datagram must fit in the smallest QUIC packet,
 /// including headers.
 pub const DATAGRAM_MAX: usize = 256;
@@ -51,23 +51,23 @@ pub const DATAGRAM_MAX: usize = 256;
 pub const ANNOUNCE_MAX: usize = 256;
 /// Maximum number of members along a ring that a push examines to find a healthy one (R7). If half
 /// of all members are skippable, one push in 65,000 finds none and falls back to random members.
-pub const RING_SEARCH_MAX: usize = 16;
+pub(crate) const RING_SEARCH_MAX: usize = 16;
 /// Size from which a burst of new members counts as bulk: announcements are batched for longer
 /// (R7), and new ring neighbours are dialled only after the burst ends (R16).
-pub const BULK: usize = 16;
+pub(crate) const BULK: usize = 16;
 /// Maximum number of requests in a `Want` frame.
 pub const WANT_MAX: usize = 256;
 /// Number of notes in excess of one per [`FLOOD_NOTE_EVERY`] at which a member is reported for a
 /// note flood (R12). This is more than two rebuttals on each of the default 23 rings.
-pub const FLOOD_NOTES: u64 = 64;
+pub(crate) const FLOOD_NOTES: u64 = 64;
 /// Sustained note interval allowed by [`FLOOD_NOTES`]. One note per 10 s adds about a tenth to each
 /// member's idle traffic.
-pub const FLOOD_NOTE_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const FLOOD_NOTE_EVERY: Duration = Duration::from_secs(10);
 /// Interval between reports of the same flood: enough to remind the operator without flooding the
 /// log.
-pub const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
+pub(crate) const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
 /// Maximum number of accusers listed in a flood report, chosen to fit on one log line.
-pub const FLOOD_ACCUSERS_MAX: usize = 8;
+pub(crate) const FLOOD_ACCUSERS_MAX: usize = 8;
 /// Maximum number of trie nodes in a sync request or response.
 pub const WALK_MAX: usize = 32;
 /// Maximum number of bytes queued per peer and lane. Above this limit, pushes to the peer stop and
@@ -75,7 +75,7 @@ pub const WALK_MAX: usize = 32;
 pub const LANE_QUEUE_MAX: usize = 256 * 1024;
 /// Maximum number of bytes of undrained actions. Above this limit, packets and commands are
 /// rejected.
-pub const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
+pub(crate) const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
 /// Maximum number of signature verifications per event. The rest are deferred to the next wake,
 /// which is due immediately.
 pub const VERIFIES_PER_EVENT: u32 = 64;
@@ -88,48 +88,48 @@ pub const SUPPORTS: usize = 3;
 pub const SIGNS_PER_EVENT: u32 = 16;
 /// Maximum number of records per link awaiting signature verification. Above this limit, the link's
 /// frames are rejected.
-pub const QUEUE_PER_LINK: usize = 1024;
+pub(crate) const QUEUE_PER_LINK: usize = 1024;
 /// Maximum number of bytes per link awaiting signature verification: one QUIC connection window,
 /// and seven times the amount requested from one peer at a time ([`ASKED_MAX`]). Above this limit,
 /// the link's frames are rejected.
 pub const INBOX_BYTES_MAX: usize = 256 * 1024;
 /// Number of (payload, signature) pairs cached as invalid. If an evicted pair is received again,
 /// the link is charged for another verification.
-pub const FAILED_MEMORY: usize = 1024;
+pub(crate) const FAILED_MEMORY: usize = 1024;
 /// Number of ping timeouts after which a dial counts as a miss (R5). A handshake needs more round
 /// trips than a ping, plus CPU time on both sides, and can take seconds on a machine where a
 /// hundred members start concurrently.
 pub const DIAL_PINGS: u32 = 16;
 /// Maximum number of queued dials to ring neighbours (R5). A longer queue would go stale, because
 /// the neighbours change with each new member while a network starts.
-pub const DIALS_AHEAD: usize = 2;
+pub(crate) const DIALS_AHEAD: usize = 2;
 /// Maximum number of consecutive misses required for an accusation (R5). Without this cap, a
 /// Byzantine member could make its monitors wait ever longer.
 pub const MISSES_MAX: u32 = 16;
 /// Number of missed pings per monitored member for which a late pong still counts (R5): as many as
 /// can precede an accusation.
-pub const LATE_PONGS_MAX: usize = MISSES_MAX as usize;
+pub(crate) const LATE_PONGS_MAX: usize = MISSES_MAX as usize;
 /// Time for the accusation backoff to decay from its maximum to zero (R5). On a machine that stalls
 /// constantly, this allows about one false accusation per minute.
 pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
 /// Number of other members (witnesses) that a monitor pings before making an accusation (R5). If
 /// half of all members pause, nine in ten monitors find [`WITNESSES_SILENT`] witnesses
 /// unresponsive; if 1 % crash, one in 700 does.
-pub const WITNESSES: usize = 6;
+pub(crate) const WITNESSES: usize = 6;
 /// Number of other unresponsive monitored members that indicates a common cause (R5).
-pub const WITNESSES_SILENT: usize = 2;
+pub(crate) const WITNESSES_SILENT: usize = 2;
 /// Maximum number of misses before witnesses are pinged (R5). At 20 % packet loss, one ping in 500
 /// reaches this count.
-pub const WITNESS_MISSES_MAX: u32 = 6;
+pub(crate) const WITNESS_MISSES_MAX: u32 = 6;
 /// Suspicion threshold that indicates a common cause (R5): one in this many live members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
 /// below it.
-pub const SUSPECTS_SHARE: usize = 32;
+pub(crate) const SUSPECTS_SHARE: usize = 32;
 /// Number of round-trip samples needed to report a member as too distant for the preset (R5). A
 /// single slow sample may be a stall.
-pub const DISTANT_SAMPLES: u64 = 3;
+pub(crate) const DISTANT_SAMPLES: u64 = 3;
 /// Minimum number of other monitored members needed to use the median of their loss rates (R5).
-pub const MEDIAN_OTHERS_MIN: usize = 3;
+pub(crate) const MEDIAN_OTHERS_MIN: usize = 3;
 /// Number of rounds of probes in each of a test's two volleys (R28). At 20 % packet loss in each
 /// direction, all of them go unanswered less than once in a million times. It is fixed, so that no
 /// peer can lower it.
@@ -137,49 +137,49 @@ pub const VOLLEY: usize = 14;
 
 /// Maximum number of tests started per second (R28). Their answers take about 40 % of a core to
 /// verify.
-pub const TESTS_PER_SECOND: u64 = 5_000;
+pub(crate) const TESTS_PER_SECOND: u64 = 5_000;
 
 /// Maximum number of probes answered with one signature (R27). A signature then adds about as much
 /// to each answer as the system call that sends it.
-pub const ANSWER_BATCH_MAX: usize = 64;
+pub(crate) const ANSWER_BATCH_MAX: usize = 64;
 
 /// Minimum interval between signatures for batches that are not full (R27): 4 % of a core.
-pub const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
+pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 
 /// Age up to which a run that began after the observer's is listed without a test (R30).
-pub const YOUNG_RUN: Duration = Duration::from_secs(60);
+pub(crate) const YOUNG_RUN: Duration = Duration::from_secs(60);
 
 /// Number of consecutive answers that a member needs in order to return in the same run (R31). At
 /// 80 % packet loss, this happens in one test in 400,000.
-pub const RETURN_ANSWERS: u8 = 5;
+pub(crate) const RETURN_ANSWERS: u8 = 5;
 /// Detection bounds for which such a member must not answer at all before it counts as unreachable
 /// rather than lossy (R30). At 80 % packet loss, one observer in twenty gets no answer within one.
-pub const RETURN_SILENCE: u32 = 4;
+pub(crate) const RETURN_SILENCE: u32 = 4;
 
 /// Delay before an unlisted member is tested again, unless a valid accusation keeps it skippable
 /// (R30). The budget of R28 bounds the traffic.
-pub const RETEST_DELAY: Duration = Duration::from_secs(5);
+pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
 
 /// Time after a member's return during which going down again counts as flapping (R31).
-pub const FLAP_MEMORY: Duration = Duration::from_secs(600);
+pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);
 
 /// Members that go down together are not damped if they are more than one in this many (R31),
 /// because the network or the observer is the likely cause.
-pub const OUTAGE_DOWN_SHARE: usize = 10;
+pub(crate) const OUTAGE_DOWN_SHARE: usize = 10;
 /// Initial backoff between dials to a member (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum backoff between dials to a member (R12).
-pub const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
+pub(crate) const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Maximum backoff between unproductive syncs with a peer (R13).
-pub const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
+pub(crate) const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
 /// Number of unproductive syncs allowed before backoff starts (R13).
-pub const WALKS_FREE: u8 = 3;
+pub(crate) const WALKS_FREE: u8 = 3;
 /// Maximum number of peers with a differing digest queued for a sync (R13). Later pings rediscover
 /// the rest, one peer per 1/R.
-pub const WALKS_WAITING: usize = 3;
+pub(crate) const WALKS_WAITING: usize = 3;
 /// Initial backoff after [`WALKS_FREE`] unproductive syncs (R13). Doubles up to
 /// [`WALK_SPACING_MAX`].
-pub const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
+pub(crate) const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
 /// Minimum number of bytes per hour served to a newcomer, and to a member by each of its suppliers
 /// (R13); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all
 /// peers; large networks use 1 KiB per member.
@@ -188,16 +188,16 @@ pub const SERVED_MIN: u64 = 512 * 1024;
 /// twenty minutes.
 pub const RESERVE_RATE: u64 = 500;
 /// Time for which a member counts as a newcomer (R13). Joining takes only seconds.
-pub const NEWCOMER_TIME: Duration = Duration::from_secs(60);
+pub(crate) const NEWCOMER_TIME: Duration = Duration::from_secs(60);
 /// Time for which a peer can fetch records announced to it, regardless of its other usage (R13).
 /// Peers request them within 2Δ.
-pub const OFFER_TIME: Duration = Duration::from_secs(30);
+pub(crate) const OFFER_TIME: Duration = Duration::from_secs(30);
 /// Burst size in bytes of each ring neighbour's quota (R13): enough to sync two views of 1000
 /// members that differ in every entry.
 pub const SERVED_BURST: u64 = 128 * 1024;
 /// Number of bytes of [`SERVED_BURST`] reserved for rebuttals and a revocation list (R13). A sync
 /// starts only if twice this amount remains.
-pub const SERVED_URGENT: u64 = 48 * 1024;
+pub(crate) const SERVED_URGENT: u64 = 48 * 1024;
 /// Refill rate of a ring neighbour's quota in bytes per second (R13): enough for a sync with a few
 /// differences after each of its pings.
 pub const SERVED_RATE: u64 = 250;
@@ -209,15 +209,15 @@ pub const SERVED_BURST_NON_NEIGHBOUR: u64 = 4 * 1024;
 pub const SERVED_RATE_NON_NEIGHBOUR: u64 = 4;
 /// Number of bytes served per Δ to all peers combined, or twice the view size if that is larger.
 /// Above this limit, newcomers are referred to other members (R16).
-pub const BULK_MIN: u64 = 256 * 1024;
+pub(crate) const BULK_MIN: u64 = 256 * 1024;
 /// Maximum number of members to which a busy contact refers a peer (R16).
-pub const INTRODUCED_MAX: usize = 3;
+pub(crate) const INTRODUCED_MAX: usize = 3;
 /// Maximum number of referrals that a newcomer keeps, across all contacts (R16).
-pub const INTRODUCED_ALL_MAX: usize = 16;
+pub(crate) const INTRODUCED_ALL_MAX: usize = 16;
 /// Maximum number of notes accepted from one member in a burst (R12).
 pub const NOTE_BUCKET: u8 = 4;
 /// Number of [`NOTE_BUCKET`] tokens that the owner reserves for rebuttals (R12).
-pub const NOTE_BUCKET_REBUTTALS: u8 = 2;
+pub(crate) const NOTE_BUCKET_REBUTTALS: u8 = 2;
 /// Maximum number of wills from unknown senders verified in a burst (R25), since this many
 /// processes may terminate together.
 pub const WILL_BURST: u32 = 64;
@@ -226,72 +226,72 @@ pub const WILL_BURST: u32 = 64;
 pub const WILL_EVERY: Duration = Duration::from_millis(50);
 /// Interval at which one will per member bypasses the rate limit (R25). Further wills are limited
 /// like any other note.
-pub const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
+pub(crate) const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
 /// Window in which two accusations on a ring disable that ring, even if neither is valid (R3).
-pub const RING_MEMORY: Duration = Duration::from_secs(600);
+pub(crate) const RING_MEMORY: Duration = Duration::from_secs(600);
 /// Initial time for which a ring is disabled (R3). Doubles up to [`RING_DISABLE_MAX`].
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
 /// Maximum time for which a ring is disabled (R3).
-pub const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of consecutive new notes that a peer can trigger by skipping this member
 /// (R3). The second note covers the loss of the first while a partition heals.
-pub const RENEWAL_BURST: u8 = 2;
+pub(crate) const RENEWAL_BURST: u8 = 2;
 /// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R3).
-pub const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
+pub(crate) const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
 /// Size of each block of epochs reserved on disk, in ms (R15). The disk is therefore written at
 /// most twice a minute, and the first note after a restart is dated at most a minute ahead.
 pub const EPOCH_BLOCK: u64 = 60_000;
 /// Maximum number of seeds per member.
 pub const SEEDS_MAX: usize = 64;
 /// Maximum number of links to members that are not ring neighbours.
-pub const NON_NEIGHBOUR_LINKS_MAX: usize = 256;
+pub(crate) const NON_NEIGHBOUR_LINKS_MAX: usize = 256;
 /// Fixed work charged per frame in addition to its bytes: 2 µs to read and inspect it (R11). One
 /// unit of work is about 20 ns.
 pub const FRAME_WORK: u64 = 128;
 /// Number of bytes of an application message per unit of work. They are only copied, at more than
 /// 1.6 GB/s (R11).
-pub const MESSAGE_BYTES_PER_WORK: u64 = 32;
+pub(crate) const MESSAGE_BYTES_PER_WORK: u64 = 32;
 
 /// Work charged per signature verification: 80 µs, twice what a fast core needs.
 pub const CHECK_WORK: u64 = 4096;
 /// Work charged for locating or skipping a member on a ring: about 300 ns for a hash and a search
 /// (R11).
-pub const RING_STEP_WORK: u64 = 16;
+pub(crate) const RING_STEP_WORK: u64 = 16;
 /// Work budget per second for all peers combined: about a quarter of a core (R11).
 pub const WORK_PER_SECOND: u64 = 12 * 1024 * 1024;
 /// Maximum work that one peer may cause in a burst: 40 ms (R11). This is enough for correct peers
 /// even when 100 members join concurrently and 40 of them crash together.
 pub const WORK_BURST: u64 = 2 * 1024 * 1024;
 /// Maximum number of in-flight record requests per peer, which is about two pages of records.
-pub const ASKED_MAX: u32 = 64;
+pub(crate) const ASKED_MAX: u32 = 64;
 /// Maximum number of records per link that a sync has found but not yet requested. The next sync
 /// finds the rest.
-pub const WANTS_WAITING: usize = 8192;
+pub(crate) const WANTS_WAITING: usize = 8192;
 /// Maximum number of in-flight record requests across all peers. Each request also tracks the other
 /// neighbours that announced the record.
-pub const PULLS_MAX: usize = 16_384;
+pub(crate) const PULLS_MAX: usize = 16_384;
 /// Maximum number of notes deferred by their owner's rate limit (R12). This lets each of 46 ring
 /// neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.
-pub const WAITING_NOTES_MAX: usize = 16_384;
+pub(crate) const WAITING_NOTES_MAX: usize = 16_384;
 /// Queue length up to which non-neighbours may add deferred notes. The rest is reserved for ring
 /// neighbours, on which the safety proof relies.
-pub const WAITING_NOTES_SHARED: usize = 4096;
+pub(crate) const WAITING_NOTES_SHARED: usize = 4096;
 /// Delay before each of the first two view snapshots. The delay doubles after that.
-pub const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
+pub(crate) const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
 /// Maximum interval between snapshots of a changing view.
-pub const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
-pub const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
+pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
 /// Maximum interval between attempts to reach a member that is skippable: half the time allowed for
 /// healing. An unanswered dial costs six padded packets, or 7.4 kB.
-pub const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);
+pub(crate) const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time after a skippable member returns, in multiples of Δ, during which every member dials two other
 /// skippable members per Δ.
-pub const HEAL_DELTAS: u32 = 8;
+pub(crate) const HEAL_DELTAS: u32 = 8;
 /// Number of members that dial a given skippable member in each heal interval: enough that they are not
 /// all Byzantine.
-pub const HEAL_DIALERS: u64 = 8;
+pub(crate) const HEAL_DIALERS: u64 = 8;
 /// Maximum total size in bytes of one member's values, including keys (R18). Every member stores
 /// them, so serve larger data through requests and publish only its version.
 pub const VALUES_MAX: usize = 16 * 1024;
@@ -299,7 +299,7 @@ pub const VALUES_MAX: usize = 16 * 1024;
 pub const VALUE_KEY_MAX: usize = 128;
 /// Maximum total size in bytes of the removed keys that a set retains (R20). Above this limit, they
 /// are dropped and the next change is sent as a full set.
-pub const VALUES_REMOVED_MAX: usize = 1024;
+pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
 /// Maximum traffic in bytes per second that all Byzantine members combined can impose on a member
 /// by changing their values (R21). Each member has an equal share but uses only half of it, because
 /// views of different sizes yield different shares.
@@ -315,16 +315,16 @@ pub const VALUES_CHANGE: usize = 768;
 pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
 /// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R22). It then
 /// fits in one packet, and costs less than the announcements and the request that it replaces.
-pub const VALUES_PUSH_MAX: usize = 768;
+pub(crate) const VALUES_PUSH_MAX: usize = 768;
 /// Maximum number of value sets in one announcement or request (R22).
-pub const VALUES_ASKED_MAX: usize = 16;
+pub(crate) const VALUES_ASKED_MAX: usize = 16;
 /// Maximum number of sets requested from one peer at a time (R33). A new member fetches 1000 sets
 /// from one peer in 125 round trips.
 pub const VALUES_ASKED_PER_PEER: usize = 8;
 /// Maximum number of bytes queued for a peer on the last lane when a value set is added (R22),
 /// which bounds the delay for records on that lane. Large enough for all the sets that a peer
 /// requests at a time, whatever their size.
-pub const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
+pub(crate) const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
 /// Budget in bytes per second for syncing values with each peer (R33): about one sync every 10 s.
 pub const VALUES_WALK_RATE: u64 = 300;
 /// Burst size of the value sync budget in bytes per known member (R33), which covers a newcomer.
@@ -335,20 +335,20 @@ pub const VALUES_WALK_BURST: u64 = 128;
 pub const MESSAGE_MAX: usize = 64 * 1024;
 /// Number of unanswered message bytes per recipient at which further messages are rejected (R26).
 /// Allows 128 MB/s at a round-trip time of 1 ms, and fits in a lane together with one more message.
-pub const MESSAGE_WINDOW: usize = 128 * 1024;
+pub(crate) const MESSAGE_WINDOW: usize = 128 * 1024;
 /// Bytes added to the size of each message, which limits a window to 512 messages.
 pub const MESSAGE_OVERHEAD: usize = 256;
 /// Maximum number of message bytes waiting for a link, across all recipients: 64 full windows.
 /// Beyond it, each recipient may still queue one message, so that none can block the others.
-pub const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
+pub(crate) const MESSAGES_QUEUED_MAX: usize = 64 * MESSAGE_WINDOW;
 /// Time for which messages wait for a link: enough for three dials, given [`DIAL_BACKOFF_MIN`].
 pub const MESSAGE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time after which an event loop is warned that it has never reported the outcome of a kind of
 /// action. It exceeds the usual handshake and name resolution timeouts of 10 s.
-pub const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest stall that is reported to the application. Shorter delays are common on busy machines.
-pub const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
+pub(crate) const STALL_REPORT_MIN: Duration = Duration::from_millis(500);
 /// Maximum slowdown (R34), reached when the event loop waits half of the time on a LAN. It bounds
 /// what an attacker gains by keeping a member busy.
 pub const SLOWDOWN_MAX: u32 = 32;

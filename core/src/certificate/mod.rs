@@ -41,7 +41,7 @@ use profile::Envelope;
 
 pub use grant::{GRANT_OID, Grant, GrantError, is_member_name, is_role};
 pub use open::{OPEN_SERIAL, open_id, open_signer};
-pub use params::{NETWORK_PARAMS_LEN, PARAMS_OID};
+pub use params::PARAMS_OID;
 pub use succession::FormerRoot;
 
 /// The CA's certificate, which defines the network.

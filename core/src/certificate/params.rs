@@ -11,7 +11,7 @@ pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
 /// Size of the encoded parameters: version (1), network id (32), k (1), N (4), p (4), ε (4), preset
 /// (1), patience (4), lease (4), max clock skew (4). Integers are big-endian. t is derived from k.
-pub const NETWORK_PARAMS_LEN: usize = 59;
+pub(crate) const NETWORK_PARAMS_LEN: usize = 59;
 
 const VERSION: u8 = 2;
 

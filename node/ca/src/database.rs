@@ -29,10 +29,10 @@ use std::{
 
 /// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
 /// the root.
-pub const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
+pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// Default time after its expiry during which a certificate can still be renewed; see
 /// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
-pub const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
+pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
 
 /// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
 /// Members accept it for one more skew, so it is forgotten within an hour.
@@ -42,7 +42,7 @@ const EPHEMERAL_SKEWS: u32 = 5;
 const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
 
 /// Maximum number of audit log entries. The oldest entries are deleted first.
-pub const AUDIT_MAX: u64 = 100_000;
+pub(crate) const AUDIT_MAX: u64 = 100_000;
 
 /// Database format. Incremented when older versions could no longer use the database safely.
 const FORMAT: u8 = 1;

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// Retention period for expired or used-up invites, so that errors can report why an invite was
 /// rejected.
-pub const INVITE_RETENTION: Duration = Duration::from_secs(7 * 86_400);
+pub(crate) const INVITE_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
 

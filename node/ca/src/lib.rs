@@ -42,23 +42,24 @@ mod workloads;
 pub use ifrit_core::certificate::Grant;
 
 pub use self::{
-    database::{AUDIT_MAX, Ca, MEMBER_VALIDITY, RENEWAL_GRACE},
+    database::Ca,
     error::{CaError, Refusal},
-    invites::{INVITE_RETENTION, InviteRow, InviteState, invite_id},
+    invites::{InviteRow, InviteState, invite_id},
     issue::Enrolled,
     lists::{CertificateState, IssuedRow, LogRow},
     revoke::{list_to_pem, lists_from_pem},
     rotate::Rotated,
     server::{Builder, ServeError, Server, builder, serve, wall},
-    service::{BODY_MAX, BURST, REFILL, Response, Service},
+    service::{BODY_MAX, Response, Service},
     tokens::{RuleError, TokenError, Trust, TrustRule},
 };
+pub(crate) use self::{invites::INVITE_RETENTION, service::BURST};
 use std::time::Duration;
 
 /// File name of the database in the CA directory.
 pub const DATABASE_FILE: &str = "ca.redb";
 /// Maximum number of stored invites. Ample in practice, yet small enough for a fast full scan.
-pub const INVITES_MAX: u64 = 10_000;
+pub(crate) const INVITES_MAX: u64 = 10_000;
 /// Minimum period during which both the old and the new root are accepted. Members renew during the
 /// first half of this period.
-pub const OVERLAP_MIN: Duration = Duration::from_secs(10);
+pub(crate) const OVERLAP_MIN: Duration = Duration::from_secs(10);

@@ -32,9 +32,9 @@ pub const BODY_MAX: usize = 64 * 1024;
 const LISTS_MAX: usize = 4;
 /// Maximum burst of requests from one key, and of unauthenticated requests from one source. High
 /// enough for a user who tries a few wrong invites.
-pub const BURST: u32 = 20;
+pub(crate) const BURST: u32 = 20;
 /// Interval at which one more request is allowed once [`BURST`] is exhausted.
-pub const REFILL: Duration = Duration::from_secs(1);
+pub(crate) const REFILL: Duration = Duration::from_secs(1);
 
 /// Maximum burst of enrolments with one invite, enough for a large group that starts at once.
 const INVITE_BURST: u32 = 1000;

@@ -15,12 +15,12 @@ use std::time::Duration;
 pub const REQUEST_MAX: usize = 1024 * 1024;
 /// Maximum number of outstanding outgoing requests: enough for ten thousand concurrent requests, at
 /// 300 bytes each. Their bodies are limited by [`REQUEST_BYTES_TOTAL`].
-pub const REQUESTS_OUT_MAX: usize = 16 * 1024;
+pub(crate) const REQUESTS_OUT_MAX: usize = 16 * 1024;
 /// Maximum number of requests in flight to one peer. Further requests are queued.
 pub const REQUESTS_PER_PEER: usize = 1024;
 /// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit,
 /// because cancellations may arrive late.
-pub const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
+pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
 /// Maximum number of outgoing message streams per peer. Further streams are refused. If left
 /// unread, this many streams buffer 80 MiB (1.25 × [`STREAM_INITIAL_WINDOW`] each), plus 20 MiB for
 /// [`STREAM_EXTRA_WINDOW_PER_PEER`].
@@ -36,42 +36,42 @@ pub const STREAMS_TOTAL: usize = 4096;
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
 /// Maximum bytes of incomplete messages per peer: 16 messages of the maximum size. At the limit,
 /// the peer's other streams wait until a message is complete.
-pub const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
+pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.
-pub const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
+pub(crate) const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete or unanswered incoming requests per peer.
-pub const REQUEST_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
+pub(crate) const REQUEST_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
 /// Maximum bytes of responses being sent to one peer. Further responses are queued, and the peer's
 /// new requests are not passed to the application until that queue is empty.
-pub const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
 /// Maximum bytes of responses being sent or queued across all peers. Queued responses come from
 /// handlers that were already running when their peer reached [`RESPONSE_BYTES_PER_PEER`]. Beyond
 /// this, the largest response of the peer with the most data is dropped.
-pub const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
+pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
 /// Maximum total bytes of incomplete or unanswered requests in each direction.
-pub const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
+pub(crate) const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
 /// Maximum bytes of incomplete responses received from one peer: the peer's own limit on unread
 /// responses, plus one response in transit. A peer that enforces its limit never exceeds this.
-pub const RESPONSE_BYTES_FROM_PEER: usize = RESPONSE_BYTES_PER_PEER + REQUEST_MAX;
+pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = RESPONSE_BYTES_PER_PEER + REQUEST_MAX;
 /// Maximum bytes of incomplete responses across all peers. Beyond this, the largest response of the
 /// peer with the most buffered data is dropped.
-pub const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
+pub(crate) const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
 /// Maximum size of a failure's text. Longer text is truncated.
-pub const FAILURE_TEXT_MAX: usize = 1024;
+pub(crate) const FAILURE_TEXT_MAX: usize = 1024;
 /// Period after a failed dial during which requests to that member fail immediately.
-pub const REDIAL_BACKOFF: Duration = Duration::from_secs(1);
+pub(crate) const REDIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum number of members tracked as unreachable.
-pub const UNREACHABLE_MEMBERS_MAX: usize = 1024;
+pub(crate) const UNREACHABLE_MEMBERS_MAX: usize = 1024;
 /// Maximum request timeout. Longer timeouts are clamped to this value.
-pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of transitions in the history: enough for an hour of severe disruption in a
 /// network of 1000 members.
-pub const HISTORY_MAX: usize = 4096;
+pub(crate) const HISTORY_MAX: usize = 4096;
 
 /// Maximum number of requests handled concurrently. Further requests are rejected as busy. A
 /// waiting task costs about 1 kB.
-pub const HANDLERS_MAX: usize = 8192;
+pub(crate) const HANDLERS_MAX: usize = 8192;
 /// Maximum number of requests from one member handled concurrently, which matches the sender's
 /// limit. A member is also limited to half of the remaining capacity, so that a few members with
 /// slow requests cannot lock out all others.
@@ -92,136 +92,136 @@ pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// per Δ.
 pub const GOSSIP_MAX: usize = 64 * 1024;
 /// Minimum gossip interval. Each round costs two requests, so a shorter one would be a busy loop.
-pub const GOSSIP_INTERVAL_MIN: Duration = Duration::from_millis(10);
+pub(crate) const GOSSIP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Bytes added to the size of each broadcast in all quotas, to account for storing, verifying and
 /// announcing it.
-pub const BROADCAST_OVERHEAD: usize = 512;
+pub(crate) const BROADCAST_OVERHEAD: usize = 512;
 /// Bytes per second that a member accepts from one author. This bounds the traffic that a flooding
 /// author can cause at each member.
-pub const BROADCAST_RATE: u64 = 1024 * 1024;
+pub(crate) const BROADCAST_RATE: u64 = 1024 * 1024;
 /// Burst size, in bytes, that a member accepts from one author. It is half of the per-author
 /// storage limit, so that broadcasts within the quota are always fetched before they are evicted.
 pub const BROADCAST_BURST: u64 = BROADCAST_STORED_PER_AUTHOR as u64 / 2;
 /// Maximum bytes of broadcasts stored per author for relaying. The oldest are evicted first.
-pub const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
+pub(crate) const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
 /// Maximum total bytes of stored broadcasts. Beyond this, the oldest broadcast of the author with
 /// the most stored data is evicted.
-pub const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
 /// Retention period of a broadcast, long enough to cover a restart or a short partition.
-pub const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
+pub(crate) const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
 /// Interval at which a draining node asks its neighbours to confirm its broadcasts and values.
 pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of runs tracked per author, in case an author restarts before all members have
 /// caught up.
-pub const BROADCAST_RUNS_MAX: usize = 4;
+pub(crate) const BROADCAST_RUNS_MAX: usize = 4;
 /// Maximum number of names to which a member broadcasts in one run. Every receiver keeps a position
 /// for each.
-pub const BROADCAST_NAMES_MAX: usize = 64;
+pub(crate) const BROADCAST_NAMES_MAX: usize = 64;
 /// Bytes of broadcasts after which the response to one request ends: a second at the maximum rate.
 pub(crate) const BROADCAST_PULL_BYTES: usize = BROADCAST_RATE as usize;
 /// Maximum bytes of broadcasts buffered out of order. Beyond this, each run buffers only its
 /// lowest broadcast.
-pub const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum number of broadcast offers tracked per neighbour (one per run and name). Excess offers are
 /// dropped and requested again later.
-pub const BROADCAST_OFFERS_PER_PEER: usize = 512;
+pub(crate) const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as
 /// reading this many bytes.
-pub const BROADCAST_CHECK_COST: usize = 4 * 1024;
+pub(crate) const BROADCAST_CHECK_COST: usize = 4 * 1024;
 /// Maximum number of broadcasts requested from one neighbour, over the lifetime of the link, solely
 /// to check for equivocation (two broadcasts signed with the same sequence number).
-pub const BROADCAST_EQUIVOCATION_CHECKS_MAX: u32 = 8;
+pub(crate) const BROADCAST_EQUIVOCATION_CHECKS_MAX: u32 = 8;
 /// Broadcast upload rate per neighbour, in bytes per second. The burst size is twice the total
 /// storage limit.
-pub const BROADCAST_UPLOAD_RATE: u64 = 4 * 1024 * 1024;
+pub(crate) const BROADCAST_UPLOAD_RATE: u64 = 4 * 1024 * 1024;
 /// Burst size for [`BROADCAST_UPLOAD_RATE`].
-pub const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64;
+pub(crate) const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64;
 /// Initial period for which a neighbour is ignored after sending an invalid signature. Doubles up
 /// to [`BROADCAST_PENALTY_MAX`].
-pub const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
+pub(crate) const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
 /// Upper bound for [`BROADCAST_PENALTY`].
-pub const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
+pub(crate) const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum number of links of any kind: 40 MB at 20 kB each. The core needs far fewer, and closes
 /// links that it does not need.
-pub const LINKS_MAX: usize = 2048;
+pub(crate) const LINKS_MAX: usize = 2048;
 /// Number of pending or recently failed incoming handshakes above which peers must validate their
 /// address with a Retry. A handshake costs 140 µs and 28 kB, a Retry 5 µs and no memory.
-pub const HALF_OPEN_RETRY: usize = 16;
+pub(crate) const HALF_OPEN_RETRY: usize = 16;
 /// Burst size for handshakes from unvalidated addresses, refilled at one per
 /// [`UNVALIDATED_REFILL`]. Further peers must validate their address first, which costs a round
 /// trip. These handshakes are not charged to any host, since the address may be spoofed.
-pub const UNVALIDATED_BURST: u32 = 16;
+pub(crate) const UNVALIDATED_BURST: u32 = 16;
 /// Refill interval for [`UNVALIDATED_BURST`].
-pub const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
+pub(crate) const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
 /// Maximum number of pending incoming handshakes. Further handshakes are refused.
-pub const HALF_OPEN_MAX: usize = 64;
+pub(crate) const HALF_OPEN_MAX: usize = 64;
 /// Minimum age at which a pending handshake can be evicted by a new one from the same host. A
 /// legitimate handshake needs two round trips and some processing time.
 ///
 /// At capacity, a host with fewer handshakes evicts the oldest handshake of the host with the most,
 /// regardless of age. Without eviction, an attacker could lock out all peers with 64 handshakes per
 /// [`HANDSHAKE_TIMEOUT`].
-pub const HALF_OPEN_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const HALF_OPEN_GRACE: Duration = Duration::from_secs(1);
 /// Burst size for incoming handshakes, refilled at one per [`ACCEPT_REFILL`]. Each costs 0.9 ms of
 /// CPU time, so a flood uses a quarter of a core. Excess handshakes are delayed until the sender
 /// retransmits after a second. This is enough for 128 members starting concurrently on 2 cores
 /// (each accepts about 20 per second), and for all ring neighbours reconnecting together.
-pub const ACCEPTS_BURST: u32 = 512;
+pub(crate) const ACCEPTS_BURST: u32 = 512;
 /// Refill interval for [`ACCEPTS_BURST`].
-pub const ACCEPT_REFILL: Duration = Duration::from_millis(5);
+pub(crate) const ACCEPT_REFILL: Duration = Duration::from_millis(5);
 /// Burst size of a separate budget for the first handshakes of each host. Without it, a flood from
 /// a dozen hosts, each within [`ACCEPTS_PER_HOST`], would delay every joining member by seconds.
-pub const FIRST_ACCEPTS_BURST: u32 = 64;
+pub(crate) const FIRST_ACCEPTS_BURST: u32 = 64;
 /// Refill interval for [`FIRST_ACCEPTS_BURST`]. Together with [`ACCEPT_REFILL`], it caps CPU usage
 /// at a quarter of a core.
-pub const FIRST_ACCEPT_REFILL: Duration = Duration::from_millis(20);
+pub(crate) const FIRST_ACCEPT_REFILL: Duration = Duration::from_millis(20);
 /// Number of handshakes per host that are charged to [`FIRST_ACCEPTS_BURST`].
-pub const FIRST_ACCEPTS_PER_HOST: u32 = 1;
+pub(crate) const FIRST_ACCEPTS_PER_HOST: u32 = 1;
 /// Refill interval for [`FIRST_ACCEPTS_PER_HOST`]. Exhausting the first-handshake budget thus takes
 /// 500 hosts rather than a dozen.
-pub const FIRST_ACCEPT_REFILL_PER_HOST: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_ACCEPT_REFILL_PER_HOST: Duration = Duration::from_secs(10);
 /// Burst size for incoming handshakes from one host, enough for 128 members on that host to connect
 /// twice. It refills at a tenth of the total rate, so that a few hosts cannot lock out all others.
-pub const ACCEPTS_PER_HOST: u32 = 256;
+pub(crate) const ACCEPTS_PER_HOST: u32 = 256;
 /// Refill interval for [`ACCEPTS_PER_HOST`].
-pub const ACCEPT_REFILL_PER_HOST: Duration = Duration::from_millis(40);
+pub(crate) const ACCEPT_REFILL_PER_HOST: Duration = Duration::from_millis(40);
 /// Budget of an IPv6 /64, as a multiple of the per-address budget. A /64 may be one host or a whole
 /// cluster, so a single address must not be able to exhaust it.
-pub const ADDRS_PER_SUBNET: u32 = 2;
+pub(crate) const ADDRS_PER_SUBNET: u32 = 2;
 /// Burst size for handshakes from an address in a member's note, refilled at one per
 /// [`ACCEPT_REFILL_PER_MEMBER`]. Further handshakes compete with those of non-members. A correct
 /// member dials once every 5 s.
-pub const ACCEPTS_PER_MEMBER: u32 = 4;
+pub(crate) const ACCEPTS_PER_MEMBER: u32 = 4;
 /// Refill interval for [`ACCEPTS_PER_MEMBER`].
-pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
+pub(crate) const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
 /// Burst size for handshakes from all members combined, refilled at one per
 /// [`MEMBER_ACCEPT_REFILL`]. This is enough for all ring neighbours to connect twice.
-pub const MEMBER_ACCEPTS_BURST: u32 = 128;
+pub(crate) const MEMBER_ACCEPTS_BURST: u32 = 128;
 /// Refill interval for [`MEMBER_ACCEPTS_BURST`], which caps CPU usage at a tenth of a core.
-pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
+pub(crate) const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
 /// Lifetime of a Retry token (quinn's default). Used tokens are remembered for the same period.
-pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
+pub(crate) const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent dials. More would overflow the receive buffers when a whole cluster
 /// starts.
-pub const DIALS_MAX: usize = 4;
+pub(crate) const DIALS_MAX: usize = 4;
 /// Time after which a pending dial no longer counts towards [`DIALS_MAX`], so that dead addresses
 /// and peers that stall their handshake do not delay other dials.
-pub const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Like [`DIAL_SLOT_TIMEOUT`], but for seeds. A joining member waits only 4Δ for all its contacts
 /// (R16), so dead seeds must not hold up the queue. If handshakes take longer than this, more than
 /// [`DIALS_MAX`] seeds are dialled concurrently.
-pub const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
+pub(crate) const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
 /// Delay before moving a link from a seed address to the peer's advertised address. The move then
 /// does not delay the messages that both members tend to send as soon as they see each other.
-pub const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which such a link is closed although its messages have not drained, because a relay
 /// could keep it busy by delaying responses.
-pub const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
-pub const DIALS_PENDING_MAX: usize = 64;
+pub(crate) const DIALS_PENDING_MAX: usize = 64;
 /// Number of probes sent when dialling an address whose last dial failed. At 10 % packet loss, one
 /// in 150 such dials fails to reach a running member.
 pub const DIAL_PROBES: u32 = 3;
@@ -229,42 +229,42 @@ pub const DIAL_PROBES: u32 = 3;
 pub const DIAL_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which an unreachable address is dialled without probing first, in case a middlebox
 /// only lets QUIC through.
-pub const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800);
+pub(crate) const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800);
 /// Maximum number of tracked addresses whose last dial failed. At the limit, a new entry replaces
 /// an existing one.
-pub const UNREACHABLE_ADDRS_MAX: usize = 4096;
+pub(crate) const UNREACHABLE_ADDRS_MAX: usize = 4096;
 /// Maximum number of queued dials. Further dials fail immediately.
-pub const DIALS_WAITING_MAX: usize = 1024;
+pub(crate) const DIALS_WAITING_MAX: usize = 1024;
 /// Time that a second link to a member waits for activity on the first link before replacing it.
-pub const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum time for which a retired link stays open, in multiples of Δ, so that the streams that the
 /// peer opened before it retired the link can arrive.
 pub(crate) const RETIRED_LINK_DELTAS: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keep-alive interval for links with open requests: a third of [`IDLE_TIMEOUT`].
-pub const KEEP_ALIVE: Duration = Duration::from_secs(20);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Minimum interval between stateless resets, to prevent loops.
-pub const RESET_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum congestion window. At 40 % packet loss, this floor halves gossip latency.
-pub const WINDOW_FLOOR: u64 = 16 * 1024;
+pub(crate) const WINDOW_FLOOR: u64 = 16 * 1024;
 /// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger
 /// than [`STREAM_WINDOW_MAX`], because quinn only sends a window update once an eighth of the
 /// window has been freed.
 pub const STREAM_WINDOW: u32 = 1280 * 1024;
 /// Initial window of a message stream. An unread stream buffers no more than this.
-pub const STREAM_INITIAL_WINDOW: u64 = 64 * 1024;
+pub(crate) const STREAM_INITIAL_WINDOW: u64 = 64 * 1024;
 /// Maximum window of a message stream, reached once the application has read that many bytes.
 /// Allows 10 MB/s at a round-trip time of 100 ms.
 pub const STREAM_WINDOW_MAX: u64 = 1024 * 1024;
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all message streams of one peer.
-pub const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 16 * STREAM_WINDOW_MAX;
+pub(crate) const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 16 * STREAM_WINDOW_MAX;
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all peers. Once this is exhausted,
 /// windows stop growing.
-pub const STREAM_EXTRA_WINDOW_TOTAL: u64 = 64 * STREAM_WINDOW_MAX;
+pub(crate) const STREAM_EXTRA_WINDOW_TOTAL: u64 = 64 * STREAM_WINDOW_MAX;
 /// Maximum number of lanes that get a dedicated [`STREAM_WINDOW`] while the core is not reading
 /// them (80 MiB in total). Without it, a blocked lane would stall the other lanes of its link.
-pub const LANE_EXTRA_WINDOWS_MAX: usize = 64;
+pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = 64;
 /// Base receive window of a link, excluding [`LANE_EXTRA_WINDOWS_MAX`] and the credit granted to
 /// message streams. It exceeds [`SEND_WINDOW`] plus three times [`LANE_RESERVE`], so that
 /// lower-priority lanes cannot fill it.
@@ -273,55 +273,56 @@ pub const LINK_WINDOW: u32 = 512 * 1024;
 pub const SEND_WINDOW: u64 = 256 * 1024;
 /// Additional unacknowledged bytes allowed for message streams whose window has grown beyond
 /// [`STREAM_INITIAL_WINDOW`].
-pub const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
+pub(crate) const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
 /// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an
 /// accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
-pub const LANE_RESERVE: u64 = 64 * 1024;
+pub(crate) const LANE_RESERVE: u64 = 64 * 1024;
 /// Maximum number of streams that a peer may open as lanes: four, plus headroom for lanes of
 /// future versions, which are refused.
-pub const LANE_STREAMS_MAX: u32 = 8;
+pub(crate) const LANE_STREAMS_MAX: u32 = 8;
 /// Initial number of streams that a peer may open. Each costs 100 bytes, even if it is never
 /// opened. The credit doubles whenever the peer uses half of it, up to [`PEER_STREAMS_MAX`].
-pub const STREAMS_IDLE: u32 = 8;
+pub(crate) const STREAMS_IDLE: u32 = 8;
 /// Limit up to which a peer's stream credit grows through repeated use rather than concurrency (see
 /// [`STREAMS_TURNOVER`]). New credit is announced in steps of an eighth of this value.
-pub const STREAMS_BUSY: u64 = 64;
+pub(crate) const STREAMS_BUSY: u64 = 64;
 /// Number of streams, as a multiple of its current credit, that a peer must open before the credit
 /// grows towards [`STREAMS_BUSY`].
-pub const STREAMS_TURNOVER: u64 = 4;
+pub(crate) const STREAMS_TURNOVER: u64 = 4;
 /// Maximum number of open streams of all types per peer: the sum of the per-type limits.
-pub const PEER_STREAMS_MAX: usize = REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INTERNAL_STREAMS;
+pub(crate) const PEER_STREAMS_MAX: usize =
+    REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INTERNAL_STREAMS;
 /// Number of streams reserved for gossip and broadcast (one or two each) and for streams whose type
 /// is not yet known.
-pub const INTERNAL_STREAMS: usize = 64;
+pub(crate) const INTERNAL_STREAMS: usize = 64;
 /// Maximum bytes queued on one lane to one peer. Exceeding it closes the link, but the core
 /// normally stops much earlier, at its own `LANE_QUEUE_MAX`.
-pub const LANE_BYTES_MAX: usize = 2 * ifrit_core::internals::LANE_QUEUE_MAX;
+pub(crate) const LANE_BYTES_MAX: usize = 2 * ifrit_core::internals::LANE_QUEUE_MAX;
 /// Maximum number of received pings queued for the core. Further pings are dropped, like lost
 /// packets.
-pub const PINGS_WAITING_MAX: usize = 4096;
+pub(crate) const PINGS_WAITING_MAX: usize = 4096;
 
 /// Burst size for pings and pongs accepted from one link. A monitor sends 10 pings per second and
 /// receives as many pongs. One UDP packet can carry 40 pings, each of which needs its own pong.
-pub const PINGS_BURST: u32 = 128;
+pub(crate) const PINGS_BURST: u32 = 128;
 /// Refill rate for [`PINGS_BURST`].
-pub const PINGS_PER_SECOND: u32 = 64;
+pub(crate) const PINGS_PER_SECOND: u32 = 64;
 /// Time by which quinn delays an acknowledgement: the default from RFC 9000, section 18.2.
 pub const ACK_DELAY: Duration = Duration::from_millis(25);
 /// Maximum number of UDP datagrams queued for sending. Beyond this, unknown peers get no response.
-pub const PACKETS_WAITING_MAX: usize = 1024;
+pub(crate) const PACKETS_WAITING_MAX: usize = 1024;
 /// Maximum number of UDP datagram batches sent on one link before the next link is serviced.
-pub const BATCHES_PER_SERVICE: usize = 16;
+pub(crate) const BATCHES_PER_SERVICE: usize = 16;
 /// Maximum number of UDP datagrams per batch. Every system that supports segmentation offload
 /// accepts this many.
-pub const BATCH_SEGMENTS: usize = 10;
+pub(crate) const BATCH_SEGMENTS: usize = 10;
 
 /// Budget for processing received stream data in one turn (about 5 ms), in the core's [work
 /// units](ifrit_core::internals::FRAME_WORK). One byte of an application stream costs one unit. Pings,
 /// pongs and timers are handled first in each turn, so this bounds their delay.
-pub const TURN_WORK: usize = 256 * 1024;
+pub(crate) const TURN_WORK: usize = 256 * 1024;
 /// Delay before retrying frames that the core has refused.
-pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
+pub(crate) const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members
 /// is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
@@ -336,26 +337,26 @@ pub const LINEAGE_MAX: usize = 16;
 pub const FIRST_CHECK_IN_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Time after which a node warns that the result of an output has not been reported. It exceeds
 /// the timeouts of a request to the CA.
-pub const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
+pub(crate) const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of members notified when this member's process exits (R25). Only one correct member needs
 /// to receive the will.
-pub const WILL_CONTACTS: usize = 8;
+pub(crate) const WILL_CONTACTS: usize = 8;
 /// Maximum number of addresses tried per seed.
-pub const SEED_ADDRS_MAX: usize = 8;
+pub(crate) const SEED_ADDRS_MAX: usize = 8;
 /// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk.
 /// Each line reports how many were suppressed.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum size of an echo payload, which only needs to tell pings apart.
-pub const ECHO_MAX: usize = 64;
+pub(crate) const ECHO_MAX: usize = 64;
 /// Maximum number of peers whose offences are counted individually. More would be hard to read and
 /// would add too many series to every member's metrics.
-pub const OFFENDERS_MAX: usize = 32;
+pub(crate) const OFFENDERS_MAX: usize = 32;
 /// Maximum bytes of trace data waiting to be written: enough for a disk that stalls for seconds
 /// under full load. Exceeding it leaves a gap in the trace.
-pub const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 
 /// Maximum disk space for the traces of all runs. One run may use half of it.
-pub const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
+pub(crate) const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Returns one peer's share of a common resource: its own limit, capped at a fraction of the
 /// remaining capacity. This prevents a few peers at their limits from exhausting the resource.

@@ -22,6 +22,7 @@ mod stream;
 mod values;
 mod watch;
 
+pub(crate) use self::stream::STREAM_OPEN_TIMEOUT;
 pub use self::{
     builder::Builder,
     catalog::{Catalog, Completeness},
@@ -32,14 +33,15 @@ pub use self::{
     named::Named,
     owners::Among,
     services::{LookupError, ServiceWatch, Services},
-    stream::{MessageStream, STREAM_OPEN_TIMEOUT, StreamReceiver, StreamSender},
+    stream::{MessageStream, StreamReceiver, StreamSender},
     values::{Scheduled, Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Live, Watch},
 };
 // Re-export everything else that applications need, so that a driver crate can expose the whole API
 // in one line.
+pub(crate) use crate::driver::{DRAIN_TIMEOUT, STOP_TIMEOUT};
 pub use crate::driver::{
-    DRAIN_TIMEOUT, LEAVE_MARGIN, Runtime, STOP_TIMEOUT,
+    Runtime,
     inbox::{CALLS_MAX, HandlerError},
 };
 pub use bytes::Bytes;
@@ -92,10 +94,10 @@ use std::{
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for [`Client::joined`]. Joining a busy network with thousands of members takes several
 /// seconds.
-pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of concurrent requests per [`Client::request_each`] call, which leaves capacity
 /// for other requests.
-pub const REQUEST_EACH_CONCURRENCY: usize = 64;
+pub(crate) const REQUEST_EACH_CONCURRENCY: usize = 64;
 
 /// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);

@@ -18,7 +18,7 @@ use std::{
 };
 
 /// Maximum time that [`Client::open_stream`](super::Client::open_stream) waits for a link.
-pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A bidirectional message stream to another member. Messages arrive whole and in order. Each
 /// direction is closed independently.

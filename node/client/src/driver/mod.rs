@@ -98,11 +98,11 @@ const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Default time for which leaving or stopping waits for unfinished work. Together with the other
 /// phases, it fits in the 10 s that `docker stop` allows, unless the disk is slow.
-pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time beyond Δ allowed for leaving. The core closes its links after Δ/2.
-pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
+pub(crate) const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for stopping, not counting draining and leaving. Allows for a slow disk.
-pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting
 /// clients.
