@@ -32,27 +32,27 @@ pub const FRAME_ANNOUNCE: u8 = 3;
 /// Requests records.
 pub const FRAME_WANT: u8 = 4;
 /// Requests trie nodes.
-pub const FRAME_WALK_ASK: u8 = 5;
+pub const FRAME_WALK_REQUEST: u8 = 5;
 /// Returns the requested trie nodes.
-pub const FRAME_WALK_TELL: u8 = 6;
+pub const FRAME_WALK_RESPONSE: u8 = 6;
 /// Redirects the receiver to other members.
 pub const FRAME_REDIRECT: u8 = 7;
 /// Reports the sender's wall clock.
 pub const FRAME_CLOCK: u8 = 8;
 
 /// Requests the receiver's wall clock.
-pub const FRAME_CLOCK_ASK: u8 = 9;
+pub const FRAME_CLOCK_REQUEST: u8 = 9;
 
 /// Carries a compressed frame.
 pub const FRAME_PACKED: u8 = 10;
 
 /// Reports the versions of the sender's revocation lists.
-pub const FRAME_HOLDS: u8 = 11;
+pub const FRAME_LIST_VERSIONS: u8 = 11;
 /// Carries a revocation list.
 pub const FRAME_REVOCATIONS: u8 = 12;
 
 /// Responds to a request when the sender has nothing newer.
-pub const FRAME_NO_NEWS: u8 = 13;
+pub const FRAME_UP_TO_DATE: u8 = 13;
 
 /// Announces newer value sets.
 pub const FRAME_VALUES_ANNOUNCE: u8 = 14;
@@ -61,9 +61,9 @@ pub const FRAME_VALUES_WANT: u8 = 15;
 /// Carries a full value set or a delta.
 pub const FRAME_VALUES: u8 = 16;
 /// Requests nodes of the values trie.
-pub const FRAME_VALUES_ASK: u8 = 17;
+pub const FRAME_VALUES_WALK_REQUEST: u8 = 17;
 /// Returns the requested nodes of the values trie.
-pub const FRAME_VALUES_TELL: u8 = 18;
+pub const FRAME_VALUES_WALK_RESPONSE: u8 = 18;
 
 /// Carries an application message, or its last part.
 pub const FRAME_MESSAGE: u8 = 21;

@@ -7,6 +7,6 @@ pub use crate::{
     limits::*,
     membership::shared::{NoInterning, RecordInterner, SharedView, Snapshot},
     merkle::{NodeView, Prefix, Run, RunStore, Trie, walk::*},
-    rate_limit::{RateLimit, TokenBucket},
     rings::{Ids, Rings},
+    util::rate_limit::{RateLimit, TokenBucket},
 };

@@ -1,18 +1,18 @@
 //! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine. It determines
 //! which members are alive, even when some of them are Byzantine.
 //!
-//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Event`]: a
-//! packet, a timer, a message to [send](Event::Send) or a [`Command`]. [`Protocol::poll_action`]
+//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Input`]: a
+//! packet, a timer, a message to [send](Input::Send) or a [`Command`]. [`Protocol::poll_action`]
 //! returns each resulting [`Action`]: a packet to send, a dial, a [`Notification`] or the next
 //! deadline. [`Protocol::view`] answers queries. The crate is `no_std` and has no sockets, clocks
 //! or threads; its only randomness comes from an [`RngSeed`].
 //!
 //! ```
-//! use ifrit_core::{Action, Event, Mono, Now, Protocol};
+//! use ifrit_core::{Action, Input, Mono, Now, Protocol};
 //!
 //! /// Handles a timer, and returns the next deadline.
 //! fn on_timer(protocol: &mut Protocol, now: Now) -> Option<Mono> {
-//!     protocol.handle(now, Event::Wake).expect("`Wake` is never refused");
+//!     protocol.handle(now, Input::Wake).expect("`Wake` is never refused");
 //!     loop {
 //!         match protocol.poll_action() {
 //!             Action::Wait { until, .. } => return until,
@@ -34,7 +34,7 @@
 //! complete transport over TCP.
 //!
 //! * **Authenticate every link in both directions.** The peer must prove that it holds the key of
-//!   the certificate in [`Event::LinkUp`], and the link must protect the integrity of all data. The
+//!   the certificate in [`Input::LinkUp`], and the link must protect the integrity of all data. The
 //!   core trusts the sender that you name. After an [`Action::Dial`], check that the right member
 //!   responded.
 //! * **Keep one link per peer.** If both sides dial at once, both must keep the same link, for
@@ -44,7 +44,7 @@
 //!   [`FRAME_MAX`] bytes. Earlier lanes should not wait for later ones.
 //!   Datagrams may be lost or reordered. Before closing a link, try to send what is queued. A lost
 //!   message frame closes the link with [`Misbehaviour::OutOfSequence`], or else stalls the lane.
-//! * **Send [`Action::Packet`] over plain UDP**, and pass in what arrives as [`Event::Packet`]. Unlike
+//! * **Send [`Action::Packet`] over plain UDP**, and pass in what arrives as [`Input::Packet`]. Unlike
 //!   datagrams, packets (probes, their answers, and wills) need no link and have no outcome. A transport
 //!   with only streams clears [`Config::has_packets`] instead, which weakens the guarantee. Probes to dead
 //!   hosts wait for ARP in the send buffer, at about 25 kB per host. If that can fill it, send
@@ -52,23 +52,23 @@
 //! * **Report the outcome of each action**, as in the table below. The core warns with
 //!   [`Notification::Unreported`] if a kind of outcome never arrives, and with
 //!   [`Notification::LaneStalled`] if a lane makes no progress. Its messages stay pending until the peer
-//!   responds, or you close the link and report [`Event::LinkDown`].
+//!   responds, or you close the link and report [`Input::LinkDown`].
 //! * **Apply back-pressure.** After [`Refused::Backpressure`], keep the frame, stop reading its
 //!   lane, and retry in a few milliseconds. A rejected datagram can be dropped.
 //! * **Never block for long.** A loop that stalls for longer than the patience (2 s) is reported
 //!   down. Late wake-ups also make the member wait longer for its peers (R34), and
 //!   [`Notification::Overloaded`] warns if that lasts. Up to 50 ms of lateness is free on a
-//!   LAN. Optionally, send [`Event::RunQueueDelay`].
+//!   LAN. Optionally, send [`Input::RunQueueDelay`].
 //! * **Renew the certificate** with [`Command::SetCertificate`], and pass on the CA's revocation
 //!   lists with [`Command::SetRevocations`]. The core does not contact the CA.
 //!
 //! | action | outcome |
 //! |---|---|
-//! | [`Action::Dial`] | [`Event::Dialing`], then [`Event::LinkUp`] or [`Event::LinkDown`] |
-//! | [`Action::DialSeed`] | `LinkUp` and [`Event::SeedUp`], or [`Event::SeedDown`] |
-//! | [`Action::Frame`] | [`Event::Written`], once the frame has left your send queue |
-//! | [`Action::Datagram`] | [`Event::SendFailed`], only if it could not be sent |
-//! | [`Action::Persist`] | [`Event::Persisted`], once the data is durable |
+//! | [`Action::Dial`] | [`Input::Dialing`], then [`Input::LinkUp`] or [`Input::LinkDown`] |
+//! | [`Action::DialSeed`] | `LinkUp` and [`Input::SeedUp`], or [`Input::SeedDown`] |
+//! | [`Action::Frame`] | [`Input::Written`], once the frame has left your send queue |
+//! | [`Action::Datagram`] | [`Input::SendFailed`], only if it could not be sent |
+//! | [`Action::Persist`] | [`Input::Persisted`], once the data is durable |
 //!
 //! # Guarantees
 //! **A correct member is not reported down, whatever the number of attackers**, if the observer can
@@ -84,13 +84,13 @@
 //! # Components
 //! ```text
 //!   ifrit-node (QUIC links, requests, disk), the simulator, or your own event loop
-//!        │ Event: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
+//!        │ Input: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
 //! │ protocol       handle(now, event)                              poll_action()    │  connects the components
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
 //! │ membership     stored records, whom to suspect  │ detector      ping scheduling │
 //! │ rebuttal       local note and rebuttals         │ liveness      probes, verdicts│
-//! │ intake, trust  validation of received records   │ dissemination gossip and sync │
+//! │ intake         validation of received records   │ dissemination gossip and sync │
 //! │ bootstrap      joining and healing              │ links         queues, quotas  │
 //! │ values         published key-value pairs        │ messages      app messages    │
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
@@ -166,36 +166,26 @@ pub mod records;
 
 mod api;
 mod bootstrap;
-mod clock_check;
 mod codes;
 mod detector;
 mod dissemination;
-mod handshake;
-mod id;
-mod id_map;
+mod host;
 mod intake;
-mod join_burst;
 mod limits;
 mod links;
 mod liveness;
 mod membership;
 mod merkle;
 mod messages;
-mod persistence;
 mod protocol;
-mod rate_limit;
-mod read;
 mod rebuttal;
 mod rings;
-mod seed;
-mod slowdown;
 #[cfg(feature = "testing")]
 mod testing;
 #[cfg(test)]
 mod tests;
-mod time;
-mod trust;
-mod unreported;
+mod types;
+mod util;
 mod values;
 mod wire;
 
@@ -208,14 +198,16 @@ pub use self::{
             WaitReason,
         },
         config::{Config, ConfigError, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-        event::{Command, Event, Inbox, Lane, OwnedEvent, Refused, SetValue},
+        input::{Command, Inbox, Input, Lane, OwnedInput, Refused, SetValue},
     },
-    id::{MemberId, NetworkId, ParseIdError},
     limits::{
         ADDRS_MAX, BROADCAST_MAX, DATAGRAM_MAX, FRAME_MAX, GRANT_MAX, MEMBER_NAME_MAX, MESSAGE_MAX,
         NAME_MAX, SEEDS_MAX, TAGS_MAX, VALUE_KEY_MAX, VALUES_MAX,
     },
     protocol::{Protocol, view},
-    seed::{Rng, RngSeed},
-    time::{Mono, Now, Wall},
+    types::{
+        id::{MemberId, NetworkId, ParseIdError},
+        seed::{Rng, RngSeed},
+        time::{Mono, Now, Wall},
+    },
 };

@@ -1,10 +1,10 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
 
 use crate::{
+    NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
-    id::NetworkId,
     limits::{MISSES_MAX, NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
-    rate_limit::RateLimit,
+    util::rate_limit::RateLimit,
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -208,7 +208,7 @@ impl NetworkParams {
         Duration::from_millis(self.patience_ms.into())
     }
 
-    /// Returns `true` if `bytes` start like an [`Event::Packet`](crate::Event::Packet) of this
+    /// Returns `true` if `bytes` start like an [`Input::Packet`](crate::Input::Packet) of this
     /// network. A QUIC packet matches with probability at most 2⁻⁷².
     pub fn is_packet(&self, bytes: &[u8]) -> bool {
         matches!(bytes, [BODY_VERSION, _, rest @ ..] if rest.starts_with(&self.id.prefix()))

@@ -1,10 +1,10 @@
 //! Identities for examples and tests.
 
 use crate::{
+    MemberId, NetworkId,
     api::config::LocalIdentity,
     certificate::{PARAMS_OID, Root, member_uri, open_signer, profile},
     crypto::{P256Signer, P256Verifier, Signer},
-    id::{MemberId, NetworkId},
     params::{NetworkParams, NetworkSpec, ParamsError},
 };
 use alloc::{boxed::Box, vec::Vec};

@@ -2,9 +2,9 @@
 //! breaks compatibility with deployed members.
 
 use crate::{
+    MemberId, NetworkId, Wall,
     codes::{DATAGRAM_PACKET, HASH_BUCKET, HASH_LEAF, HASH_RING},
     crypto::{P256Signer, ShortHash, Signature, Signed, Signer, hash},
-    id::{MemberId, NetworkId},
     liveness::packet,
     membership::fixture,
     merkle::{
@@ -23,7 +23,6 @@ use crate::{
         values::ValueSet,
     },
     rings::Rings,
-    time::Wall,
     wire::{
         AdvertisedSet, Bundle, Datagram, Frame, Hello, Kind, Summary, ValuesDigest, Want,
         pack::pack,
@@ -168,20 +167,20 @@ impl Records {
             ("frame records", Frame::Records(vec![note, accusation])),
             ("frame announce", Frame::Announce(vec![summary])),
             ("frame want", Frame::Want(vec![want])),
-            ("frame walk-ask", Frame::Ask(request.clone())),
-            ("frame walk-tell", Frame::Tell(response.clone())),
+            ("frame walk-request", Frame::WalkRequest(request.clone())),
+            ("frame walk-response", Frame::WalkResponse(response.clone())),
             ("frame redirect", Frame::Redirect(vec![summary])),
             ("frame clock", Frame::Clock(EPOCH)),
-            ("frame clock-ask", Frame::ClockAsk),
-            ("frame holds", Frame::Holds(vec![self.list.version()])),
+            ("frame clock-request", Frame::ClockRequest),
+            ("frame list-versions", Frame::ListVersions(vec![self.list.version()])),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
-            ("frame no-news", Frame::NoNews(vec![id])),
+            ("frame up-to-date", Frame::UpToDate(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
             ("frame values-push", Frame::ValuesPush(EPOCH, self.values.change_since(EPOCH))),
-            ("frame values-ask", Frame::ValuesAsk(request)),
-            ("frame values-tell", Frame::ValuesTell(response)),
+            ("frame values-walk-request", Frame::ValuesWalkRequest(request)),
+            ("frame values-walk-response", Frame::ValuesWalkResponse(response)),
         ];
         let mut all: Vec<_> = frames.iter().map(|(name, frame)| (*name, frame.encode())).collect();
         assert!(

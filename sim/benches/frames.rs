@@ -28,7 +28,7 @@ use crate::{
     frames::kinds,
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
-use ifrit_core::{Event, Lane};
+use ifrit_core::{Input, Lane};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ const NEWCOMERS: u32 = 1000;
 fn cost<'e>(
     victim: &mut Victim,
     attacker: &TestPeer,
-    mut event: impl FnMut(usize) -> Event<'e>,
+    mut event: impl FnMut(usize) -> Input<'e>,
 ) -> (f64, f64) {
     let (mut spent, mut count, before) = (Duration::ZERO, 0, victim.member.work_done());
     for _ in 0..BURSTS {
@@ -79,7 +79,7 @@ fn main() {
     for kind in &kinds {
         let (mut victim, attacker) = linked(members);
         let frames = &kind.frames;
-        let frame = |n: usize| Event::Frame {
+        let frame = |n: usize| Input::Frame {
             from: attacker.id,
             lane: kind.lane,
             bytes: &frames[n % frames.len()],
@@ -92,9 +92,9 @@ fn main() {
     let (mut victim, attacker) = linked(members);
     let ping = [&[1u8][..], &[0; 25]].concat();
     let (us, _) =
-        cost(&mut victim, &attacker, |_| Event::Datagram { from: attacker.id, bytes: &ping });
+        cost(&mut victim, &attacker, |_| Input::Datagram { from: attacker.id, bytes: &ping });
     println!("{:32} {:6} {us:9.2}", "ping", ping.len());
-    let (us, _) = cost(&mut victim, &attacker, |_| Event::LinkUp {
+    let (us, _) = cost(&mut victim, &attacker, |_| Input::LinkUp {
         member: attacker.id,
         certificate: &attacker.certificate,
     });
@@ -103,7 +103,7 @@ fn main() {
     let began = cpu();
     for bytes in &newcomers {
         victim
-            .handle(Event::Frame { from: attacker.id, lane: Lane::Records, bytes })
+            .handle(Input::Frame { from: attacker.id, lane: Lane::Records, bytes })
             .expect("peer is within its work budget");
     }
     let us = (cpu() - began).as_secs_f64() * 1e6 / newcomers.len() as f64;

@@ -11,7 +11,7 @@ mod known;
 
 use clock::cpu;
 use ifrit_core::{
-    Event, Lane, Now, Protocol,
+    Input, Lane, Now, Protocol,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Verifier},
     params::NetworkSpec,
@@ -56,7 +56,7 @@ fn join(count: usize) {
     let members: Vec<Known> = (1..=count).map(|index| Known::new(&pki, index)).collect();
     let mut joiner = member(&pki, Arc::new(RingVerifier), Vec::new(), 1);
     let contact = &members[0].credentials;
-    let up = Event::LinkUp { member: contact.id, certificate: &contact.certificate };
+    let up = Input::LinkUp { member: contact.id, certificate: &contact.certificate };
     joiner.handle(now(1), up).expect("link is accepted");
     let before = joiner.counters().verified;
     let (mut total, mut checks_only) = (Duration::ZERO, Duration::ZERO);
@@ -83,7 +83,7 @@ fn join(count: usize) {
 }
 
 fn deliver(joiner: &mut Protocol, now: Now, contact: &Credentials, frame: &[u8]) {
-    let event = Event::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
+    let event = Input::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
     joiner.handle(now, event).expect("frame fits in the inbox");
     drain(joiner, now);
 }

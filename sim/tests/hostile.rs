@@ -1,7 +1,7 @@
 //! Robustness of correct members against Byzantine peers and unlucky timing, organised by rule.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
-use ifrit_core::{Action, Command, Event, Mono, Now, Protocol, Refused, internals::SUPPORTS};
+use ifrit_core::{Action, Command, Input, Mono, Now, Protocol, Refused, internals::SUPPORTS};
 use ifrit_sim::{
     Setup, World,
     world::{ProcessInit, StateMachine},
@@ -33,9 +33,9 @@ fn spawn_spin_detector(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
 }
 
 impl StateMachine for SpinDetector {
-    fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
         self.now = now.mono;
-        self.woken = event == Event::Wake && self.until.is_some_and(|until| until <= now.mono);
+        self.woken = event == Input::Wake && self.until.is_some_and(|until| until <= now.mono);
         self.acted = false;
         self.member.handle(now, event)
     }

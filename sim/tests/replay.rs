@@ -3,7 +3,7 @@
 
 use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
-    Action, Command, Config, Event, LocalIdentity, PersistedState, RecoveryPolicy, RngSeed, Seeds,
+    Action, Command, Config, Input, LocalIdentity, PersistedState, RecoveryPolicy, RngSeed, Seeds,
     TAGS_MAX,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
@@ -267,7 +267,7 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
         Recorder::start(config, me, PersistedState::default(), RngSeed([1; 32]), now, usize::MAX)
             .unwrap();
     let mut trace = recorder.take();
-    let tags = |len| Event::Command(Command::SetTags(vec![7; len]));
+    let tags = |len| Input::Command(Command::SetTags(vec![7; len]));
     for len in [TAGS_MAX, TAGS_MAX + 1, 3] {
         while !matches!(recorder.poll_action(&mut member), Action::Wait { .. }) {}
         assert_eq!(recorder.handle(&mut member, now, tags(len)).is_err(), len > TAGS_MAX);

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
-    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Now, Persist, Refused,
+    Action, Command, DisconnectReason, Input, Lane, MemberId, Mono, Now, Persist, Refused,
     WaitReason,
     internals::{DATAGRAM_PING, DATAGRAM_PONG},
 };
@@ -85,42 +85,42 @@ impl Toy {
 }
 
 impl StateMachine for Toy {
-    fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
         let entry = match event {
-            Event::Command(Command::SetTags(command)) => {
+            Input::Command(Command::SetTags(command)) => {
                 self.execute(now, &command);
                 return Ok(());
             }
-            Event::Command(_)
-            | Event::Packet { .. }
-            | Event::Send { .. }
-            | Event::SetInbox(_)
-            | Event::LinkUsed { .. }
-            | Event::CloseLink { .. }
-            | Event::RunQueueDelay(_) => {
+            Input::Command(_)
+            | Input::Packet { .. }
+            | Input::Send { .. }
+            | Input::SetInbox(_)
+            | Input::LinkUsed { .. }
+            | Input::CloseLink { .. }
+            | Input::RunQueueDelay(_) => {
                 return Ok(());
             }
-            Event::Frame { .. } if self.frames_to_reject > 0 => {
+            Input::Frame { .. } if self.frames_to_reject > 0 => {
                 self.frames_to_reject -= 1;
                 return Err(Refused::Backpressure);
             }
-            Event::Datagram { from, bytes } => {
+            Input::Datagram { from, bytes } => {
                 if bytes == [DATAGRAM_PING] {
                     self.pending.push_back(ToyAction::Datagram(from, vec![DATAGRAM_PONG]));
                 }
                 Logged::Datagram(from, bytes.to_vec())
             }
-            Event::Frame { from, lane, bytes } => Logged::Frame(from, lane, bytes.to_vec()),
-            Event::LinkUp { member, .. } => Logged::Up(member),
-            Event::Dialing { .. } => return Ok(()),
-            Event::LinkDown { member } => Logged::Down(member),
-            Event::SeedUp { member, .. } => Logged::SeedUp(member),
-            Event::SeedDown { .. } => Logged::SeedDown,
-            Event::SendFailed { token } => Logged::Unsent(token),
-            Event::PeerAlive { member, .. } => Logged::Acked(member),
-            Event::Written { bytes, .. } => Logged::Written(bytes),
-            Event::Persisted { seq } => Logged::Persisted(seq),
-            Event::Wake => Logged::Wake,
+            Input::Frame { from, lane, bytes } => Logged::Frame(from, lane, bytes.to_vec()),
+            Input::LinkUp { member, .. } => Logged::Up(member),
+            Input::Dialing { .. } => return Ok(()),
+            Input::LinkDown { member } => Logged::Down(member),
+            Input::SeedUp { member, .. } => Logged::SeedUp(member),
+            Input::SeedDown { .. } => Logged::SeedDown,
+            Input::SendFailed { token } => Logged::Unsent(token),
+            Input::PeerAlive { member, .. } => Logged::Acked(member),
+            Input::Written { bytes, .. } => Logged::Written(bytes),
+            Input::Persisted { seq } => Logged::Persisted(seq),
+            Input::Wake => Logged::Wake,
         };
         self.log.push((now.mono, entry));
         Ok(())

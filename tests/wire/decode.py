@@ -17,9 +17,9 @@ DOMAINS = {1: "note", 2: "accusation", 3: "revocations", 4: "broadcast", 5: "app
 FLAGS = {1: "leaving", 4: "answers", 8: "will"}
 CAUSES = {0: "other", 1: "signal", 2: "exit", 3: "out-of-memory"}
 FRAMES = {
-    1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-ask", 6: "walk-tell", 7: "redirect", 8: "clock",
-    9: "clock-ask", 10: "packed", 11: "holds", 12: "revocations", 13: "no-news", 14: "values-announce",
-    15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell",
+    1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-request", 6: "walk-response", 7: "redirect", 8: "clock",
+    9: "clock-request", 10: "packed", 11: "list-versions", 12: "revocations", 13: "up-to-date", 14: "values-announce",
+    15: "values-want", 16: "values", 17: "values-walk-request", 18: "values-walk-response",
     21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
     26: "message-close",
 }
@@ -218,11 +218,11 @@ def frame(r):
             if r.option("accusations"):
                 for _ in r.items():
                     r.take(4, "accusation")
-    elif kind in ("walk-ask", "values-ask"):
+    elif kind in ("walk-request", "values-walk-request"):
         for _ in r.items():
             node(r)
             r.take(16, "digest")
-    elif kind in ("walk-tell", "values-tell"):
+    elif kind in ("walk-response", "values-walk-response"):
         for _ in r.items():
             node(r)
             answer = NODES[r.varint("answer", NODES)]
@@ -239,13 +239,13 @@ def frame(r):
         unpacked = unpack(r.take(r.left(), "block"))
         assert len(unpacked) == size
         r.computed("frame", sha256(unpacked).hexdigest())
-    elif kind == "holds":
+    elif kind == "list-versions":
         for _ in range(r.varint("count")):
             r.varint("sequence")
             r.take(8, "hash")
     elif kind == "revocations":
         r.bytes("list")
-    elif kind == "no-news":
+    elif kind == "up-to-date":
         for _ in r.items():
             r.take(8, "member")
     elif kind in ("values-announce", "values-want"):

@@ -5,7 +5,7 @@
 //! a LAN; a transport for lossy networks should give each lane its own stream, as QUIC does.
 
 use crate::tls::Tls;
-use ifrit_core::{Event, FRAME_MAX, Lane, MemberId};
+use ifrit_core::{FRAME_MAX, Input, Lane, MemberId};
 use mio::{Interest, Registry, Token, net::TcpStream};
 use rustls::Connection;
 use std::{
@@ -116,14 +116,14 @@ impl Link {
     pub(crate) fn receive(
         &mut self,
         from: MemberId,
-        mut deliver: impl FnMut(Event<'_>) -> bool,
+        mut deliver: impl FnMut(Input<'_>) -> bool,
     ) -> io::Result<bool> {
         for _ in 0..PACKETS_PER_TURN {
             let Some((kind, len)) = self.next_packet()? else { return Ok(true) };
             let bytes = &self.received[HEADER_LEN..][..len];
             let is_taken = match Lane::ALL.get(usize::from(kind)) {
-                Some(&lane) => deliver(Event::Frame { from, lane, bytes }),
-                None => kind != DATAGRAM || deliver(Event::Datagram { from, bytes }),
+                Some(&lane) => deliver(Input::Frame { from, lane, bytes }),
+                None => kind != DATAGRAM || deliver(Input::Datagram { from, bytes }),
             };
             if !is_taken {
                 break;

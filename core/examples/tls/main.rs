@@ -16,7 +16,7 @@ mod link;
 mod tls;
 
 use ifrit_core::{
-    Action, Config, Event, MemberId, Notification, Now, Persist, PersistedState, Protocol, Refused,
+    Action, Config, Input, MemberId, Notification, Now, Persist, PersistedState, Protocol, Refused,
     RngSeed, Seeds,
 };
 use link::{Link, Origin};
@@ -93,7 +93,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         member.advance_handshakes()?;
         // Read before firing timers, so that a pong that has arrived is not counted as missed.
         let has_backlog = member.receive()?;
-        member.handle(Event::Wake)?;
+        member.handle(Input::Wake)?;
         let mut timeout = member.perform_actions()?;
         if has_backlog || !member.handshakes.is_empty() {
             timeout = timeout.min(RETRY);
@@ -108,7 +108,7 @@ impl Member {
         Now::from_std(self.origin, Instant::now(), SystemTime::now())
     }
 
-    fn handle(&mut self, event: Event<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, event: Input<'_>) -> Result<(), Refused> {
         self.protocol.handle(self.now(), event)
     }
 
@@ -118,7 +118,7 @@ impl Member {
             match self.protocol.poll_action() {
                 Action::Datagram { to, token, bytes } => {
                     if !self.links.get_mut(&to).is_some_and(|link| link.send_datagram(&bytes)) {
-                        self.handle(Event::SendFailed { token })?;
+                        self.handle(Input::SendFailed { token })?;
                     }
                 }
                 Action::Packet { .. } => unreachable!("`has_packets` is false"),
@@ -128,7 +128,7 @@ impl Member {
                     }
                 }
                 Action::Dial { member, addr, .. } => {
-                    self.handle(Event::Dialing { member })?;
+                    self.handle(Input::Dialing { member })?;
                     self.open(TcpStream::connect(addr), Origin::Member(member))?;
                 }
                 Action::DialSeed { seed } => {
@@ -150,7 +150,7 @@ impl Member {
                         Persist::Records => self.protocol.view().snapshot(&mut bytes),
                     }
                     save(&self.dir, name, &bytes)?;
-                    self.handle(Event::Persisted { seq })?;
+                    self.handle(Input::Persisted { seq })?;
                 }
                 Action::Notify(notification) => self.on_notification(notification),
                 Action::Wait { until, .. } => {
@@ -170,7 +170,7 @@ impl Member {
             Notification::Up { member, .. } => {
                 println!("{member} is up");
                 if let Err(refused) =
-                    self.handle(Event::Send { to: member, token: 0, bytes: b"hello" })
+                    self.handle(Input::Send { to: member, token: 0, bytes: b"hello" })
                 {
                     println!("failed to greet {member}: {refused}");
                 }
@@ -198,9 +198,9 @@ impl Member {
         match origin {
             // If the peer's own dial has succeeded, this one no longer matters.
             Origin::Member(member) if !self.links.contains_key(&member) => {
-                self.handle(Event::LinkDown { member })
+                self.handle(Input::LinkDown { member })
             }
-            Origin::Seed(seed) => self.handle(Event::SeedDown { seed }),
+            Origin::Seed(seed) => self.handle(Input::SeedDown { seed }),
             Origin::Member(_) | Origin::Accepted => Ok(()),
         }
     }
@@ -232,10 +232,10 @@ impl Member {
         {
             self.perform_actions()?; // they refer to the old link
             self.links.insert(member, link);
-            self.handle(Event::LinkUp { member, certificate })?;
+            self.handle(Input::LinkUp { member, certificate })?;
         }
         if let Origin::Seed(seed) = origin {
-            self.handle(Event::SeedUp { seed, member })?;
+            self.handle(Input::SeedUp { seed, member })?;
         }
         Ok(())
     }
@@ -245,7 +245,7 @@ impl Member {
         let mut has_backlog = false;
         for member in self.links.keys().copied().collect::<Vec<_>>() {
             let (now, protocol) = (self.now(), &mut self.protocol);
-            let deliver = |event: Event<'_>| protocol.handle(now, event).is_ok();
+            let deliver = |event: Input<'_>| protocol.handle(now, event).is_ok();
             match self.links.get_mut(&member).map(|link| link.receive(member, deliver)) {
                 Some(Ok(is_drained)) => has_backlog |= !is_drained,
                 Some(Err(_)) => self.on_link_lost(member)?,
@@ -267,7 +267,7 @@ impl Member {
                 continue;
             };
             for (lane, bytes) in written {
-                self.handle(Event::Written { member, lane, bytes })?;
+                self.handle(Input::Written { member, lane, bytes })?;
             }
         }
         Ok(has_events)
@@ -275,7 +275,7 @@ impl Member {
 
     fn on_link_lost(&mut self, member: MemberId) -> Result<(), Refused> {
         self.links.remove(&member);
-        self.handle(Event::LinkDown { member })
+        self.handle(Input::LinkDown { member })
     }
 }
 

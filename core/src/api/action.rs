@@ -1,10 +1,9 @@
 //! Outputs of a [`Protocol`](crate::Protocol).
 
 use crate::{
-    api::event::Lane,
-    id::MemberId,
+    MemberId, Mono, Wall,
+    api::input::Lane,
     records::{accusation::Accusation, cause::Cause},
-    time::{Mono, Wall},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
@@ -19,7 +18,7 @@ pub enum Action {
     Datagram {
         /// The destination, whose link is up.
         to: MemberId,
-        /// Identifies the datagram in [`Event::SendFailed`](crate::Event::SendFailed).
+        /// Identifies the datagram in [`Input::SendFailed`](crate::Input::SendFailed).
         token: u64,
         /// The datagram.
         bytes: Vec<u8>,
@@ -30,7 +29,7 @@ pub enum Action {
     Packet {
         /// The destination.
         to: SocketAddr,
-        /// The source address for an answer: the `local` of the probe's [`Event::Packet`](crate::Event::Packet).
+        /// The source address for an answer: the `local` of the probe's [`Input::Packet`](crate::Input::Packet).
         local: Option<IpAddr>,
         /// The packet.
         bytes: Vec<u8>,
@@ -80,7 +79,7 @@ pub enum Action {
     Notify(Notification),
     /// There is nothing to do until `until` or the next event.
     Wait {
-        /// Time at which to send [`Event::Wake`](crate::Event::Wake), or `None` if no timer is
+        /// Time at which to send [`Input::Wake`](crate::Input::Wake), or `None` if no timer is
         /// pending.
         until: Option<Mono>,
         /// The reason for the wait.
@@ -345,7 +344,7 @@ pub enum Notification {
         /// The message.
         bytes: Arc<[u8]>,
     },
-    /// The outcome of an [`Event::Send`](crate::Event::Send).
+    /// The outcome of an [`Input::Send`](crate::Input::Send).
     Sent {
         /// The recipient.
         to: MemberId,
@@ -354,7 +353,7 @@ pub enum Notification {
         /// `Ok` if the recipient's core has delivered the message to its event loop.
         result: Result<(), SendError>,
     },
-    /// A lane has made no progress for 12Δ to 16Δ: [`Event::Written`](crate::Event::Written) has not
+    /// A lane has made no progress for 12Δ to 16Δ: [`Input::Written`](crate::Input::Written) has not
     /// accounted for its bytes, or a message is unanswered. Either the peer is not reading, or the
     /// transport breaks its contract. Emitted once per stall.
     LaneStalled {
@@ -388,19 +387,19 @@ pub enum SendError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize)]
 pub enum Unreported {
     /// [`Action::Dial`].
-    #[error("Action::Dial must be followed by Event::Dialing, or crashes are not detected")]
+    #[error("Action::Dial must be followed by Input::Dialing, or crashes are not detected")]
     Dial,
     /// [`Action::DialSeed`].
     #[error(
-        "Action::DialSeed must be followed by Event::SeedUp or Event::SeedDown, or the member cannot join"
+        "Action::DialSeed must be followed by Input::SeedUp or Input::SeedDown, or the member cannot join"
     )]
     DialSeed,
     /// [`Action::Persist`].
-    #[error("Action::Persist must be followed by Event::Persisted, or the view is not saved again")]
+    #[error("Action::Persist must be followed by Input::Persisted, or the view is not saved again")]
     Persist,
     /// [`Action::Packet`]. A peer has answered over its link, but no packet has ever arrived.
     #[error(
-        "probes are answered only over links: perform Action::Packet and pass in Event::Packet, or clear Config::has_packets"
+        "probes are answered only over links: perform Action::Packet and pass in Input::Packet, or clear Config::has_packets"
     )]
     Packet,
 }

@@ -1,12 +1,11 @@
 //! Configuration for creating a member.
 
 use crate::{
+    MemberId, Now, Wall,
     certificate::{Certificate, CertificateError, Root},
     crypto::{P256Verifier, Signer, Verifier},
-    id::MemberId,
     limits::{ADDRS_MAX, TAGS_MAX},
     records::{revocation::Revocations, revocation_set::RevocationSet},
-    time::{Now, Wall},
     wire::Frame,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

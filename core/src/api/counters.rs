@@ -189,17 +189,17 @@ impl Traffic {
             codes::FRAME_HELLO => &mut self.hello,
             codes::FRAME_RECORDS | codes::FRAME_PACKED => &mut self.records,
             codes::FRAME_ANNOUNCE => &mut self.announce,
-            codes::FRAME_WANT | codes::FRAME_NO_NEWS => &mut self.want,
-            codes::FRAME_WALK_ASK | codes::FRAME_WALK_TELL => &mut self.sync,
+            codes::FRAME_WANT | codes::FRAME_UP_TO_DATE => &mut self.want,
+            codes::FRAME_WALK_REQUEST | codes::FRAME_WALK_RESPONSE => &mut self.sync,
             codes::FRAME_REDIRECT => &mut self.redirect,
-            codes::FRAME_CLOCK | codes::FRAME_CLOCK_ASK => &mut self.clock,
-            codes::FRAME_HOLDS | codes::FRAME_REVOCATIONS => &mut self.revocations,
+            codes::FRAME_CLOCK | codes::FRAME_CLOCK_REQUEST => &mut self.clock,
+            codes::FRAME_LIST_VERSIONS | codes::FRAME_REVOCATIONS => &mut self.revocations,
             codes::FRAME_VALUES_ANNOUNCE
             | codes::FRAME_VALUES_WANT
             | codes::FRAME_VALUES
             | codes::FRAME_VALUES_PUSH
-            | codes::FRAME_VALUES_ASK
-            | codes::FRAME_VALUES_TELL => &mut self.values,
+            | codes::FRAME_VALUES_WALK_REQUEST
+            | codes::FRAME_VALUES_WALK_RESPONSE => &mut self.values,
             codes::FRAME_MESSAGE..=codes::FRAME_MESSAGE_REFUSED | codes::FRAME_MESSAGE_CLOSE => {
                 &mut self.messages
             }
@@ -330,8 +330,8 @@ mod tests {
         for (tag, bytes) in [
             (codes::FRAME_PACKED, 3),
             (codes::FRAME_RECORDS, 4),
-            (codes::FRAME_WALK_ASK, 5),
-            (codes::FRAME_WALK_TELL, 6),
+            (codes::FRAME_WALK_REQUEST, 5),
+            (codes::FRAME_WALK_RESPONSE, 6),
             (250, 7),
         ] {
             traffic.frame(&alloc::vec![tag; bytes]);

@@ -3,4 +3,4 @@
 pub(crate) mod action;
 pub(crate) mod config;
 pub(crate) mod counters;
-pub(crate) mod event;
+pub(crate) mod input;

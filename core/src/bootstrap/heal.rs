@@ -2,12 +2,10 @@
 //! partition reconnect.
 
 use crate::{
-    id::MemberId,
+    MemberId, Mono, Rng,
     limits::{HEAL_DELTAS, HEAL_DIALERS, HEAL_WAIT_MAX},
     links::Outbox,
     membership::Membership,
-    seed::Rng,
-    time::Mono,
 };
 use alloc::vec::Vec;
 use core::time::Duration;

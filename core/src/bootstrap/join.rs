@@ -11,14 +11,12 @@
 
 use super::{Bootstrap, DIAL_DELTAS, Known};
 use crate::{
+    MemberId, Mono, Rng,
+    detector::join_burst::BURST_DELTAS_MAX,
     dissemination::{Requests, Sync},
-    id::MemberId,
     intake::Inboxes,
-    join_burst::BURST_DELTAS_MAX,
     links::{KEEP_DELTAS, LinkTable},
     membership::Membership,
-    seed::Rng,
-    time::Mono,
 };
 use alloc::vec::Vec;
 

@@ -13,18 +13,16 @@ pub(crate) use heal::Heal;
 pub(crate) use join::{ContactStep, Exchange, Phase};
 
 use crate::{
-    api::action::Action,
-    api::config,
-    id::{IdPrefix, MemberId},
-    join_burst::JoinBurst,
+    MemberId, Mono, Rng,
+    api::{action::Action, config},
+    detector::join_burst::JoinBurst,
     links::{Dialer, LinkTable, Outbox},
     membership::{
         Ix, Membership,
         shared::{PreviousRun, Snapshot},
     },
     params::Params,
-    seed::Rng,
-    time::Mono,
+    types::id::IdPrefix,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use referred::Referred;

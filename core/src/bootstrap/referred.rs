@@ -10,9 +10,10 @@
 //! newcomer, so it has to obtain the view from its suppliers.
 
 use crate::{
-    id::{IdPrefix, MemberId},
+    MemberId,
     limits::{INTRODUCED_ALL_MAX, INTRODUCED_MAX},
     membership::Membership,
+    types::id::IdPrefix,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 

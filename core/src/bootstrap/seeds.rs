@@ -2,12 +2,10 @@
 
 use super::DIAL_DELTAS;
 use crate::{
+    MemberId, Mono, Rng,
     api::config,
-    id::MemberId,
     limits::{DIAL_BACKOFF_MAX, SEEDS_MAX},
     params::Params,
-    seed::Rng,
-    time::Mono,
 };
 use alloc::vec::Vec;
 use core::time::Duration;

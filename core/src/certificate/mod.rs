@@ -29,11 +29,10 @@ mod succession;
 mod tests;
 
 use crate::{
+    MemberId, NetworkId, Wall,
     codes::HASH_RECORD,
     crypto::{Hash, PublicKey, Signature, Verifier, hash},
-    id::{MemberId, NetworkId},
     params::NetworkParams,
-    time::Wall,
 };
 use alloc::{format, string::String, sync::Arc};
 use core::time::Duration;

@@ -12,9 +12,9 @@
 
 use super::{CertificateError, Root};
 use crate::{
+    MemberId, NetworkId,
     codes::HASH_OPEN,
     crypto::{P256Signer, PublicKey, Signer, hash},
-    id::{MemberId, NetworkId},
 };
 use CertificateError::Profile;
 

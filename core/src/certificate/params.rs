@@ -1,9 +1,9 @@
 //! Encoding of the network parameters in the root certificate's extension.
 
 use crate::{
-    id::NetworkId,
+    NetworkId,
     params::{NetworkParams, Preset},
-    read::Reader,
+    util::read::Reader,
 };
 
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.

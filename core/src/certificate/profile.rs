@@ -2,11 +2,10 @@
 
 use super::{CertificateError, GRANT_OID, PARAMS_OID, Root};
 use crate::{
+    MemberId, Wall,
     crypto::{PublicKey, Signature},
-    id::MemberId,
     limits::CERTIFICATE_MAX,
     params::NetworkParams,
-    time::Wall,
 };
 use CertificateError::{Malformed, NewerVersion, OtherNetwork, Profile, UnknownRoot};
 use alloc::sync::Arc;

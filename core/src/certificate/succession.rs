@@ -19,9 +19,9 @@ use super::{
     profile::{self, Envelope},
 };
 use crate::{
+    Wall,
     crypto::{Hash, Verifier},
     limits::BUNDLE_MAX,
-    time::Wall,
 };
 use CertificateError::{BadSignature, Malformed, NewerVersion, OtherNetwork, Profile};
 use alloc::{sync::Arc, vec::Vec};

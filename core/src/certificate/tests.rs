@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::{
+    NetworkId,
     crypto::{P256Signer, P256Verifier, Signer},
-    id::NetworkId,
+    intake::trust::Trust,
     membership::shared::NoInterning,
     params::{NetworkSpec, Preset},
     records::revocation,
-    trust::Trust,
 };
 use alloc::{string::ToString, vec, vec::Vec};
 use p256::ecdsa::Signature as P256Signature;

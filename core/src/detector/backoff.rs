@@ -6,7 +6,7 @@
 //! decays over time. Attackers can fake all of these signs, so the delay is capped at the patience
 //! and included in [`Params::detection`].
 
-use crate::{limits::BACKOFF_DECAY, params::Params, time::Mono};
+use crate::{Mono, limits::BACKOFF_DECAY, params::Params};
 use core::time::Duration;
 
 #[derive(Debug, Default)]

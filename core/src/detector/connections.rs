@@ -2,12 +2,11 @@
 
 use super::Detector;
 use crate::{
-    id::MemberId,
-    join_burst::JoinBurst,
+    MemberId, Mono,
+    detector::join_burst::JoinBurst,
     limits::{BULK, DIALS_AHEAD},
     links::{Dialer, Outbox},
     membership::Membership,
-    time::Mono,
 };
 use alloc::vec::Vec;
 

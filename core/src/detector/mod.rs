@@ -31,6 +31,7 @@
 
 mod backoff;
 mod connections;
+pub(crate) mod join_burst;
 mod statistics;
 mod survey;
 mod turns;
@@ -38,8 +39,7 @@ mod turns;
 pub use statistics::{Monitored, RoundTrip};
 
 use crate::{
-    id::MemberId,
-    id_map::{IdMap, IdSet},
+    MemberId, Mono, Now,
     limits::{
         DETECTION_SLOWDOWN_MAX, DIAL_PINGS, LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX,
         SUSPECTS_SHARE, WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
@@ -47,7 +47,7 @@ use crate::{
     membership::{Ix, Membership, Touched},
     params::{PATIENCE_MAX, Params},
     records::mask::Mask,
-    time::{Mono, Now},
+    util::id_map::{IdMap, IdSet},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -1,7 +1,7 @@
 //! Statistics on monitored members, for the protocol and for operators.
 
 use super::Detector;
-use crate::{id::MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
+use crate::{MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
 /// Ping round-trip times to a member since monitoring started.

@@ -1,7 +1,7 @@
 //! Determines a member's monitoring targets, gossip peers and pending accusations (R5, R6).
 
 use crate::{
-    id::MemberId,
+    MemberId,
     limits::SUPPORTS,
     membership::{Ix, Membership},
     records::mask::Mask,

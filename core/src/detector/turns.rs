@@ -7,12 +7,7 @@
 //! regardless of the clock, a monitor never waits longer than one cycle plus a ping timeout, and
 //! nothing else depends on the turns.
 
-use crate::{
-    id::MemberId,
-    params::Params,
-    records::mask::Mask,
-    time::{Mono, Now},
-};
+use crate::{MemberId, Mono, Now, params::Params, records::mask::Mask};
 use core::time::Duration;
 
 /// Number of points within a period at which turns can start. Members in the same process then ping
@@ -47,9 +42,8 @@ pub(super) fn next_turn(
 mod tests {
     use super::*;
     use crate::{
-        id::NetworkId,
+        NetworkId, Wall,
         params::{NetworkParams, NetworkSpec},
-        time::Wall,
     };
     use alloc::vec::Vec;
     use proptest::prelude::*;

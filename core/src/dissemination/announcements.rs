@@ -3,12 +3,11 @@
 
 use super::frames::{announced_len, summary};
 use crate::{
-    api::event::Lane,
-    id::MemberId,
+    MemberId, Mono,
+    api::input::Lane,
     limits::{ANNOUNCE_MAX, BULK},
     links::Outbox,
     membership::Membership,
-    time::Mono,
     wire::{Frame, Summary},
 };
 use alloc::{

@@ -2,12 +2,11 @@
 
 use super::frames;
 use crate::{
-    api::event::Lane,
-    id::MemberId,
+    MemberId, Mono,
+    api::input::Lane,
     limits::PAGE,
     links::{Outbox, Purpose},
     membership::Membership,
-    time::Mono,
     wire::{Frame, Want, pack::pack},
 };
 use alloc::vec::Vec;
@@ -32,7 +31,7 @@ pub(crate) fn respond(
         out.send(to, Lane::Records, pack(Frame::Records(page.bundles).encode()));
     }
     if !unchanged.is_empty() {
-        out.send(to, Lane::Records, Frame::NoNews(unchanged).encode());
+        out.send(to, Lane::Records, Frame::UpToDate(unchanged).encode());
     }
     wants.len() == 0
 }

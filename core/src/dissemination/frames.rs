@@ -1,11 +1,11 @@
 //! Builds frames that carry members' records.
 
 use crate::{
-    id::{IdPrefix, MemberId},
+    MemberId, Mono, Wall,
     limits::{CERTIFICATE_PUSH_WINDOW, PAGE},
     membership::{Ix, Membership},
     records::{accusation::Accusation, note::Note},
-    time::{Mono, Wall},
+    types::id::IdPrefix,
     wire::{Bundle, Frame, Summary, Want, accusation_hash},
 };
 use alloc::vec::Vec;

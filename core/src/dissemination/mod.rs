@@ -8,6 +8,7 @@
 mod announcements;
 pub(crate) mod answers;
 pub(crate) mod frames;
+pub(crate) mod handshake;
 mod push;
 mod referrals;
 mod requests;

@@ -2,16 +2,14 @@
 
 use super::{announcements::Announcements, frames};
 use crate::{
-    api::event::Lane,
+    MemberId, Mono, Now, Rng,
+    api::input::Lane,
     crypto::Hash,
     detector::Detector,
-    id::MemberId,
     limits::{PAGE, RING_SEARCH_MAX},
     links::{Outbox, Purpose},
     membership::{Ix, Membership},
     records::accusation::Accusation,
-    seed::Rng,
-    time::{Mono, Now},
 };
 use alloc::vec::Vec;
 

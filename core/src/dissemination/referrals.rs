@@ -8,13 +8,11 @@
 
 use super::frames::{bundle, summaries};
 use crate::{
-    api::event::Lane,
-    id::MemberId,
+    MemberId, Mono, Rng,
+    api::input::Lane,
     limits::INTRODUCED_MAX,
     links::Outbox,
     membership::Membership,
-    seed::Rng,
-    time::Mono,
     wire::{Frame, pack::pack},
 };
 use alloc::{collections::BTreeMap, vec::Vec};

@@ -2,13 +2,12 @@
 
 use super::frames::{summary, want_newer};
 use crate::{
-    api::event::Lane,
-    id::{IdPrefix, MemberId},
+    MemberId, Mono, Rng,
+    api::input::Lane,
     limits::{ANNOUNCE_MAX, ASKED_MAX, PULLS_MAX, WANT_MAX, WANTS_WAITING},
     links::Outbox,
     membership::Membership,
-    seed::Rng,
-    time::Mono,
+    types::id::IdPrefix,
     wire::{Frame, Want, pack::pack},
 };
 use alloc::{
@@ -316,8 +315,8 @@ impl Requester<'_> {
 mod tests {
     use super::*;
     use crate::{
+        RngSeed,
         membership::fixture::{RINGS, id, network, world},
-        seed::RngSeed,
     };
 
     #[test]

@@ -9,15 +9,13 @@
 //! The signature is verified last, only once, and only if the list adds something.
 
 use crate::{
-    api::action::Action,
-    api::event::Lane,
-    id::MemberId,
-    id_map::IdMap,
+    MemberId, Mono,
+    api::{action::Action, input::Lane},
     limits::LISTS_ADVERTISED_MAX,
     links::Outbox,
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
-    time::Mono,
+    util::id_map::IdMap,
     wire::Frame,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
@@ -49,7 +47,7 @@ impl ListExchange {
         let mine = versions(members);
         let is_same = |state: &PeerState| state.theirs.iter().rev().eq(&mine);
         if !mine.is_empty() && !self.peers.get(&peer).is_some_and(is_same) {
-            out.send(peer, Lane::Urgent, Frame::Holds(mine).encode());
+            out.send(peer, Lane::Urgent, Frame::ListVersions(mine).encode());
         }
     }
 
@@ -77,7 +75,7 @@ impl ListExchange {
             && !state.replied.as_ref().is_some_and(has_replied)
             && !out.is_quota_exhausted(&from, now)
         {
-            out.upload(from, Lane::Urgent, Frame::Holds(mine.clone()).encode(), now);
+            out.upload(from, Lane::Urgent, Frame::ListVersions(mine.clone()).encode(), now);
             state.replied = Some((mine, now));
         }
         if order.is_gt() {

@@ -14,12 +14,11 @@
 //! first half second, and already had five sixths of the records advertised to it.
 
 use crate::{
+    MemberId, Mono,
     crypto::ShortHash,
-    id::MemberId,
-    id_map::IdMap,
     limits::{WALK_SPACING_MAX, WALK_SPACING_MIN, WALKS_FREE, WALKS_WAITING, WANTS_WAITING},
     merkle::Prefix,
-    time::Mono,
+    util::id_map::IdMap,
 };
 use alloc::{
     boxed::Box,

@@ -1,13 +1,12 @@
 //! Decides which peers may sync with the local member, and which may download its whole view (R13).
 
 use crate::{
-    api::event::Lane,
-    id::MemberId,
+    MemberId, Mono, Now,
+    api::input::Lane,
     limits::RING_STEP_WORK,
     links::{LinkTable, Outbox, Purpose, WorkBudget},
     membership::{Ix, Membership},
     merkle::{Prefix, walk::WalkRequest},
-    time::{Mono, Now},
     wire::Frame,
 };
 
@@ -41,7 +40,11 @@ impl Uploads<'_> {
         let is_new_sync = root.is_some_and(|(_, theirs)| *theirs != self.members.tree_root());
         if root.is_some() && !is_new_sync && request.nodes.len() == 1 {
             // A "no difference" response is shorter than the request, so it needs no quota.
-            self.out.send(from, Lane::Sync, Frame::Tell(self.members.respond(request)).encode());
+            self.out.send(
+                from,
+                Lane::Sync,
+                Frame::WalkResponse(self.members.respond(request)).encode(),
+            );
             return Ok(());
         }
         self.grant_supply(from);
@@ -52,7 +55,12 @@ impl Uploads<'_> {
         {
             return Err(Busy);
         }
-        self.out.upload(from, Lane::Sync, Frame::Tell(self.members.respond(request)).encode(), now);
+        self.out.upload(
+            from,
+            Lane::Sync,
+            Frame::WalkResponse(self.members.respond(request)).encode(),
+            now,
+        );
         Ok(())
     }
 

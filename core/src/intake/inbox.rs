@@ -1,12 +1,11 @@
 //! Per-link queues of received records awaiting signature verification (R11).
 
 use crate::{
-    id::MemberId,
+    MemberId, Mono,
     limits::{INBOX_BYTES_MAX, QUEUE_PER_LINK, RECORD_MAX},
     membership::Membership,
     params::NetworkParams,
     records::accusation::Accusation,
-    time::Mono,
     wire::Bundle,
 };
 use alloc::{collections::BTreeMap, vec::Vec};

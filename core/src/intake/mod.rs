@@ -12,16 +12,18 @@
 mod inbox;
 mod note_floods;
 mod note_limiter;
+pub(crate) mod trust;
 
 pub(crate) use inbox::{Inboxes, PendingBundle, Sender, is_too_large};
 pub(crate) use note_floods::NoteFloods;
 pub(crate) use note_limiter::NoteLimiter;
 
 use crate::{
+    MemberId, Now, Wall,
     api::{action::Misbehaviour, counters::AccusationCounts},
     certificate::{Certificate, CertificateError, Root},
     crypto::PublicKey,
-    id::MemberId,
+    intake::trust::Trust,
     limits::CERTIFICATE_MAX,
     links::LinkTable,
     membership::{AccusationCheck, Ix, Membership},
@@ -31,8 +33,6 @@ use crate::{
         note::{Note, NoteError},
         revocation::{Revocations, RevocationsError},
     },
-    time::{Now, Wall},
-    trust::Trust,
     wire::Want,
 };
 use alloc::sync::Arc;

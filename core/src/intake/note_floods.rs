@@ -2,11 +2,10 @@
 //! left to the operator.
 
 use crate::{
+    MemberId, Mono,
     api::action::Notification,
-    id::MemberId,
     limits::{FLOOD_ACCUSERS_MAX, FLOOD_NOTE_EVERY, FLOOD_NOTES, FLOOD_REPORT_EVERY},
-    rate_limit::{RateLimit, TokenBucket},
-    time::Mono,
+    util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 

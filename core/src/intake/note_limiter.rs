@@ -7,16 +7,17 @@
 
 use super::PendingBundle;
 use crate::{
+    MemberId, Mono,
     crypto::Hash,
-    id::MemberId,
-    id_map::IdMap,
     limits::{
         NOTE_BUCKET, RING_DISABLE_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_BURST,
         WILL_EVERY, WILL_EXEMPT_EVERY,
     },
-    rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
-    time::Mono,
+    util::{
+        id_map::IdMap,
+        rate_limit::{RateLimit, TokenBucket},
+    },
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -2,12 +2,11 @@
 
 use super::Outbox;
 use crate::{
+    MemberId, Mono,
     api::action::Action,
-    id::MemberId,
-    id_map::IdMap,
     limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN},
     membership::Membership,
-    time::Mono,
+    util::id_map::IdMap,
 };
 use core::time::Duration;
 

@@ -11,13 +11,12 @@ pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{MessageBudget, WorkBudget, frame_cost};
 
 use crate::{
+    MemberId, Mono, Now, Wall,
     certificate::Certificate,
-    id::MemberId,
-    id_map::{IdMap, IdSet},
     limits::NON_NEIGHBOUR_LINKS_MAX,
     membership::Membership,
     params::Params,
-    time::{Mono, Now, Wall},
+    util::id_map::{IdMap, IdSet},
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;

@@ -2,15 +2,14 @@
 
 use super::{Purpose, UploadQuota};
 use crate::{
+    MemberId, Mono,
     api::{
         action::{Action, Notification, Unreported},
         counters::{DisconnectCounts, NotificationCounts, Traffic},
-        event::Lane,
+        input::Lane,
     },
-    id::MemberId,
-    id_map::IdMap,
     limits::LANE_QUEUE_MAX,
-    time::Mono,
+    util::id_map::IdMap,
 };
 use alloc::{collections::VecDeque, vec::Vec};
 

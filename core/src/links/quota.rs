@@ -13,14 +13,15 @@
 //!    and syncs take longer, and a member that has lost its persisted state may stay unconfirmed.
 
 use crate::{
-    id::MemberId,
-    id_map::{IdMap, IdSet},
+    MemberId, Mono,
     limits::{
         BULK_MIN, OFFER_TIME, RESERVE_RATE, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
         SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR, SERVED_URGENT,
     },
-    rate_limit::{RateLimit, TokenBucket},
-    time::Mono,
+    util::{
+        id_map::{IdMap, IdSet},
+        rate_limit::{RateLimit, TokenBucket},
+    },
 };
 use core::time::Duration;
 

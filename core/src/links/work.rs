@@ -18,11 +18,12 @@
 //! only senders within their equal share are read.
 
 use crate::{
-    id::MemberId,
-    id_map::IdMap,
+    MemberId, Mono,
     limits::{FRAME_WORK, MESSAGE_BYTES_PER_WORK, WORK_BURST, WORK_PER_SECOND},
-    rate_limit::{RateLimit, TokenBucket},
-    time::Mono,
+    util::{
+        id_map::IdMap,
+        rate_limit::{RateLimit, TokenBucket},
+    },
     wire::pack::unpacked_len,
 };
 

@@ -1,6 +1,6 @@
 //! Flap damping (R31): the observer keeps a member out that it has repeatedly reported down.
 
-use crate::{api::config::RecoveryPolicy, limits::FLAP_MEMORY, time::Mono};
+use crate::{Mono, api::config::RecoveryPolicy, limits::FLAP_MEMORY};
 use core::time::Duration;
 
 /// One member's recent returns.

@@ -21,21 +21,19 @@ pub(crate) use responder::Responder;
 pub(crate) use subject::Verdict;
 
 use crate::{
+    MemberId, Mono, Now, Rng, Wall,
     api::{
         action::{Action, Notification},
         config::RecoveryPolicy,
     },
     codes::DATAGRAM_PACKET,
-    id::MemberId,
+    intake::trust::Trust,
     limits::{BULK, OUTAGE_DOWN_SHARE, TESTS_PER_SECOND, YOUNG_RUN},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
-    rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
-    seed::Rng,
-    time::{Mono, Now, Wall},
-    trust::Trust,
+    util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -4,12 +4,13 @@
 //! nonces, and each answer carries the path from its nonce to that root.
 
 use crate::{
+    MemberId,
     codes::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, HASH_ANSWER_LEAF, HASH_ANSWER_NODE},
     crypto::{ShortHash, Signed, Signer, hash},
-    id::{IdPrefix, MemberId},
     limits::ANSWER_BATCH_MAX,
     params::NetworkParams,
-    read::Reader,
+    types::id::IdPrefix,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 

@@ -6,11 +6,11 @@ use super::{
     schedule::{Schedule, Step},
 };
 use crate::{
+    Mono,
     limits::{ADDRS_MAX, RETURN_ANSWERS, VOLLEY},
     params::Params,
-    rate_limit::{RateLimit, TokenBucket},
     records::{accusation::Accusation, note::Note},
-    time::Mono,
+    util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::net::SocketAddr;

@@ -2,8 +2,8 @@
 
 use super::{Path, packet::Challenge};
 use crate::{
+    Mono,
     limits::{ANSWER_BATCH_MAX, ANSWER_BATCH_WINDOW},
-    time::Mono,
 };
 use alloc::vec::Vec;
 

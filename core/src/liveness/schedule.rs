@@ -6,9 +6,9 @@
 //! the probes of all observers would overflow an equally slow member's socket.
 
 use crate::{
+    Mono,
     limits::{PAUSE_SLOWDOWN_MAX, VOLLEY},
     params::Params,
-    time::Mono,
 };
 use alloc::vec::Vec;
 use core::time::Duration;

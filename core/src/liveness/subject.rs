@@ -6,13 +6,12 @@ use super::{
     prober::{Failed, Matched, Prober},
 };
 use crate::{
+    MemberId, Mono,
     api::action::Notification,
-    id::MemberId,
     limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
-    time::Mono,
 };
 use alloc::sync::Arc;
 use core::time::Duration;

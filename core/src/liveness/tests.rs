@@ -2,6 +2,7 @@
 
 use super::{packet::Packet, *};
 use crate::{
+    RngSeed, Wall,
     api::action::Action,
     certificate::Certificate,
     limits::VOLLEY,
@@ -10,8 +11,6 @@ use crate::{
         world,
     },
     records::note::NoteFields,
-    seed::RngSeed,
-    time::Wall,
 };
 use alloc::sync::Arc;
 

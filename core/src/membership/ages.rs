@@ -7,8 +7,8 @@
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
+    Mono,
     params::{NetworkParams, Params},
-    time::Mono,
 };
 use alloc::vec::Vec;
 

@@ -2,16 +2,15 @@
 
 use super::{Ix, Membership};
 use crate::{
+    MemberId, Mono, NetworkId, Now, Wall,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Signer},
-    id::{MemberId, NetworkId},
     params::{NetworkParams, NetworkSpec},
     records::{
         accusation::{self, Accusation},
         mask::Mask,
         note::{self, Note},
     },
-    time::{Mono, Now, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};
 

@@ -5,7 +5,7 @@
 //! them all instead, and makes the accused members that do not answer its probes skippable together.
 
 use super::{Ix, Membership, support::UNSUPPORTED};
-use crate::{id::MemberId, time::Mono};
+use crate::{MemberId, Mono};
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
 impl Membership {

@@ -26,11 +26,11 @@ pub(crate) use verdict::AccusationCheck;
 
 use self::shared::{NoInterning, RecordInterner};
 use crate::{
+    MemberId, Mono, Now, Wall,
     api::action::Notification,
     certificate::Certificate,
     codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
-    id::{IdPrefix, MemberId},
     limits::NEWCOMER_TIME,
     merkle::{
         Trie,
@@ -42,7 +42,7 @@ use crate::{
         revocation_set::RevocationSet,
     },
     rings::Rings,
-    time::{Mono, Now, Wall},
+    types::id::IdPrefix,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

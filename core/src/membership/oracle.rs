@@ -1,7 +1,7 @@
 //! Debug-build check of the incrementally updated state against a full recomputation.
 
 use super::{Ix, Membership};
-use crate::time::Mono;
+use crate::Mono;
 use alloc::collections::BTreeSet;
 
 /// Number of ring comparisons that each change adds to the budget. Large views are checked less

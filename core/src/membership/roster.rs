@@ -2,11 +2,11 @@
 
 use super::Sorted;
 use crate::{
+    MemberId, Mono,
     certificate::Certificate,
-    id::{IdPrefix, MemberId},
     records::{accusation::Accusation, note::Note},
     rings::Ids,
-    time::Mono,
+    types::id::IdPrefix,
 };
 use alloc::{sync::Arc, vec::Vec};
 

@@ -1,15 +1,14 @@
 //! A view shared by many members in one process.
 
 use crate::{
+    MemberId, Mono, Now,
     certificate::{Certificate, Root},
     codes::{SAVED_LEFT_PEERS, SAVED_UNCONFIRMED},
     crypto::Verifier,
-    id::MemberId,
     membership::{Ix, Membership, Roster},
     merkle::RunStore,
     params::NetworkParams,
     records::{accusation::Accusation, note::Note, revocation_set::RevocationSet},
-    time::{Mono, Now},
     wire::{Bundle, Frame},
 };
 use alloc::{sync::Arc, vec::Vec};

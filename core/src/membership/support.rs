@@ -11,7 +11,7 @@
 //! three members with accusations that skip each other would flap between skippable and live forever.
 
 use super::{Ix, Membership, Suspicion};
-use crate::{id::MemberId, time::Mono};
+use crate::{MemberId, Mono};
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 

@@ -2,7 +2,7 @@ use super::{
     AccusationCheck, Membership,
     fixture::{MEMBERS, RINGS, accuse, before, certificate, ix, network, note, now, world},
 };
-use crate::{id::MemberId, params::NetworkParams, time::Now};
+use crate::{MemberId, Now, params::NetworkParams};
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use proptest::prelude::*;
 
@@ -88,7 +88,7 @@ proptest! {
         let network = network(RINGS);
         let shuffled = |records: &[Record]| {
             let mut records = records.to_vec();
-            let mut rng = crate::seed::RngSeed([shuffle as u8; 32]).child(&alloc::format!("{shuffle}")).rng();
+            let mut rng = crate::types::seed::RngSeed([shuffle as u8; 32]).child(&alloc::format!("{shuffle}")).rng();
             for at in (1..records.len()).rev() {
                 records.swap(at, rng.below(at as u64 + 1) as usize);
             }

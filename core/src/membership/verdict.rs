@@ -9,9 +9,8 @@
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
-    id::MemberId,
+    MemberId, Mono,
     records::{accusation::Accusation, mask::Mask},
-    time::Mono,
 };
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 

@@ -10,7 +10,7 @@ pub(crate) mod walk;
 pub use node::Run;
 pub use prefix::Prefix;
 
-use crate::{crypto::Hash, id::MemberId, rings::Ids};
+use crate::{MemberId, crypto::Hash, rings::Ids};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::fmt;
 use node::{BUCKET, EMPTY, Entry, Node, Subtree};

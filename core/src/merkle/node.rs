@@ -6,9 +6,9 @@
 
 use super::{Prefix, RunStore, prefix::nibble};
 use crate::{
+    MemberId,
     codes::{HASH_BUCKET, HASH_NODE},
     crypto::{Hash, hash},
-    id::MemberId,
     rings::Ids,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -1,6 +1,6 @@
 //! Member id prefixes, which identify trie nodes.
 
-use crate::id::MemberId;
+use crate::MemberId;
 use core::{cmp::Ordering, fmt};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,

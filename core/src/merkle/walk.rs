@@ -9,8 +9,8 @@
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
+    MemberId,
     crypto::{Hash, ShortHash},
-    id::MemberId,
     limits::{FRAME_MAX, WALK_MAX},
     rings::Ids,
 };

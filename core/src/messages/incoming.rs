@@ -2,8 +2,8 @@
 
 use super::{UNANSWERED_MAX, cost};
 use crate::{
-    api::{action::Misbehaviour, event::Inbox},
-    id::MemberId,
+    MemberId,
+    api::{action::Misbehaviour, input::Inbox},
     limits::MESSAGE_MAX,
 };
 use alloc::{

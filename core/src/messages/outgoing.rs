@@ -2,14 +2,13 @@
 
 use super::{MessageFrame, cost};
 use crate::{
+    MemberId, Mono,
     api::{
         action::{Notification, SendError},
-        event::Lane,
+        input::Lane,
     },
-    id::MemberId,
     limits::{MESSAGE_DIAL_TIMEOUT, MESSAGE_WINDOW, MESSAGES_QUEUED_MAX, PAGE},
     links::{Outbox, Stall},
-    time::Mono,
 };
 use alloc::{
     collections::{BTreeMap, VecDeque},

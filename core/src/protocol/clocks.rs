@@ -1,11 +1,10 @@
-//! Wall-clock handling (R9). See [`clock_check`](crate::clock_check).
+//! Wall-clock handling (R9). See [`clock_check`](crate::host::clock_check).
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::action::Notification,
-    clock_check::{ClockCheck, ClockStep},
-    id::MemberId,
-    time::{Mono, Now},
+    host::clock_check::{ClockCheck, ClockStep},
 };
 use core::time::Duration;
 

@@ -1,54 +1,56 @@
-//! Event admission and application commands.
+//! Input admission and application commands.
 
 use super::Protocol;
 use crate::{
-    api::action::Notification,
-    api::config::canonicalise,
-    api::event::{Command, Event, Lane, Refused},
+    Mono, Now,
+    api::{
+        action::Notification,
+        config::canonicalise,
+        input::{Command, Input, Lane, Refused},
+    },
     certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
     liveness::packet::Packet,
     records::revocation::Revocations,
-    time::{Mono, Now},
 };
 use alloc::sync::Arc;
 
 impl Protocol {
     /// Checks whether an event can be accepted, before it has any effect.
-    pub(super) fn admit(&self, event: &Event<'_>, now: Mono) -> Result<(), Refused> {
+    pub(super) fn admit(&self, event: &Input<'_>, now: Mono) -> Result<(), Refused> {
         match event {
-            Event::Wake
-            | Event::Dialing { .. }
-            | Event::LinkDown { .. }
-            | Event::SeedDown { .. }
-            | Event::SendFailed { .. }
-            | Event::PeerAlive { .. }
-            | Event::Written { .. }
-            | Event::SetInbox(_)
-            | Event::LinkUsed { .. }
-            | Event::CloseLink { .. }
-            | Event::RunQueueDelay(_)
-            | Event::Persisted { .. } => Ok(()),
-            Event::Send { to, bytes, .. } => {
+            Input::Wake
+            | Input::Dialing { .. }
+            | Input::LinkDown { .. }
+            | Input::SeedDown { .. }
+            | Input::SendFailed { .. }
+            | Input::PeerAlive { .. }
+            | Input::Written { .. }
+            | Input::SetInbox(_)
+            | Input::LinkUsed { .. }
+            | Input::CloseLink { .. }
+            | Input::RunQueueDelay(_)
+            | Input::Persisted { .. } => Ok(()),
+            Input::Send { to, bytes, .. } => {
                 self.admit_send(to, bytes.len())?;
                 self.check_capacity()
             }
-            Event::Frame { from, lane: Lane::App, .. }
+            Input::Frame { from, lane: Lane::App, .. }
                 if self.message_work.is_exhausted(from, self.links.len(), now) =>
             {
                 Err(Refused::Backpressure)
             }
-            Event::Frame { lane: Lane::App, .. }
-            | Event::Datagram { .. }
-            | Event::LinkUp { .. }
-            | Event::SeedUp { .. } => self.check_capacity(),
-            Event::Packet { bytes, .. } => {
+            Input::Frame { lane: Lane::App, .. }
+            | Input::Datagram { .. }
+            | Input::LinkUp { .. }
+            | Input::SeedUp { .. } => self.check_capacity(),
+            Input::Packet { bytes, .. } => {
                 self.check_capacity()?;
                 let is_useful = Packet::parse(bytes, self.trust.network()).is_some()
                     || self.screen_will(bytes, now).is_some();
                 if is_useful { Ok(()) } else { Err(Refused::Backpressure) }
             }
-            Event::Frame { from, .. } => {
+            Input::Frame { from, .. } => {
                 self.check_capacity()?;
                 // R11: stop reading from a peer that has caused too much work.
                 if self.work.is_exhausted(from, self.links.len(), now) || self.inboxes.is_full(from)
@@ -57,7 +59,7 @@ impl Protocol {
                 }
                 Ok(())
             }
-            Event::Command(command) => {
+            Input::Command(command) => {
                 self.check_capacity()?;
                 if self.own.is_leaving() { Err(Refused::Left) } else { self.admit_command(command) }
             }

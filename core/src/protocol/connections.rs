@@ -2,10 +2,9 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::action::{Action, DisconnectReason, Misbehaviour, Notification},
     certificate::Certificate,
-    id::MemberId,
-    time::{Mono, Now},
 };
 use alloc::{sync::Arc, vec::Vec};
 

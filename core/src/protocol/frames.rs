@@ -2,16 +2,16 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::{
         action::{Action, Misbehaviour, Notification},
-        event::Lane,
+        input::Lane,
     },
     codes::DATAGRAM_PACKET,
     dissemination::{
         Busy, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
     },
-    id::{IdPrefix, MemberId},
     limits::ANNOUNCE_MAX,
     links::{Purpose, frame_cost},
     liveness::{Path, packet::Packet},
@@ -19,7 +19,7 @@ use crate::{
         Prefix,
         walk::{WalkRequest, WalkResponse},
     },
-    time::{Mono, Now},
+    types::id::IdPrefix,
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };
 use alloc::vec::Vec;
@@ -39,17 +39,17 @@ impl Protocol {
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
-            Ok(Frame::Ask(ask)) => self.on_sync_request(from, &ask, now.mono),
-            Ok(Frame::Tell(tell)) => self.on_sync_response(from, &tell, now.mono),
+            Ok(Frame::WalkRequest(request)) => self.on_sync_request(from, &request, now.mono),
+            Ok(Frame::WalkResponse(response)) => self.on_sync_response(from, &response, now.mono),
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
-            Ok(Frame::ClockAsk) => {
+            Ok(Frame::ClockRequest) => {
                 self.handshakes.reply_with_clock(from, self.membership.delta(), &mut self.out, now);
             }
-            Ok(Frame::Holds(theirs)) => {
+            Ok(Frame::ListVersions(theirs)) => {
                 self.lists.on_advertised(from, theirs, &self.membership, &mut self.out, now.mono);
             }
             Ok(Frame::Revocations(list)) => self.on_list(from, list, now),
-            Ok(Frame::NoNews(ids)) => {
+            Ok(Frame::UpToDate(ids)) => {
                 for id in &ids {
                     self.on_records_response(id, &from, now.mono);
                 }
@@ -62,8 +62,10 @@ impl Protocol {
             Ok(Frame::ValuesPush(base, change)) => {
                 self.on_values(from, &change, Some(base), now.mono)
             }
-            Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
-            Ok(Frame::ValuesTell(tell)) => self.on_values_tell(from, &tell, bytes.len(), now.mono),
+            Ok(Frame::ValuesWalkRequest(request)) => self.on_values_ask(from, &request, now.mono),
+            Ok(Frame::ValuesWalkResponse(response)) => {
+                self.on_values_tell(from, &response, bytes.len(), now.mono)
+            }
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => {
                 self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono)
@@ -252,7 +254,11 @@ impl Protocol {
     /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
     /// that it can sync with (R16).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
-        self.out.send(peer, Lane::Sync, Frame::Tell(WalkResponse { nodes: Vec::new() }).encode());
+        self.out.send(
+            peer,
+            Lane::Sync,
+            Frame::WalkResponse(WalkResponse { nodes: Vec::new() }).encode(),
+        );
         if !self.is_settled(&peer, now) {
             let Self { referrals, membership, out, rng, .. } = self;
             referrals.refer_to_suppliers(peer, &self.me, membership, out, rng, now);
@@ -304,7 +310,7 @@ impl Protocol {
             self.counters.syncs += 1;
             self.lists.advertise(peer, &self.membership, &mut self.out);
             let nodes = alloc::vec![(Prefix::ROOT, self.membership.tree_root())];
-            self.out.send(peer, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode());
+            self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
         }
     }
 
@@ -331,15 +337,15 @@ impl Protocol {
         }
     }
 
-    fn on_sync_response(&mut self, from: MemberId, tell: &WalkResponse, now: Mono) {
-        if tell.nodes.is_empty() {
+    fn on_sync_response(&mut self, from: MemberId, response: &WalkResponse, now: Mono) {
+        if response.nodes.is_empty() {
             self.requests.give_up_on(&from);
             return self.sync.on_busy(&from, self.membership.slow_delta(), now);
         }
         if !self.sync.on_response(&from) {
             return;
         }
-        let differences = self.membership.compare(tell);
+        let differences = self.membership.compare(response);
         let mut local = Vec::new();
         for id in &differences.members {
             let want = match self.membership.ix(id) {
@@ -363,7 +369,7 @@ impl Protocol {
         }
         match self.sync.advance(&from, differences.deeper, now) {
             Some(SyncStep::Request(nodes)) => {
-                self.out.send(from, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode())
+                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode())
             }
             Some(SyncStep::Done) => {
                 self.bootstrap.wake(now);

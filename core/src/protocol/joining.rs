@@ -2,9 +2,9 @@
 
 use super::Protocol;
 use crate::{
+    Mono,
     api::action::{DisconnectReason, Notification},
     bootstrap::{ContactStep, Exchange, Phase},
-    time::Mono,
 };
 
 /// Borrows the record exchange state that `Bootstrap` needs.

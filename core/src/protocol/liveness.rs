@@ -3,15 +3,14 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::action::{Notification, Unreported},
-    id::MemberId,
+    intake::trust::Trust,
     liveness::{
         Context, Liveness, Path,
         packet::{self, ANY_RUN, Packet},
     },
     params::NetworkParams,
-    time::{Mono, Now},
-    trust::Trust,
 };
 use alloc::vec::Vec;
 

@@ -2,14 +2,13 @@
 
 use super::{Protocol, view::State};
 use crate::{
+    MemberId, Mono,
     api::{
         action::{DisconnectReason, Notification, SendError},
-        event::{Inbox, Lane, Refused},
+        input::{Inbox, Lane, Refused},
     },
-    id::MemberId,
     limits::{LANE_QUEUE_MAX, MESSAGE_MAX, MESSAGE_WINDOW},
     messages::MessageFrame,
-    time::Mono,
 };
 use alloc::vec::Vec;
 
@@ -22,7 +21,7 @@ impl Protocol {
             return Err(Refused::TooLarge { limit: MESSAGE_MAX });
         }
         let is_connected = *to == self.me || self.is_open(to);
-        // A response may arrive before `Event::Written`, and a full lane would drop frames.
+        // A response may arrive before `Input::Written`, and a full lane would drop frames.
         let has_capacity = self.outgoing.has_capacity(to, is_connected)
             && self.out.queued(to, Lane::App) < MESSAGE_WINDOW;
         if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }

@@ -19,21 +19,23 @@ mod values;
 pub mod view;
 
 use crate::{
+    MemberId, Mono, Now, Rng, RngSeed,
     api::{
         action::{Action, DisconnectReason, Notification, WaitReason},
         config::{Config, ConfigError, LocalIdentity, PersistedState},
         counters::Counters,
-        event::{Event, Lane, Refused},
+        input::{Input, Lane, Refused},
     },
     bootstrap::{Bootstrap, Heal},
-    clock_check::ClockCheck,
     crypto::{Hash, Signature, Signer},
-    detector::{Detector, Step},
-    dissemination::{Announcements, ListExchange, Push, Referrals, Requests, Sync},
-    handshake::Handshakes,
-    id::MemberId,
-    intake::{Inboxes, NoteFloods, NoteLimiter},
-    join_burst::JoinBurst,
+    detector::{Detector, Step, join_burst::JoinBurst},
+    dissemination::{
+        Announcements, ListExchange, Push, Referrals, Requests, Sync, handshake::Handshakes,
+    },
+    host::{
+        clock_check::ClockCheck, persistence::Persistence, slowdown::Slowdown, unreported::Outcomes,
+    },
+    intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
     liveness::{Liveness, Path, Responder, packet::Packet},
@@ -43,14 +45,8 @@ use crate::{
     },
     messages::{IncomingMessages, OutgoingMessages},
     params::Params,
-    persistence::Persistence,
     rebuttal::{LocalNote, Reservation},
     records::accusation,
-    seed::{Rng, RngSeed},
-    slowdown::Slowdown,
-    time::{Mono, Now},
-    trust::Trust,
-    unreported::Outcomes,
     values::Values,
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
@@ -76,7 +72,7 @@ use view::View;
 /// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
-/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect. Late ones slow down
+/// - At that deadline, send [`Input::Wake`]. An early wake-up has no effect. Late ones slow down
 ///   the timers that judge peers, within a bound (R34).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
@@ -298,51 +294,51 @@ impl Protocol {
     /// # Errors
     /// Returns [`Refused`] if the event was rejected, in which case nothing has changed. Peers can
     /// only cause [`Refused::Backpressure`].
-    pub fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    pub fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
         if let Err(refused) = self.admit(&event, now.mono) {
             self.counters.refused += 1;
             return Err(refused);
         }
-        let delay = if let Event::RunQueueDelay(delay) = event { delay } else { Duration::ZERO };
+        let delay = if let Input::RunQueueDelay(delay) = event { delay } else { Duration::ZERO };
         self.on_time(delay, now);
         self.outcomes.on_event(&event);
         // Set for events that cause no work before the next deadline.
-        let mut can_skip_turn = matches!(event, Event::Written { .. } | Event::LinkUsed { .. });
+        let mut can_skip_turn = matches!(event, Input::Written { .. } | Input::LinkUsed { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
-        let is_wake = event == Event::Wake;
+        let is_wake = event == Input::Wake;
         if self.inboxes.is_empty() || is_wake {
             self.trust.refill();
         }
         match event {
-            Event::Datagram { from, bytes } => self.on_datagram(from, bytes, now),
-            Event::Frame { from, lane: Lane::App, bytes } => {
+            Input::Datagram { from, bytes } => self.on_datagram(from, bytes, now),
+            Input::Frame { from, lane: Lane::App, bytes } => {
                 self.on_message_frame(from, bytes, now.mono);
                 can_skip_turn = self.links.contains(&from);
             }
-            Event::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
-            Event::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
-            Event::Dialing { member } => {
+            Input::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
+            Input::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
+            Input::Dialing { member } => {
                 self.detector.on_dialing(&member, &mut self.dialer, &self.membership, now.mono);
             }
-            Event::LinkDown { member } => self.on_link_down(member),
-            Event::SeedUp { seed, member } => self.on_seed_up(seed, member, now.mono),
-            Event::SeedDown { seed } => self.on_seed_down(seed, now.mono),
-            Event::SendFailed { token } => {
+            Input::LinkDown { member } => self.on_link_down(member),
+            Input::SeedUp { seed, member } => self.on_seed_up(seed, member, now.mono),
+            Input::SeedDown { seed } => self.on_seed_down(seed, now.mono),
+            Input::SendFailed { token } => {
                 self.detector.on_unsent(token, now.mono, self.membership.params())
             }
-            Event::PeerAlive { member, round_trip } => {
+            Input::PeerAlive { member, round_trip } => {
                 can_skip_turn = !self.on_acked(member, round_trip, now);
             }
-            Event::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes),
-            Event::Persisted { seq } => {
+            Input::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes),
+            Input::Persisted { seq } => {
                 if let Some(ceiling) = self.persistence.on_persisted(seq) {
                     self.own.on_persisted(ceiling);
                 }
             }
-            Event::Packet { from, local, bytes } => {
+            Input::Packet { from, local, bytes } => {
                 self.counters.received.probes += bytes.len() as u64;
                 match Packet::parse(bytes, self.trust.network()) {
                     Some(packet) => {
@@ -351,19 +347,19 @@ impl Protocol {
                     None => self.on_will(bytes, now),
                 }
             }
-            Event::Send { to, token, bytes } => {
+            Input::Send { to, token, bytes } => {
                 can_skip_turn = !self.on_send(to, token, bytes, now.mono)
             }
-            Event::LinkUsed { member } => self.links.on_used(&member, now.mono),
-            Event::CloseLink { member } => {
+            Input::LinkUsed { member } => self.links.on_used(&member, now.mono),
+            Input::CloseLink { member } => {
                 self.links.on_used(&member, now.mono); // starts the idle timeout
                 self.drain_link(member);
             }
-            Event::SetInbox(inbox) => self.set_inbox(inbox),
+            Input::SetInbox(inbox) => self.set_inbox(inbox),
             // No timer may fire before the input that waited is read.
-            Event::RunQueueDelay(_) => return Ok(()),
-            Event::Wake => {}
-            Event::Command(command) => self.on_command(command, now)?,
+            Input::RunQueueDelay(_) => return Ok(()),
+            Input::Wake => {}
+            Input::Command(command) => self.on_command(command, now)?,
         }
         let is_early = self.wake.0.is_none_or(|at| now.mono < at);
         if !(can_skip_turn && self.is_waiting && is_early) {

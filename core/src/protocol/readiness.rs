@@ -1,12 +1,7 @@
 //! Tracks whether the local member can rely on its view (R14, R16).
 
 use super::Protocol;
-use crate::{
-    api::action::Notification,
-    bootstrap::DIAL_DELTAS,
-    id::MemberId,
-    time::{Mono, Now, Wall},
-};
+use crate::{MemberId, Mono, Now, Wall, api::action::Notification, bootstrap::DIAL_DELTAS};
 use core::{fmt, time::Duration};
 use serde::{Deserialize, Serialize};
 

@@ -3,17 +3,16 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::{
         action::{Misbehaviour, Notification},
-        event::Lane,
+        input::Lane,
     },
     dissemination::frames::{self, want_newer},
-    id::MemberId,
     intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
     limits::RECORD_MAX,
     rebuttal::Reaction,
     records::{accusation::Accusation, note::Note},
-    time::{Mono, Now},
     wire::Bundle,
 };
 use alloc::{sync::Arc, vec::Vec};

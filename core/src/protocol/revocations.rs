@@ -2,14 +2,13 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::action::{Action, DisconnectReason, Notification},
     certificate::Root,
     dissemination::ListExchange,
-    id::MemberId,
     intake,
     limits::{CLOSING_DELTAS, CLOSING_MAX},
     records::revocation::Revocations,
-    time::{Mono, Now},
 };
 use alloc::{sync::Arc, vec::Vec};
 

@@ -2,15 +2,14 @@
 
 use super::Protocol;
 use crate::{
+    MemberId, Mono, Now,
     api::{
         action::{Misbehaviour, Notification},
-        event::SetValue,
+        input::SetValue,
     },
-    id::MemberId,
     limits::VALUES_PUSH_MAX,
     merkle::walk::{WalkRequest, WalkResponse},
     records::values::Change,
-    time::{Mono, Now},
     values::{Values, ValuesContext},
     wire::{AdvertisedSet, Datagram},
 };
@@ -65,20 +64,20 @@ impl Protocol {
         }
     }
 
-    pub(super) fn on_values_ask(&mut self, from: MemberId, ask: &WalkRequest, now: Mono) {
+    pub(super) fn on_values_ask(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
         let (values, mut context) = self.values(now);
-        values.on_walk_request(from, ask, &mut context);
+        values.on_walk_request(from, request, &mut context);
     }
 
     pub(super) fn on_values_tell(
         &mut self,
         from: MemberId,
-        tell: &WalkResponse,
+        response: &WalkResponse,
         bytes: usize,
         now: Mono,
     ) {
         let (values, mut context) = self.values(now);
-        values.on_walk_response(from, tell, bytes, &mut context);
+        values.on_walk_response(from, response, bytes, &mut context);
     }
 
     /// Handles the values digest in a solicited pong.

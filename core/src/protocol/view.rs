@@ -3,9 +3,9 @@
 use super::Protocol;
 pub use super::{load::Load, readiness::Readiness};
 use crate::{
+    MemberId, Mono, Wall,
     certificate::{Certificate, Grant, Root},
     crypto::{Hash, PublicKey, ShortHash},
-    id::MemberId,
     liveness::Verdict,
     membership::{
         Ix,
@@ -13,7 +13,6 @@ use crate::{
     },
     params::Params,
     records::{accusation::Accusation, cause::Cause, mask::Mask, revocation_set::RevocationSet},
-    time::{Mono, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, net::SocketAddr, time::Duration};

@@ -1,9 +1,9 @@
 //! Epoch allocation, which guarantees that epochs never repeat (R15).
 
 use crate::{
+    Mono, Now, Wall,
     limits::{EPOCH_BLOCK, RENEW_FOR_PEER},
     records::cause::Cause,
-    time::{Mono, Now, Wall},
 };
 use core::time::Duration;
 

@@ -38,17 +38,15 @@ mod epochs;
 mod rings;
 
 use crate::{
-    id::MemberId,
+    MemberId, Mono, Now, Rng,
     limits::{NOTE_BUCKET_REBUTTALS, RENEW_FOR_PEER, RENEWAL_BURST},
     membership::Membership,
     params::Params,
-    rate_limit::TokenBucket,
     records::{
         accusation::Accusation,
         note::{Note, NoteFields},
     },
-    seed::Rng,
-    time::{Mono, Now},
+    util::rate_limit::TokenBucket,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

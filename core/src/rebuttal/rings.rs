@@ -10,10 +10,10 @@
 //! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h.
 
 use crate::{
+    Mono,
     limits::{RING_DISABLE_MAX, RING_DISABLE_MIN, RING_MEMORY},
     membership::Membership,
     records::{accusation::Accusation, mask::Mask},
-    time::Mono,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 

@@ -27,9 +27,7 @@ impl RunningDigest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        DisconnectReason, Lane, Notification, Persist, WaitReason, id::MemberId, time::Mono,
-    };
+    use crate::{DisconnectReason, Lane, MemberId, Mono, Notification, Persist, WaitReason};
 
     fn digest(actions: &[Action]) -> ShortDigest {
         let mut running = RunningDigest::default();

@@ -2,15 +2,14 @@
 
 use super::digest::ShortDigest;
 use crate::{
+    Now, RngSeed,
     api::{
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
-        event::Event,
+        input::Input,
     },
     codes::HASH_TRACE,
     crypto::{Signature, hash},
-    read::Reader,
-    seed::RngSeed,
-    time::Now,
+    util::read::Reader,
 };
 use alloc::{borrow::Cow, vec::Vec};
 use core::net::SocketAddr;
@@ -79,7 +78,7 @@ impl<'a> Header<'a> {
 /// A record after the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record<'a> {
-    Event(Now, Event<'a>),
+    Event(Now, Input<'a>),
     Signature(Signature),
     Check { drained: u32, digest: ShortDigest },
     Gap,

@@ -21,7 +21,7 @@
 //! | kind | payload |
 //! |---|---|
 //! | 1 header * | crate version, root, addresses, tags, seeds, packet support, recovery policy, certificate, persisted state, seed, start |
-//! | 2 event * | time, [`Event`] |
+//! | 2 event * | time, [`Input`] |
 //! | 3 signature | 64 bytes; follows the event that caused it |
 //! | 4 check | actions drained since the last check `u32`, running digest `[16]` |
 //! | 5 gap | empty; later records were lost, so the replay ends here |
@@ -50,15 +50,14 @@ use self::{
     format::{Header, Record},
 };
 use crate::{
+    Now, RngSeed,
     api::{
         action::Action,
         config::{Config, ConfigError, LocalIdentity, PersistedState},
-        event::{Event, Refused},
+        input::{Input, Refused},
     },
     crypto::{PublicKey, Signature, Signer},
     protocol::Protocol,
-    seed::RngSeed,
-    time::Now,
 };
 use alloc::{boxed::Box, vec::Vec};
 use core::mem;
@@ -131,7 +130,7 @@ impl Recorder {
         &mut self,
         member: &mut Protocol,
         now: Now,
-        event: Event<'_>,
+        event: Input<'_>,
     ) -> Result<(), Refused> {
         self.check();
         let mark = self.out.len();

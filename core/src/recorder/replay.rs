@@ -6,17 +6,15 @@ use super::{
     words,
 };
 use crate::{
-    Notification,
+    MemberId, Notification, Now,
     api::{
         action::Action,
         config::{Config, ConfigError, LocalIdentity, PersistedState},
-        event::{Event, Refused},
+        input::{Input, Refused},
     },
     certificate::{Certificate, CertificateError, Root},
     crypto::{PublicKey, Signature, Signer, Verifier},
-    id::MemberId,
     protocol::{Protocol, view::View},
-    time::Now,
 };
 use alloc::{
     borrow::ToOwned,
@@ -203,7 +201,7 @@ pub fn replay_observed(
 /// Observes a replay.
 pub trait ReplayObserver {
     /// Called after the member has handled an event, with the resulting view.
-    fn event(&mut self, _now: Now, _event: &Event<'_>, _view: View<'_>) {}
+    fn event(&mut self, _now: Now, _event: &Input<'_>, _view: View<'_>) {}
 
     /// Called for each action that the member emits.
     fn action(&mut self, _now: Now, _action: &Action) {}
@@ -221,7 +219,7 @@ struct Run<'a, 'w> {
     /// Number of signature records read.
     signatures: usize,
     /// The last event with its record index. `awaits_check` is set until its check has been read.
-    last: Option<(u64, Now, Event<'a>)>,
+    last: Option<(u64, Now, Input<'a>)>,
     awaits_check: bool,
     result: Replayed,
     describes_actions: bool,
@@ -315,7 +313,7 @@ impl<'a, 'w> Run<'a, 'w> {
         }
     }
 
-    fn feed(&mut self, now: Now, event: Event<'a>) -> Result<(), ReplayError> {
+    fn feed(&mut self, now: Now, event: Input<'a>) -> Result<(), ReplayError> {
         if self.awaits_check {
             // The previous event has no check record.
             return Err(self.damaged());

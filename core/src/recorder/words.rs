@@ -3,7 +3,7 @@
 use crate::{
     api::{
         action::{Action, Notification, Persist},
-        event::{Command, Event},
+        input::{Command, Input},
     },
     codes,
 };
@@ -13,33 +13,33 @@ use data_encoding::HEXLOWER;
 /// Maximum number of packet bytes included in a description.
 const PREVIEW_LEN: usize = 24;
 
-pub(super) fn event(event: &Event<'_>) -> String {
+pub(super) fn event(event: &Input<'_>) -> String {
     match event {
-        Event::Datagram { from, bytes } => format!("{} from {}", datagram(bytes), from.short()),
-        Event::Frame { from, lane, bytes } => {
+        Input::Datagram { from, bytes } => format!("{} from {}", datagram(bytes), from.short()),
+        Input::Frame { from, lane, bytes } => {
             format!("{} on lane {lane:?} from {}", frame(bytes), from.short())
         }
-        Event::LinkUp { member, .. } => format!("link to {} is up", member.short()),
-        Event::Dialing { member } => format!("dialling {}", member.short()),
-        Event::LinkDown { member } => format!("link to {} is down", member.short()),
-        Event::SeedUp { seed, member } => format!("seed {seed} is {}", member.short()),
-        Event::SeedDown { seed } => format!("seed {seed} is unreachable"),
-        Event::SendFailed { token } => format!("failed to send datagram {token}"),
-        Event::PeerAlive { member, .. } => format!("{} acknowledged a ping", member.short()),
-        Event::Written { member, lane, bytes } => {
+        Input::LinkUp { member, .. } => format!("link to {} is up", member.short()),
+        Input::Dialing { member } => format!("dialling {}", member.short()),
+        Input::LinkDown { member } => format!("link to {} is down", member.short()),
+        Input::SeedUp { seed, member } => format!("seed {seed} is {}", member.short()),
+        Input::SeedDown { seed } => format!("seed {seed} is unreachable"),
+        Input::SendFailed { token } => format!("failed to send datagram {token}"),
+        Input::PeerAlive { member, .. } => format!("{} acknowledged a ping", member.short()),
+        Input::Written { member, lane, bytes } => {
             format!("{bytes} bytes written to {} on lane {lane:?}", member.short())
         }
-        Event::Persisted { seq } => format!("write {seq} persisted"),
-        Event::Packet { from, bytes, .. } => format!("{} from {from}", packet(bytes)),
-        Event::Send { to, token, bytes } => {
+        Input::Persisted { seq } => format!("write {seq} persisted"),
+        Input::Packet { from, bytes, .. } => format!("{} from {from}", packet(bytes)),
+        Input::Send { to, token, bytes } => {
             format!("send {} with token {token} to {}", with_bytes("a message", bytes), to.short())
         }
-        Event::SetInbox(inbox) => format!("set the inbox to {inbox:?}"),
-        Event::RunQueueDelay(delay) => format!("waited {delay:?} for a CPU"),
-        Event::LinkUsed { member } => format!("link to {} is in use", member.short()),
-        Event::CloseLink { member } => format!("close the link to {}", member.short()),
-        Event::Wake => String::from("timer expired"),
-        Event::Command(command) => format!("command: {}", self::command(command)),
+        Input::SetInbox(inbox) => format!("set the inbox to {inbox:?}"),
+        Input::RunQueueDelay(delay) => format!("waited {delay:?} for a CPU"),
+        Input::LinkUsed { member } => format!("link to {} is in use", member.short()),
+        Input::CloseLink { member } => format!("close the link to {}", member.short()),
+        Input::Wake => String::from("timer expired"),
+        Input::Command(command) => format!("command: {}", self::command(command)),
     }
 }
 
@@ -116,18 +116,20 @@ fn frame(bytes: &[u8]) -> String {
         Some(&codes::FRAME_RECORDS) => "records",
         Some(&codes::FRAME_ANNOUNCE) => "an announcement",
         Some(&codes::FRAME_WANT) => "a request for records",
-        Some(&codes::FRAME_WALK_ASK) => "a walk request",
-        Some(&codes::FRAME_WALK_TELL) => "a walk response",
+        Some(&codes::FRAME_WALK_REQUEST) => "a walk request",
+        Some(&codes::FRAME_WALK_RESPONSE) => "a walk response",
         Some(&codes::FRAME_REDIRECT) => "a redirect",
         Some(&codes::FRAME_CLOCK) => "a clock report",
-        Some(&codes::FRAME_CLOCK_ASK) => "a clock request",
-        Some(&codes::FRAME_HOLDS) => "a revocation list version",
+        Some(&codes::FRAME_CLOCK_REQUEST) => "a clock request",
+        Some(&codes::FRAME_LIST_VERSIONS) => "a revocation list version",
         Some(&codes::FRAME_REVOCATIONS) => "a revocation list",
-        Some(&codes::FRAME_NO_NEWS) => "a no-updates response",
+        Some(&codes::FRAME_UP_TO_DATE) => "a no-updates response",
         Some(&codes::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&codes::FRAME_VALUES_WANT) => "a request for values",
         Some(&(codes::FRAME_VALUES | codes::FRAME_VALUES_PUSH)) => "values",
-        Some(&codes::FRAME_VALUES_ASK | &codes::FRAME_VALUES_TELL) => "a value sync message",
+        Some(&codes::FRAME_VALUES_WALK_REQUEST | &codes::FRAME_VALUES_WALK_RESPONSE) => {
+            "a value sync message"
+        }
         Some(&(codes::FRAME_MESSAGE | codes::FRAME_MESSAGE_PART)) => "message data",
         Some(&codes::FRAME_MESSAGE_ACCEPTED) => "a message acknowledgement",
         Some(&codes::FRAME_MESSAGE_REFUSED) => "a message refusal",

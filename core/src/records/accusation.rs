@@ -1,11 +1,11 @@
 //! Accusations: signed statements that a member is unresponsive (PROTOCOL.md, "Records").
 
 use crate::{
+    MemberId,
     codes::{BODY_ACCUSATION, BODY_VERSION, FRAME_RECORDS},
     crypto::{Hash, Signed, Signer},
-    id::MemberId,
     params::NetworkParams,
-    read::Reader,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 

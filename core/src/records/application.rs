@@ -1,8 +1,8 @@
 //! Application data signed with a member's key.
 
 use crate::{
+    MemberId,
     codes::{BODY_APPLICATION, BODY_VERSION},
-    id::MemberId,
     params::NetworkParams,
 };
 use alloc::vec::Vec;

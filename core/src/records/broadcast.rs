@@ -1,13 +1,12 @@
 //! Signed broadcast messages, which the node crate disseminates.
 
 use crate::{
+    MemberId, Wall,
     codes::{BODY_BROADCAST, BODY_VERSION},
     crypto::{Signature, Signed, hash},
-    id::MemberId,
     limits::{BROADCAST_MAX, NAME_MAX},
     params::NetworkParams,
-    read::Reader,
-    time::Wall,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 
@@ -169,8 +168,8 @@ fn parse_fields(rest: &[u8]) -> Option<(RunId, u64, Wall, usize)> {
 mod tests {
     use super::*;
     use crate::{
+        NetworkId,
         crypto::{P256Signer, P256Verifier, Signer},
-        id::NetworkId,
         params::NetworkSpec,
         records::{accusation::Accusation, note::Note},
     };

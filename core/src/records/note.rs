@@ -1,14 +1,13 @@
 //! Notes: a member's signed description of itself (PROTOCOL.md, "Records").
 
 use crate::{
+    MemberId, Wall,
     codes::{BODY_NOTE, BODY_VERSION},
     crypto::{Hash, Signed, Signer},
-    id::MemberId,
     limits::{ADDRS_MAX, NOTE_FIELDS_MAX, TAGS_MAX},
     params::NetworkParams,
-    read::Reader,
     records::{cause::Cause, mask::Mask},
-    time::Wall,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -2,14 +2,14 @@
 //! "Identity").
 
 use crate::{
+    MemberId, Wall,
     certificate::Root,
     codes::{BODY_REVOCATION, BODY_VERSION, BODY_VERSION_SUCCESSION},
     crypto::{Hash, Signed, Signer, Verifier},
-    id::{IdPrefix, MemberId},
     limits::{BUNDLE_MAX, REVOKED_MAX},
     params::NetworkParams,
-    read::Reader,
-    time::Wall,
+    types::id::IdPrefix,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -270,8 +270,8 @@ fn check(body: &[u8]) -> Option<()> {
 mod tests {
     use super::*;
     use crate::{
+        NetworkId,
         crypto::{P256Signer, P256Verifier},
-        id::NetworkId,
         params::NetworkSpec,
     };
     use alloc::vec;

@@ -5,9 +5,9 @@ use super::{
     role_change::RoleChange,
 };
 use crate::{
+    MemberId, Wall,
     certificate::{Certificate, Grant},
-    id::{IdPrefix, MemberId},
-    time::Wall,
+    types::id::IdPrefix,
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::time::Duration;
@@ -142,8 +142,8 @@ impl RevocationSet {
 mod tests {
     use super::*;
     use crate::{
+        NetworkId,
         crypto::P256Signer,
-        id::NetworkId,
         params::{NetworkParams, NetworkSpec},
         records::RevocationFields,
     };

@@ -1,6 +1,6 @@
 //! Role changes, which are entries of revocation lists (R14).
 
-use crate::{certificate::Grant, codes::HASH_ROLE, crypto::hash, id::MemberId};
+use crate::{MemberId, certificate::Grant, codes::HASH_ROLE, crypto::hash};
 use core::ops::RangeInclusive;
 
 /// Starts the key of a role change. A member's id does so with probability 2⁻⁶⁴.

@@ -10,12 +10,12 @@
 //! Integers are big-endian.
 
 use crate::{
+    MemberId,
     codes::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
     crypto::{Hash, ShortHash, Signed, Signer, hash},
-    id::MemberId,
     limits::{VALUE_KEY_MAX, VALUES_MAX, VALUES_REMOVED_MAX},
     params::NetworkParams,
-    read::Reader,
+    util::read::Reader,
 };
 use alloc::{borrow::Cow, collections::BTreeMap, vec::Vec};
 use serde::{Deserialize, Serialize};
@@ -314,8 +314,8 @@ fn merge(stored: Option<&ValueSet>, changes: &[u8], floor: u64) -> Option<Vec<u8
 mod tests {
     use super::*;
     use crate::{
+        NetworkId,
         crypto::{P256Signer, P256Verifier},
-        id::NetworkId,
         params::NetworkSpec,
     };
     use alloc::{format, string::String, vec};

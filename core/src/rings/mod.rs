@@ -5,9 +5,9 @@ mod table;
 mod tests;
 
 use crate::{
+    MemberId, NetworkId,
     codes::HASH_RING,
     crypto::{Hash, hash},
-    id::{MemberId, NetworkId},
 };
 use alloc::{boxed::Box, vec::Vec};
 use core::{cmp::Ordering, fmt};

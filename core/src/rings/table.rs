@@ -1,7 +1,7 @@
 //! A single ring, stored as a sorted list of runs shared through `Arc`.
 
 use super::{Entry, Ids, Order, SortKey};
-use crate::id::MemberId;
+use crate::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 

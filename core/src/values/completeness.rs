@@ -3,7 +3,7 @@
 //! Only owners' signatures count: a note or an answer names the owner's current set. Nothing that a
 //! third party says can delay or fake completion.
 
-use crate::{id::MemberId, time::Mono};
+use crate::{MemberId, Mono};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 

@@ -15,19 +15,18 @@
 //! cancel or hold up what another offers.
 
 mod completeness;
-mod held;
 mod own;
 mod requests;
+mod stored;
 
 use crate::{
+    MemberId, Mono, Rng,
     api::{
         action::Misbehaviour,
-        event::{Lane, Refused, SetValue},
+        input::{Lane, Refused, SetValue},
     },
     codes::HASH_VALUES_DIGEST,
     crypto::{Hash, ShortHash, Signer, hash},
-    id::MemberId,
-    id_map::IdSet,
     limits::{
         BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_RATE,
         VALUES_REMOVED_MAX, VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
@@ -39,11 +38,14 @@ use crate::{
         walk::{WalkRequest, WalkResponse},
     },
     params::NetworkParams,
-    rate_limit::{RateLimit, TokenBucket},
-    records::note::Note,
-    records::values::{Change, Head, HeadError, SetVersion, ValueSet},
-    seed::Rng,
-    time::Mono,
+    records::{
+        note::Note,
+        values::{Change, Head, HeadError, SetVersion, ValueSet},
+    },
+    util::{
+        id_map::IdSet,
+        rate_limit::{RateLimit, TokenBucket},
+    },
     wire::{AdvertisedSet, Datagram, Frame, ValuesDigest},
 };
 use alloc::{
@@ -52,9 +54,9 @@ use alloc::{
 };
 use completeness::Completeness;
 use core::time::Duration;
-use held::SetStore;
 use own::LocalValues;
 use requests::{Request, Requests};
+use stored::SetStore;
 
 /// All published values known to this member.
 #[derive(Debug, Default)]
@@ -550,7 +552,7 @@ impl Values {
     fn request_nodes(&mut self, peer: MemberId, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
         let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
         walk.budget = walk.budget.saturating_sub(nodes.len());
-        let frame = Frame::ValuesAsk(WalkRequest { nodes }).encode();
+        let frame = Frame::ValuesWalkRequest(WalkRequest { nodes }).encode();
         self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.walk_limit(), ctx.now);
         ctx.out.send(peer, Lane::Sync, frame);
         self.walks.insert(peer, walk);
@@ -563,7 +565,7 @@ impl Values {
         ctx: &mut ValuesContext<'_>,
     ) {
         if ctx.neighbours.contains(&from) && self.may_serve(from, ctx) {
-            let frame = Frame::ValuesTell(self.store.respond(request)).encode();
+            let frame = Frame::ValuesWalkResponse(self.store.respond(request)).encode();
             self.send(from, frame, ctx);
         }
     }

@@ -1,11 +1,11 @@
 //! The local member's values, and the schedule for signing them (R21, R23).
 
 use crate::{
-    api::event::{Refused, SetValue},
+    Mono,
+    api::input::{Refused, SetValue},
     limits::{VALUE_KEY_MAX, VALUES_CHANGE, VALUES_MAX, VALUES_WITHDRAWABLE_MAX},
-    rate_limit::{RateLimit, TokenBucket},
     records::values::PAIR_OVERHEAD,
-    time::Mono,
+    util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

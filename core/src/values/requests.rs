@@ -3,7 +3,7 @@
 //! All state is kept per peer. The only effect that a peer has on another peer's offer is to delay
 //! it once, by at most Δ/4, so that a set is not normally fetched twice.
 
-use crate::{id::MemberId, limits::VALUES_ASKED_PER_PEER, records::values::SetVersion, time::Mono};
+use crate::{MemberId, Mono, limits::VALUES_ASKED_PER_PEER, records::values::SetVersion};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 

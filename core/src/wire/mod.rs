@@ -11,9 +11,8 @@
 pub(crate) mod pack;
 
 use crate::{
-    codes,
+    MemberId, codes,
     crypto::{Hash, ShortHash},
-    id::{IdPrefix, MemberId},
     limits::{
         ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX, WANT_MAX,
     },
@@ -22,6 +21,7 @@ use crate::{
         revocation::ListVersion,
         values::{Change, SetVersion},
     },
+    types::id::IdPrefix,
 };
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -138,21 +138,21 @@ pub(crate) enum Frame<'a> {
     Records(Vec<Bundle<'a>>),
     Announce(Vec<Summary>),
     Want(Vec<Want>),
-    Ask(WalkRequest),
-    Tell(WalkResponse),
+    WalkRequest(WalkRequest),
+    WalkResponse(WalkResponse),
     /// Redirects the receiver to other members, whose records are available on request.
     Redirect(Vec<Summary>),
     /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or
-    /// to [`Frame::ClockAsk`] (R9).
+    /// to [`Frame::ClockRequest`] (R9).
     Clock(u64),
     /// Requests the receiver's wall clock.
-    ClockAsk,
+    ClockRequest,
     /// The versions of the sender's revocation lists.
-    Holds(Vec<ListVersion>),
+    ListVersions(Vec<ListVersion>),
     /// A signed revocation list.
     Revocations(&'a [u8]),
     /// Response indicating that the sender has no newer records for these members.
-    NoNews(Vec<IdPrefix>),
+    UpToDate(Vec<IdPrefix>),
     /// Advertises the versions of the sender's value sets.
     ValuesAnnounce(Vec<AdvertisedSet>),
     /// Advertises the versions of the sender's value sets and requests newer ones.
@@ -160,8 +160,8 @@ pub(crate) enum Frame<'a> {
     Values(Change<'a>),
     /// A change to the sender's own values, and the number of the set to which it applies (R22).
     ValuesPush(u64, Change<'a>),
-    ValuesAsk(WalkRequest),
-    ValuesTell(WalkResponse),
+    ValuesWalkRequest(WalkRequest),
+    ValuesWalkResponse(WalkResponse),
 }
 
 /// The contents of a snapshot.
@@ -209,29 +209,37 @@ impl<'a> Frame<'a> {
                 well_formed(wants.iter().all(Want::is_well_formed))?;
                 Ok(Self::Want(wants))
             }
-            codes::FRAME_WALK_ASK => Ok(Self::Ask(decode_walk_request(body)?)),
-            codes::FRAME_WALK_TELL => Ok(Self::Tell(decode_walk_response(body)?)),
+            codes::FRAME_WALK_REQUEST => Ok(Self::WalkRequest(decode_walk_request(body)?)),
+            codes::FRAME_WALK_RESPONSE => Ok(Self::WalkResponse(decode_walk_response(body)?)),
             codes::FRAME_REDIRECT => {
                 Ok(Self::Redirect(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
             }
             codes::FRAME_CLOCK => Ok(Self::Clock(strict(body)?)),
-            codes::FRAME_CLOCK_ASK => {
+            codes::FRAME_CLOCK_REQUEST => {
                 let () = strict(body)?;
-                Ok(Self::ClockAsk)
+                Ok(Self::ClockRequest)
             }
-            codes::FRAME_HOLDS => {
-                Ok(Self::Holds(list(body, LISTS_ADVERTISED_MAX, |version: &ListVersion| *version)?))
-            }
+            codes::FRAME_LIST_VERSIONS => Ok(Self::ListVersions(list(
+                body,
+                LISTS_ADVERTISED_MAX,
+                |version: &ListVersion| *version,
+            )?)),
             codes::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
-            codes::FRAME_NO_NEWS => Ok(Self::NoNews(list(body, WANT_MAX, |id: &IdPrefix| *id)?)),
+            codes::FRAME_UP_TO_DATE => {
+                Ok(Self::UpToDate(list(body, WANT_MAX, |id: &IdPrefix| *id)?))
+            }
             codes::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
             codes::FRAME_VALUES_WANT => Ok(Self::ValuesWant(decode_advertised_sets(body)?)),
             codes::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
             codes::FRAME_VALUES_PUSH => {
                 strict(body).map(|(base, change)| Self::ValuesPush(base, change))
             }
-            codes::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
-            codes::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
+            codes::FRAME_VALUES_WALK_REQUEST => {
+                Ok(Self::ValuesWalkRequest(decode_walk_request(body)?))
+            }
+            codes::FRAME_VALUES_WALK_RESPONSE => {
+                Ok(Self::ValuesWalkResponse(decode_walk_response(body)?))
+            }
             _ => Err(FrameError::Unknown),
         }
     }
@@ -264,20 +272,20 @@ impl<'a> Frame<'a> {
             Self::Records(bundles) => framed(codes::FRAME_RECORDS, bundles),
             Self::Announce(summaries) => framed(codes::FRAME_ANNOUNCE, summaries),
             Self::Want(wants) => framed(codes::FRAME_WANT, wants),
-            Self::Ask(ask) => framed(codes::FRAME_WALK_ASK, ask),
-            Self::Tell(tell) => framed(codes::FRAME_WALK_TELL, tell),
+            Self::WalkRequest(ask) => framed(codes::FRAME_WALK_REQUEST, ask),
+            Self::WalkResponse(tell) => framed(codes::FRAME_WALK_RESPONSE, tell),
             Self::Redirect(summaries) => framed(codes::FRAME_REDIRECT, summaries),
             Self::Clock(wall) => framed(codes::FRAME_CLOCK, wall),
-            Self::ClockAsk => framed(codes::FRAME_CLOCK_ASK, &()),
-            Self::Holds(versions) => framed(codes::FRAME_HOLDS, versions),
+            Self::ClockRequest => framed(codes::FRAME_CLOCK_REQUEST, &()),
+            Self::ListVersions(versions) => framed(codes::FRAME_LIST_VERSIONS, versions),
             Self::Revocations(list) => framed(codes::FRAME_REVOCATIONS, list),
-            Self::NoNews(ids) => framed(codes::FRAME_NO_NEWS, ids),
+            Self::UpToDate(ids) => framed(codes::FRAME_UP_TO_DATE, ids),
             Self::ValuesAnnounce(sets) => framed(codes::FRAME_VALUES_ANNOUNCE, sets),
             Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
             Self::Values(change) => framed(codes::FRAME_VALUES, change),
             Self::ValuesPush(base, change) => framed(codes::FRAME_VALUES_PUSH, &(base, change)),
-            Self::ValuesAsk(ask) => framed(codes::FRAME_VALUES_ASK, ask),
-            Self::ValuesTell(tell) => framed(codes::FRAME_VALUES_TELL, tell),
+            Self::ValuesWalkRequest(ask) => framed(codes::FRAME_VALUES_WALK_REQUEST, ask),
+            Self::ValuesWalkResponse(tell) => framed(codes::FRAME_VALUES_WALK_RESPONSE, tell),
         }
     }
 }
@@ -377,7 +385,7 @@ impl Datagram {
             None => return Err(FrameError::Malformed),
         };
         // Future minor versions may append fields, which are ignored.
-        let mut reader = crate::read::Reader::new(&bytes[1..]);
+        let mut reader = crate::util::read::Reader::new(&bytes[1..]);
         let (token, digest) = reader.u64().zip(reader.array()).ok_or(FrameError::Malformed)?;
         let values = ValuesDigest(reader.array().unwrap_or_default());
         Ok(Self { kind, token, digest: ShortHash(digest), values })
@@ -403,8 +411,8 @@ impl Datagram {
 mod tests {
     use super::*;
     use crate::{
+        NetworkId,
         crypto::P256Signer,
-        id::NetworkId,
         merkle::{Prefix, walk::RemoteNode},
         params::{NetworkParams, NetworkSpec},
         records::accusation::AccusationFields,
@@ -451,9 +459,9 @@ mod tests {
             Frame::Announce(alloc::vec![summary]),
             Frame::Redirect(alloc::vec![summary]),
             Frame::Want(alloc::vec![Want::unknown_member(id, true)]),
-            Frame::Ask(WalkRequest { nodes: alloc::vec![node] }),
-            Frame::Tell(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
-            Frame::NoNews(alloc::vec![id]),
+            Frame::WalkRequest(WalkRequest { nodes: alloc::vec![node] }),
+            Frame::WalkResponse(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
+            Frame::UpToDate(alloc::vec![id]),
         ];
         for frame in valid {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));
@@ -466,9 +474,9 @@ mod tests {
             Frame::Redirect(alloc::vec![summary; 2]),
             Frame::Want(alloc::vec![Want::unknown_member(id, true); 2]),
             Frame::Want(alloc::vec![want]),
-            Frame::Ask(WalkRequest { nodes: alloc::vec![node; 2] }),
-            Frame::Tell(WalkResponse { nodes: alloc::vec![remote_node; 2] }),
-            Frame::NoNews(alloc::vec![id; 2]),
+            Frame::WalkRequest(WalkRequest { nodes: alloc::vec![node; 2] }),
+            Frame::WalkResponse(WalkResponse { nodes: alloc::vec![remote_node; 2] }),
+            Frame::UpToDate(alloc::vec![id; 2]),
         ];
         for frame in invalid {
             assert_eq!(Frame::decode(&frame.encode()), Err(FrameError::Malformed), "{frame:?}");

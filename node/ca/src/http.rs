@@ -3,7 +3,7 @@
 
 use super::{
     BODY_MAX,
-    service::{Response, Service},
+    api::{HttpApi, Response},
 };
 use ifrit_client::enrol::http::{HEADERS_MAX, content_length, read_body, read_head};
 use std::io::{self, Read, Write};
@@ -35,7 +35,7 @@ fn parse(head: &[u8]) -> Result<(String, String, usize), Response> {
     }
     let len = content_length(request.headers).ok_or_else(malformed)?;
     if len > BODY_MAX {
-        return Err(Service::too_large());
+        return Err(HttpApi::too_large());
     }
     let [method, path] =
         [request.method, request.path].map(|text| text.unwrap_or_default().to_owned());

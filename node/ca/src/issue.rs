@@ -2,10 +2,10 @@
 
 use super::{
     caller::{Applicant, Caller, Holder, latest_record},
+    check_ins::{last_check_in, record_check_in},
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
     error::{CaError, Refusal},
-    heard::{last_check_in, record_check_in},
     invites::{consume_invite, id_from_hash},
     revoke::{is_revoked, records, remove_withdrawn},
     rows::{CertificateRecord, Row},

@@ -1,6 +1,6 @@
 //! A certificate authority backed by a database of invites, issued certificates and revocations.
 //!
-//! [`Ca`] manages the database and signs with an [`Authority`](ifrit_node::pki::Authority). [`Service`]
+//! [`Ca`] manages the database and signs with an [`Authority`](ifrit_node::pki::Authority). [`HttpApi`]
 //! handles requests from existing and enrolling members without performing network I/O. [`serve`]
 //! wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca
 //! serve` uses the same server.
@@ -10,11 +10,12 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod api;
 mod caller;
+mod check_ins;
 mod database;
 mod ephemeral;
 mod error;
-mod heard;
 mod http;
 mod invites;
 mod issue;
@@ -30,7 +31,6 @@ mod rows;
     reason = "the server reads the clock for socket deadlines and passes the time to the CA"
 )]
 mod server;
-mod service;
 #[cfg(feature = "driver")]
 pub mod testing;
 #[cfg(test)]
@@ -41,7 +41,9 @@ mod workloads;
 
 pub use ifrit_core::certificate::Grant;
 
+pub(crate) use self::{api::BURST, invites::INVITE_RETENTION};
 pub use self::{
+    api::{BODY_MAX, HttpApi, Response},
     database::Ca,
     error::{CaError, Refusal},
     invites::{InviteRow, InviteState, invite_id},
@@ -50,10 +52,8 @@ pub use self::{
     revoke::{list_to_pem, lists_from_pem},
     rotate::Rotated,
     server::{Builder, ServeError, Server, builder, serve, wall},
-    service::{BODY_MAX, Response, Service},
     tokens::{RuleError, TokenError, Trust, TrustRule},
 };
-pub(crate) use self::{invites::INVITE_RETENTION, service::BURST};
 use std::time::Duration;
 
 /// File name of the database in the CA directory.

@@ -4,7 +4,7 @@
 //! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
 use super::{
-    Ca, DATABASE_FILE, error::CaError, http, service::Service, tls::server_config, tokens::Trust,
+    Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::server_config, tokens::Trust,
 };
 use futures_channel::oneshot;
 use ifrit_client::{
@@ -192,7 +192,7 @@ impl Builder {
         let ca = open(&dir, network.as_ref())?;
         ca.set_address(&address)?;
         let shared = Arc::new(Shared {
-            service: Service::new(Arc::new(ca)).with_contacts(contacts).with_probing(),
+            service: HttpApi::new(Arc::new(ca)).with_contacts(contacts).with_probing(),
             address,
             origin: Instant::now(),
             tls: Mutex::default(),
@@ -235,7 +235,7 @@ pub struct Server {
 /// State shared by all connections.
 #[derive(Debug)]
 struct Shared {
-    service: Service,
+    service: HttpApi,
     /// The address at which new members reach the server.
     address: String,
     origin: Instant,
@@ -400,7 +400,7 @@ impl Shared {
     /// Logs a request. Successful check-ins are routine and only logged at debug level. Anyone can
     /// trigger rejections, and members can renew repeatedly, so both kinds of message are
     /// rate-limited. The audit log records every granted request.
-    fn log(&self, from: IpAddr, response: &super::service::Response, is_check_in: bool) {
+    fn log(&self, from: IpAddr, response: &super::api::Response, is_check_in: bool) {
         let (status, is_rejected) = (response.status, response.status != 200);
         let body = if is_rejected { serde_json::from_slice(&response.body).ok() } else { None };
         let why = body.as_ref().and_then(|body: &serde_json::Value| body["error"].as_str());

@@ -58,7 +58,7 @@ pub struct TrustRule {
     pub namespace: Option<String>,
 }
 
-/// The rules by which a [`Service`](super::Service) admits workloads, and their issuers' keys. The first
+/// The rules by which a [`HttpApi`](super::HttpApi) admits workloads, and their issuers' keys. The first
 /// matching rule applies.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {

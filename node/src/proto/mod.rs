@@ -55,9 +55,9 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    Config, ConfigError, Event, Inbox, LocalIdentity, MemberId, Mono, Now, PersistedState,
-    Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, crypto::Signature,
-    recorder::Recorder, view::View,
+    Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
+    PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason,
+    crypto::Signature, recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -293,15 +293,15 @@ impl Node {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 // Datagrams are unreliable anyway, so a rejected one can be dropped.
-                _ = self.core(now, Event::Packet { from, local, bytes });
+                _ = self.core(now, CoreInput::Packet { from, local, bytes });
             }
             Input::Datagram { from, local, ecn, bytes } => {
                 self.transport.handle_datagram(now, from, local, ecn, bytes)
             }
             Input::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
-            Input::Persisted { seq } => return self.core(now, Event::Persisted { seq }),
+            Input::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
             Input::Command(command) => return self.command(now, command),
-            Input::RunQueueDelay(delay) => return self.core(now, Event::RunQueueDelay(delay)),
+            Input::RunQueueDelay(delay) => return self.core(now, CoreInput::RunQueueDelay(delay)),
             Input::Wake => {}
         }
         Ok(())
@@ -400,7 +400,7 @@ impl Node {
     }
 
     /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to
-    /// any member, with the guarantees of [`Event::Send`]. Exactly one [`NodeEvent::Sent`] with the
+    /// any member, with the guarantees of [`CoreInput::Send`]. Exactly one [`NodeEvent::Sent`] with the
     /// returned token follows.
     ///
     /// # Errors
@@ -411,7 +411,7 @@ impl Node {
         if self.stopped {
             return Err(Refused::Left);
         }
-        self.core(now, Event::Send { to, token, bytes })?;
+        self.core(now, CoreInput::Send { to, token, bytes })?;
         self.next_message += 1;
         self.messages.insert(token, to);
         Ok(token)
@@ -423,7 +423,7 @@ impl Node {
         let now = self.advance(now);
         if self.confirm_at.is_none() {
             // This event is never rejected.
-            let _ = self.core(now, Event::SetInbox(inbox));
+            let _ = self.core(now, CoreInput::SetInbox(inbox));
         }
     }
 

@@ -12,8 +12,8 @@ use crate::limits::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
-    Refused, Unreported, internals::FRAME_WORK, records::Note, view::Readiness,
+    Action, Command, DisconnectReason, Input as CoreInput, Lane, MemberId, Mono, Notification, Now,
+    Persist, Refused, Unreported, internals::FRAME_WORK, records::Note, view::Readiness,
 };
 use std::net::SocketAddr;
 
@@ -52,12 +52,12 @@ impl Node {
         let is_due = std::mem::take(&mut self.may_wake)
             && self.core_deadline.take_if(|until| *until <= now.mono).is_some();
         // `Wake` is never rejected, and the core signals if work remains.
-        is_due && self.core(now, Event::Wake).is_ok()
+        is_due && self.core(now, CoreInput::Wake).is_ok()
     }
 
     /// Passes an event to the core, through the recorder if there is one. All events pass through
     /// here.
-    pub(super) fn core(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    pub(super) fn core(&mut self, now: Now, event: CoreInput<'_>) -> Result<(), Refused> {
         self.needs_drain = true;
         match &mut self.recorder {
             Some(recorder) => recorder.handle(&mut self.protocol, now, event),
@@ -77,7 +77,7 @@ impl Node {
         }
         let was_expired = self.view().readiness() == Readiness::Expired;
         let is_leave = command == Command::Leave;
-        let result = self.core(now, Event::Command(command));
+        let result = self.core(now, CoreInput::Command(command));
         if is_leave && result != Err(Refused::Backpressure) {
             self.ca.leave(now.mono);
         }
@@ -104,7 +104,7 @@ impl Node {
         if self.confirm_at.is_some_and(|at| at <= now.mono) && self.unfinished().values {
             self.confirm_at = Some(now.mono + CONFIRM_INTERVAL);
             // After back-pressure, the next interval retries. After leaving, it is too late.
-            let _ = self.core(now, Event::Command(Command::ConfirmValues));
+            let _ = self.core(now, CoreInput::Command(Command::ConfirmValues));
         }
     }
 
@@ -112,7 +112,7 @@ impl Node {
     pub(super) fn update_seeds(&mut self, now: Now) {
         let command = Command::SetSeeds(self.seeds.count());
         if self.has_new_seeds
-            && self.core(now, Event::Command(command)) != Err(Refused::Backpressure)
+            && self.core(now, CoreInput::Command(command)) != Err(Refused::Backpressure)
         {
             self.has_new_seeds = false;
         }
@@ -194,27 +194,27 @@ impl Node {
         let event = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
-                self.core(now, Event::LinkUp { member: *member, certificate })?;
+                self.core(now, CoreInput::LinkUp { member: *member, certificate })?;
                 if !self.transport.has_moved(member) {
                     return Ok(());
                 }
                 // Neither core has dialled this link, so neither would drain it when it is idle.
-                Event::LinkUsed { member: *member }
+                CoreInput::LinkUsed { member: *member }
             }
-            LinkEvent::Dialing { member } => Event::Dialing { member: *member },
-            LinkEvent::Down { member } => Event::LinkDown { member: *member },
+            LinkEvent::Dialing { member } => CoreInput::Dialing { member: *member },
+            LinkEvent::Down { member } => CoreInput::LinkDown { member: *member },
             LinkEvent::AddrUp { token, member } => return self.seed_up(now, *token, *member),
             LinkEvent::AddrDown { token } => return self.seed_down(now, *token),
-            LinkEvent::Datagram { from, bytes } => Event::Datagram { from: *from, bytes },
+            LinkEvent::Datagram { from, bytes } => CoreInput::Datagram { from: *from, bytes },
             LinkEvent::Acked { member, round_trip } => {
-                Event::PeerAlive { member: *member, round_trip: *round_trip }
+                CoreInput::PeerAlive { member: *member, round_trip: *round_trip }
             }
             LinkEvent::Written { member, lane, bytes } => {
-                Event::Written { member: *member, lane: *lane, bytes: *bytes }
+                CoreInput::Written { member: *member, lane: *lane, bytes: *bytes }
             }
             LinkEvent::Replaceable { member } => {
                 self.on_seed_link_replaceable(member);
-                Event::CloseLink { member: *member }
+                CoreInput::CloseLink { member: *member }
             }
             LinkEvent::Retired { member, .. } => {
                 let grace = self.view().params().delta * RETIRED_LINK_DELTAS;
@@ -238,7 +238,7 @@ impl Node {
         if root == *self.protocol.view().root() {
             return Ok(());
         }
-        match self.core(now, Event::Command(Command::SetRoot(root.bundle()))) {
+        match self.core(now, CoreInput::Command(Command::SetRoot(root.bundle()))) {
             Err(Refused::Backpressure) => Err(Refused::Backpressure),
             // The core may have learned a different root in the meantime, or the member may be
             // leaving.
@@ -248,7 +248,7 @@ impl Node {
 
     fn seed_up(&mut self, now: Now, token: DialToken, member: MemberId) -> Result<(), Refused> {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
-        self.core(now, Event::SeedUp { seed, member })?;
+        self.core(now, CoreInput::SeedUp { seed, member })?;
         self.seeds.finish(seed);
         self.add_seed_link(now, member);
         Ok(())
@@ -290,7 +290,7 @@ impl Node {
             return Ok(());
         }
         if self.seeds.is_pending(seed) {
-            self.core(now, Event::SeedDown { seed })?;
+            self.core(now, CoreInput::SeedDown { seed })?;
             self.seeds.finish(seed);
         }
         Ok(())
@@ -492,7 +492,7 @@ impl Node {
         self.session(now).on_ping(to);
         if !self.transport.send_ping(now, to, bytes) {
             // A send failure must not count as a missed ping. This event is never rejected.
-            let _ = self.core(now, Event::SendFailed { token });
+            let _ = self.core(now, CoreInput::SendFailed { token });
         }
     }
 
@@ -526,7 +526,7 @@ impl Node {
             return self.spend(frame.bytes.len() + FRAME_WORK as usize);
         }
         let before = self.protocol.work_done();
-        let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
+        let event = CoreInput::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
         if self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
@@ -559,7 +559,7 @@ impl Node {
         });
         for member in self.app.take_used(&self.transport) {
             // This event is never rejected.
-            let _ = self.core(now, Event::LinkUsed { member });
+            let _ = self.core(now, CoreInput::LinkUsed { member });
         }
         true
     }

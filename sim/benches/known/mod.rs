@@ -2,7 +2,7 @@
 
 use super::counting;
 use ifrit_core::{
-    Action, Config, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
+    Action, Config, Input, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
     RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{Verifier, hash},
     records::{Mask, NoteFields},
@@ -63,7 +63,7 @@ pub(crate) fn drain(member: &mut Protocol, now: Now) {
     loop {
         match member.poll_action() {
             Action::Wait { until: Some(at), .. } if at <= now.mono => {
-                member.handle(now, Event::Wake).expect("wake events are always accepted");
+                member.handle(now, Input::Wake).expect("wake events are always accepted");
             }
             Action::Wait { .. } => break,
             _ => {}

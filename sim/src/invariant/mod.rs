@@ -13,8 +13,9 @@ mod blame;
 mod bounds;
 mod certified;
 mod confirmed;
-mod crashed_out;
+mod crash_detected;
 mod dials;
+mod disabled_rings;
 mod duty;
 mod epochs;
 mod equal_roots;
@@ -25,18 +26,17 @@ mod join;
 mod least_fixpoint;
 mod legal_masks;
 mod lost;
-mod never_out;
 mod note_rate;
 mod notes;
+mod notifications;
 mod overdue;
 mod provoked;
 mod ring_order;
-mod rings_off;
 mod slow;
 mod spin;
 mod spread;
 mod stays_dead;
-mod tells_all;
+mod stays_listed;
 mod valid_accusations;
 mod values_equal;
 
@@ -52,7 +52,7 @@ pub const UNDETECTED: &str = "undetected";
 
 /// A rule that must hold in every run.
 pub trait Invariant: std::fmt::Debug {
-    /// Returns the name used in the `violations` field of the JSON output, such as `never-out`.
+    /// Returns the name used in the `violations` field of the JSON output, such as `stays-listed`.
     fn name(&self) -> &'static str;
 
     /// Called when an application receives a notification. The snapshot is taken immediately or
@@ -77,8 +77,8 @@ pub trait Invariant: std::fmt::Debug {
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<false_removal::FalseRemoval>::default(),
-        Box::<never_out::NeverOut>::default(),
-        Box::<crashed_out::CrashedOut>::default(),
+        Box::<stays_listed::StaysListed>::default(),
+        Box::<crash_detected::CrashDetected>::default(),
         Box::<join::Join>::default(),
         Box::<spread::Spread>::default(),
         Box::<stays_dead::StaysDead>::default(),
@@ -94,11 +94,11 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<equal_views::EqualViews>::default(),
         Box::new(in_lease::IN_LEASE),
         Box::<blame::Blame>::default(),
-        Box::<rings_off::RingsOff>::default(),
+        Box::<disabled_rings::DisabledRings>::default(),
         Box::<duty::Duty>::default(),
         Box::<dials::Dials>::default(),
         Box::<confirmed::Confirmed>::default(),
-        Box::<tells_all::TellsAll>::default(),
+        Box::<notifications::Notifications>::default(),
         Box::<spin::Spin>::default(),
         Box::<slow::Slow>::default(),
         Box::<values_equal::ValuesEqual>::default(),

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::numbers;
 use ifrit_core::{
-    Action, Event, MemberId, Mono, Notification, Now,
+    Action, Input, MemberId, Mono, Notification, Now,
     crypto::Verifier,
     recorder::{Ended, MAGIC, ReplayError, ReplayObserver, Replayed, replay_observed},
     view::View,
@@ -100,7 +100,7 @@ fn merge(pair: &[Bucket]) -> Bucket {
 }
 
 impl ReplayObserver for ReplayStats {
-    fn event(&mut self, now: Now, event: &Event<'_>, view: View<'_>) {
+    fn event(&mut self, now: Now, event: &Input<'_>, view: View<'_>) {
         self.me = Some(view.me());
         let (live, known, links) = (view.live(), view.known(), view.links().count());
         let bucket = self.bucket(now);
@@ -108,11 +108,11 @@ impl ReplayObserver for ReplayStats {
         bucket.known = known;
         bucket.links = links;
         match event {
-            Event::Datagram { bytes, .. }
-            | Event::Packet { bytes, .. }
-            | Event::Frame { bytes, .. } => bucket.received += bytes.len() as u64,
-            Event::LinkUp { .. } => self.count("links established"),
-            Event::LinkDown { .. } => self.count("links lost or dials failed"),
+            Input::Datagram { bytes, .. }
+            | Input::Packet { bytes, .. }
+            | Input::Frame { bytes, .. } => bucket.received += bytes.len() as u64,
+            Input::LinkUp { .. } => self.count("links established"),
+            Input::LinkDown { .. } => self.count("links lost or dials failed"),
             _ => {}
         }
     }

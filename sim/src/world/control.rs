@@ -13,7 +13,7 @@ use super::{
 use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
-    Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
+    Command, Config, Input, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
     Seeds, SetValue, Wall, crypto::P256Signer, internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
@@ -179,7 +179,7 @@ impl World {
 
     pub(super) fn resume(&mut self, node: usize) {
         let backlog = self.schedule.resume(node);
-        self.deliver_event(node, Event::Wake);
+        self.deliver_event(node, Input::Wake);
         for event in backlog {
             self.handle(event);
         }

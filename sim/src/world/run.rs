@@ -13,7 +13,9 @@ use super::{
 };
 use crate::rng::{CounterRng, Decision};
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{Action, Command, Event, Lane, MemberId, Mono, Notification, Refused};
+use ifrit_core::{
+    Action, Command, Input as CoreInput, Lane, MemberId, Mono, Notification, Refused,
+};
 use ifrit_node::Input;
 use std::rc::Rc;
 
@@ -54,7 +56,7 @@ impl World {
             return;
         }
         let result = match &mut self.processes[node].program {
-            Some(Program::Core(machine)) => machine.handle(now, Event::RunQueueDelay(delay)),
+            Some(Program::Core(machine)) => machine.handle(now, CoreInput::RunQueueDelay(delay)),
             Some(Program::Quic(quic)) => quic.handle(now, Input::RunQueueDelay(delay)),
             None => Ok(()),
         };
@@ -78,20 +80,25 @@ impl World {
             EventKind::Link(event) => self.handle_link_event(node, event),
             EventKind::Udp { from, bytes, .. } if self.setup.stack == Stack::Core => {
                 // A rejected packet is dropped.
-                self.try_deliver_event(node, Event::Packet { from, local: None, bytes: &bytes })
-                    .ok();
+                self.try_deliver_event(
+                    node,
+                    CoreInput::Packet { from, local: None, bytes: &bytes },
+                )
+                .ok();
             }
             EventKind::Udp { from, ecn, bytes } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
                 // Only commands can be rejected.
                 self.deliver_quic_input(node, input).ok();
             }
-            EventKind::Unsent { token } => self.deliver_event(node, Event::SendFailed { token }),
+            EventKind::Unsent { token } => {
+                self.deliver_event(node, CoreInput::SendFailed { token })
+            }
             EventKind::Persisted { seq, write } => {
                 if let Some(write) = write {
                     self.processes[node].disk.write(*write);
                 }
-                self.deliver_event(node, Event::Persisted { seq });
+                self.deliver_event(node, CoreInput::Persisted { seq });
             }
         }
     }
@@ -113,7 +120,7 @@ impl World {
             LinkEvent::Written { link, lane } => {
                 if let Some(bytes) = net.take_written(node, link, lane) {
                     let member = self.identity(link.peer);
-                    self.deliver_event(node, Event::Written { member, lane, bytes });
+                    self.deliver_event(node, CoreInput::Written { member, lane, bytes });
                 }
             }
             LinkEvent::IdleCheck => {
@@ -151,7 +158,7 @@ impl World {
             self.schedule.enqueue(node, at, EventKind::Wake);
         } else if timer.is_due(now) {
             let before = self.digest.0;
-            self.deliver_event(node, Event::Wake);
+            self.deliver_event(node, CoreInput::Wake);
             let has_acted = before != self.digest.0;
             self.count_idle_wakeup(node, has_acted);
         }
@@ -169,7 +176,7 @@ impl World {
         let received = self.net.receive(&mut self.schedule, node, link, packet);
         let Some((packet, round_trip)) = received else { return };
         let from = self.identity(link.peer);
-        let alive = round_trip.map(|round_trip| Event::PeerAlive { member: from, round_trip });
+        let alive = round_trip.map(|round_trip| CoreInput::PeerAlive { member: from, round_trip });
         self.net.end_outage(&mut self.schedule, node, link, packet.acks);
         let sent_before = self.net.packets_sent(node, link);
         let is_datagram = matches!(packet.payload, Payload::Datagram(_));
@@ -182,11 +189,11 @@ impl World {
             }
             Payload::Close => {
                 self.net.drop_end(node, link.peer);
-                return self.deliver_event(node, Event::LinkDown { member: from });
+                return self.deliver_event(node, CoreInput::LinkDown { member: from });
             }
             Payload::Datagram(bytes) => {
                 // A rejected datagram is dropped.
-                self.try_deliver_event(node, Event::Datagram { from, bytes: &bytes }).ok();
+                self.try_deliver_event(node, CoreInput::Datagram { from, bytes: &bytes }).ok();
                 if let Some(alive) = alive {
                     self.deliver_event(node, alive);
                 }
@@ -214,7 +221,8 @@ impl World {
         let from = self.identity(link.peer);
         let mut next = first.or_else(|| self.net.next_frame(node, link, lane));
         while let Some(bytes) = next {
-            let result = self.try_deliver_event(node, Event::Frame { from, lane, bytes: &bytes });
+            let result =
+                self.try_deliver_event(node, CoreInput::Frame { from, lane, bytes: &bytes });
             self.net.frame_handled(
                 &mut self.schedule,
                 node,
@@ -234,14 +242,14 @@ impl World {
         }
         self.net.open(&mut self.schedule, node, link, &member);
         let certificate = self.certificate(link.peer).to_vec();
-        self.deliver_event(node, Event::LinkUp { member, certificate: &certificate });
+        self.deliver_event(node, CoreInput::LinkUp { member, certificate: &certificate });
     }
 
     /// Drops the link to `peer`, if any, and notifies the member.
     fn lose_link(&mut self, node: usize, peer: usize) {
         if self.net.drop_end(node, peer) {
             let member = self.identity(peer);
-            self.deliver_event(node, Event::LinkDown { member });
+            self.deliver_event(node, CoreInput::LinkDown { member });
         }
     }
 
@@ -252,7 +260,7 @@ impl World {
         if (dial.attempt, dial.probes) == (0, 0)
             && let Some(member) = dial.expect
         {
-            self.deliver_event(node, Event::Dialing { member });
+            self.deliver_event(node, CoreInput::Dialing { member });
         }
         if let Some(peer) = self.net.continue_dial(&mut self.schedule, node, dial) {
             self.finish_dial(node, peer, &dial);
@@ -262,19 +270,19 @@ impl World {
     fn finish_dial(&mut self, node: usize, peer: usize, dial: &Dial) {
         if let Some(seed) = dial.seed {
             let member = self.identity(peer);
-            self.deliver_event(node, Event::SeedUp { seed, member });
+            self.deliver_event(node, CoreInput::SeedUp { seed, member });
         }
     }
 
     fn fail_dial(&mut self, node: usize, dial: &Dial) {
         self.net.mark_unreachable(node, dial);
         if let Some(seed) = dial.seed {
-            self.deliver_event(node, Event::SeedDown { seed });
+            self.deliver_event(node, CoreInput::SeedDown { seed });
         }
         if let Some(member) = dial.expect
             && self.net.cancel_dial(node, &member)
         {
-            self.deliver_event(node, Event::LinkDown { member });
+            self.deliver_event(node, CoreInput::LinkDown { member });
         }
     }
 
@@ -283,7 +291,7 @@ impl World {
     /// # Panics
     /// Panics if the member rejects the event. This indicates a bug in the core, since all actions
     /// from the previous event have been executed.
-    pub(super) fn deliver_event(&mut self, node: usize, event: Event<'_>) {
+    pub(super) fn deliver_event(&mut self, node: usize, event: CoreInput<'_>) {
         if let Err(refused) = self.try_deliver_event(node, event.clone()) {
             panic!("member {node} rejected {event:?}: {refused}");
         }
@@ -293,13 +301,17 @@ impl World {
     pub(super) fn try_deliver_event(
         &mut self,
         node: usize,
-        event: Event<'_>,
+        event: CoreInput<'_>,
     ) -> Result<(), Refused> {
         if self.setup.stack == Stack::Node {
             return match event {
-                Event::Wake => self.deliver_quic_input(node, Input::Wake),
-                Event::Persisted { seq } => self.deliver_quic_input(node, Input::Persisted { seq }),
-                Event::Command(command) => self.deliver_quic_input(node, Input::Command(command)),
+                CoreInput::Wake => self.deliver_quic_input(node, Input::Wake),
+                CoreInput::Persisted { seq } => {
+                    self.deliver_quic_input(node, Input::Persisted { seq })
+                }
+                CoreInput::Command(command) => {
+                    self.deliver_quic_input(node, Input::Command(command))
+                }
                 _ => Ok(()),
             };
         }
@@ -337,7 +349,7 @@ impl World {
     pub fn send_message(&mut self, node: usize, to: usize, bytes: &[u8]) -> Result<(), Refused> {
         let (to, now) = (self.id(to), self.clocks(node));
         let Some(Program::Quic(quic)) = &mut self.processes[node].program else {
-            return self.try_deliver_event(node, Event::Send { to, token: 0, bytes });
+            return self.try_deliver_event(node, CoreInput::Send { to, token: 0, bytes });
         };
         let result = quic.with(|quic| quic.send(now, to, bytes));
         self.drain_actions(node);
@@ -349,7 +361,7 @@ impl World {
     /// # Errors
     /// Returns an error if the member rejects the command.
     pub fn command(&mut self, node: usize, command: Command) -> Result<(), Refused> {
-        self.try_deliver_event(node, Event::Command(command))
+        self.try_deliver_event(node, CoreInput::Command(command))
     }
 }
 
@@ -578,9 +590,9 @@ impl World {
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
         let from = self.processes[to].addr;
         match self.setup.stack {
-            Stack::Core => {
-                self.try_deliver_event(to, Event::Packet { from, local: None, bytes: will }).ok()
-            }
+            Stack::Core => self
+                .try_deliver_event(to, CoreInput::Packet { from, local: None, bytes: will })
+                .ok(),
             Stack::Node => self
                 .deliver_quic_input(
                     to,
@@ -625,11 +637,11 @@ impl World {
 /// Adversaries.
 impl World {
     /// Returns `true` unless the process's adversary hides the event from its member.
-    fn allows_inbound(&mut self, node: usize, event: &Event<'_>) -> bool {
+    fn allows_inbound(&mut self, node: usize, event: &CoreInput<'_>) -> bool {
         let (from, message) = match *event {
-            Event::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
-            Event::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
-            Event::Packet { from, bytes, .. } => {
+            CoreInput::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
+            CoreInput::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
+            CoreInput::Packet { from, bytes, .. } => {
                 return self
                     .with_adversary(node, |adversary, ctx| adversary.on_packet(ctx, from, bytes));
             }
@@ -730,7 +742,7 @@ impl World {
             }
             Effect::CloseLink(to) => {
                 self.close_link(node, &to);
-                self.deliver_event(node, Event::LinkDown { member: to });
+                self.deliver_event(node, CoreInput::LinkDown { member: to });
             }
             Effect::DropPackets { ppm } => self.net.conditions.adversary_loss_ppm[node] = ppm,
             Effect::Crash => {

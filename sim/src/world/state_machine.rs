@@ -2,7 +2,7 @@
 //! same contract.
 
 use ifrit_core::{
-    Action, Config, ConfigError, Event, LocalIdentity, Now, PersistedState, Protocol, Refused,
+    Action, Config, ConfigError, Input, LocalIdentity, Now, PersistedState, Protocol, Refused,
     RngSeed, internals::SharedView,
 };
 use std::{any::Any, fmt};
@@ -30,7 +30,7 @@ pub struct ProcessInit {
 /// A state machine with the core's contract.
 pub trait StateMachine: fmt::Debug {
     /// See [`Protocol::handle`].
-    fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused>;
+    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused>;
     /// See [`Protocol::poll_action`].
     fn poll_action(&mut self) -> Action;
     /// Returns the state for downcasting in tests. The world tries to downcast it to a
@@ -39,7 +39,7 @@ pub trait StateMachine: fmt::Debug {
 }
 
 impl StateMachine for Protocol {
-    fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
         Self::handle(self, now, event)
     }
 

@@ -1,8 +1,8 @@
 //! Scripts for probes, tests and their verdicts (R27 to R31).
 
 use crate::{
+    isolated::{converged, s},
     scripts::{Script, check},
-    told::{converged, s},
 };
 use ifrit_core::{MemberId, Notification, planted::Bug, view::State};
 use ifrit_sim::{

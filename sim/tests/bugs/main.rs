@@ -10,12 +10,12 @@
 #![cfg(ifrit_bug)]
 
 mod first_hand;
+mod isolated;
 mod list;
+mod message_flow;
 mod revoked;
 mod scripts;
 mod search;
-mod talk;
-mod told;
 mod values;
 
 use ifrit_core::planted::{Bug, Mark, plant, take_count};
@@ -78,7 +78,7 @@ fn every_planted_bug_is_caught() {
     for bug in Bug::ALL.iter().copied().filter(|bug| is_selected(*bug)) {
         if let Some((_, name, script)) = scripts::SCRIPTS
             .iter()
-            .chain(talk::SCRIPTS)
+            .chain(message_flow::SCRIPTS)
             .chain(first_hand::SCRIPTS)
             .chain(revoked::SCRIPTS)
             .chain(values::SCRIPTS)

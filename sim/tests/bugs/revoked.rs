@@ -2,8 +2,8 @@
 //! effect for only milliseconds.
 
 use crate::{
+    isolated::{converged, s},
     scripts::{Script, check},
-    told::{converged, s},
 };
 use ifrit_core::{
     Command, Lane,

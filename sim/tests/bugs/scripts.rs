@@ -1,10 +1,10 @@
 //! Scripts for bugs that no scenario triggers by chance. Each script applies one stimulus to a
 //! small network and checks the result.
 
-use crate::told::{Harness, converged, garbled, ms, s};
+use crate::isolated::{Harness, converged, garbled, ms, s};
 use ifrit_core::{
     Command, MemberId, Mono, Notification,
-    internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_ASK},
+    internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_REQUEST},
     planted::Bug,
     records::{self, Mask, Note},
     view::State,
@@ -653,7 +653,7 @@ struct NeverPushes;
 
 impl Interceptor for NeverPushes {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        let blocked = [FRAME_ANNOUNCE, FRAME_REDIRECT, FRAME_WALK_ASK];
+        let blocked = [FRAME_ANNOUNCE, FRAME_REDIRECT, FRAME_WALK_REQUEST];
         !matches!(message, Message::Frame(_, frame) if frame.first().is_some_and(|tag| blocked.contains(tag)))
     }
 }

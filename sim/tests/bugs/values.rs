@@ -1,8 +1,8 @@
 //! Scripts for published values.
 
 use crate::{
+    isolated::{converged, s},
     scripts::{Script, check},
-    told::{converged, s},
 };
 use ifrit_core::{MemberId, internals::FRAME_VALUES, planted::Bug};
 use ifrit_sim::{

@@ -1,6 +1,6 @@
 //! Members whose inputs are recorded, as with `ifrit agent --record`.
 
-use ifrit_core::{Action, Event, Now, Protocol, Refused, recorder::Recorder};
+use ifrit_core::{Action, Input, Now, Protocol, Refused, recorder::Recorder};
 use ifrit_sim::world::{ProcessInit, StateMachine};
 use std::{any::Any, cell::RefCell};
 
@@ -27,7 +27,7 @@ pub(crate) fn recorded<const WAITING_MAX: usize>(
 }
 
 impl<const WAITING_MAX: usize> StateMachine for Recorded<WAITING_MAX> {
-    fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
         self.recorder.handle(&mut self.member, now, event)
     }
 

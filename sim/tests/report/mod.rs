@@ -1,7 +1,7 @@
 //! Traces, and the HTML report and text summary generated from them.
 
 mod browser;
-mod made_up;
+mod synthetic;
 
 use browser::{Browser, Scheme, WIDTH};
 use ifrit_sim::{
@@ -19,13 +19,13 @@ fn json(trace: &Trace) -> String {
 
 #[test]
 fn trace_round_trips_through_json() {
-    let trace = made_up::trace();
+    let trace = synthetic::trace();
     assert_eq!(Trace::read(&json(&trace)).unwrap(), trace);
 }
 
 #[test]
 fn invalid_trace_is_rejected_with_reason() {
-    let good = json(&made_up::trace());
+    let good = json(&synthetic::trace());
     let error_for = |from: &str, to: &str| {
         assert_ne!(good.replacen(from, to, 1), good, "{from} not found in the JSON");
         Trace::read(&good.replacen(from, to, 1)).unwrap_err().to_string()
@@ -52,7 +52,7 @@ fn invalid_trace_is_rejected_with_reason() {
 
 #[test]
 fn summary_matches_golden_file() {
-    let styled = ifrit_sim::report_summary(&made_up::trace());
+    let styled = ifrit_sim::report_summary(&synthetic::trace());
     let text = anstream::adapter::strip_str(&styled).to_string();
     assert!(styled.contains("\u{1b}[1m\u{1b}[31m✗ FAIL"), "verdict should be coloured");
     assert!(!text.contains('\u{1b}'), "escape sequences from the trace should be removed");
@@ -72,7 +72,7 @@ fn summary_matches_golden_file() {
 
 #[test]
 fn page_is_complete_and_escapes_trace_content() {
-    let page = ifrit_sim::report_page(&made_up::trace());
+    let page = ifrit_sim::report_page(&synthetic::trace());
     for text in [
         "✗ fail",
         "&lt;b&gt;made&lt;/b&gt; &amp; &quot;up&quot;",
@@ -132,7 +132,7 @@ fn check_rendering(browser: &Browser, name: &str, page: &str) {
 #[ignore = "slow; run by .ci/run"]
 fn page_is_legible_in_light_and_dark_mode() {
     let Some(browser) = Browser::find() else { return };
-    check_rendering(&browser, "made-up", &ifrit_sim::report_page(&made_up::trace()));
+    check_rendering(&browser, "made-up", &ifrit_sim::report_page(&synthetic::trace()));
 }
 
 #[test]
@@ -140,7 +140,8 @@ fn page_prints_in_landscape() {
     let Some(browser) = Browser::find() else { return };
     let dir = tempfile::tempdir().expect("failed to create a temporary directory");
     let file = dir.path().join("page.html");
-    fs::write(&file, ifrit_sim::report_page(&made_up::trace())).expect("failed to write the page");
+    fs::write(&file, ifrit_sim::report_page(&synthetic::trace()))
+        .expect("failed to write the page");
     let sheets = browser.sheets(&file);
     assert!((4..=12).contains(&sheets.len()), "{} sheets", sheets.len());
     assert!(sheets.iter().all(|(width, height)| width > height), "{sheets:?}");

@@ -3,7 +3,7 @@
 use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
-    internals::{FRAME_WALK_ASK, FRAME_WALK_TELL, Prefix, WalkRequest},
+    internals::{FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE, Prefix, WalkRequest},
     view::State,
 };
 use ifrit_sim::{
@@ -179,7 +179,7 @@ impl Interceptor for GreedyRequester {
         ctx.wake_at(ctx.now.mono + s(1) / 20);
         let everything = want(&self.0);
         let ask = WalkRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
-        let differs = [&[FRAME_WALK_ASK][..], &ask.encode()].concat();
+        let differs = [&[FRAME_WALK_REQUEST][..], &ask.encode()].concat();
         for to in self.1.iter().copied() {
             match ctx.peers.contains(&to) {
                 true => {
@@ -227,7 +227,7 @@ struct Redirector(Lane, Vec<MemberId>);
 impl Interceptor for Redirector {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         if let Message::Frame(_, frame) = message
-            && frame.first() == Some(&FRAME_WALK_TELL)
+            && frame.first() == Some(&FRAME_WALK_RESPONSE)
         {
             ctx.send_frame(to, self.0, redirect(&self.1, 7));
         }

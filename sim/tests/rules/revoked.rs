@@ -5,7 +5,7 @@ use ifrit_core::{
     Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
     RngSeed,
     crypto::hash,
-    internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK, REVOKED_MAX},
+    internals::{FRAME_LIST_VERSIONS, FRAME_REVOCATIONS, FRAME_WALK_REQUEST, REVOKED_MAX},
     records::Revocations,
     view::State,
 };
@@ -183,8 +183,12 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
         .filter(|message| message.frame && message.from != 2 && message.to == 9);
     let first = frames
         .map(|message| message.bytes[0])
-        .find(|tag| [FRAME_HOLDS, FRAME_WALK_ASK].contains(tag));
-    assert_eq!(first, Some(FRAME_HOLDS), "greeting should announce the list before any sync");
+        .find(|tag| [FRAME_LIST_VERSIONS, FRAME_WALK_REQUEST].contains(tag));
+    assert_eq!(
+        first,
+        Some(FRAME_LIST_VERSIONS),
+        "greeting should announce the list before any sync"
+    );
     assert!(
         world.run_until_condition(s(60), |world| is_revoked(world, 2)).is_some(),
         "{}",
@@ -215,7 +219,8 @@ struct ListFilter(Arc<AtomicBool>);
 
 impl Interceptor for ListFilter {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        let is_list_frame = |bytes: &[u8]| [FRAME_HOLDS, FRAME_REVOCATIONS].contains(&bytes[0]);
+        let is_list_frame =
+            |bytes: &[u8]| [FRAME_LIST_VERSIONS, FRAME_REVOCATIONS].contains(&bytes[0]);
         !(self.0.load(Ordering::Relaxed)
             && matches!(message, Message::Frame(_, bytes) if is_list_frame(bytes)))
     }

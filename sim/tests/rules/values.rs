@@ -4,8 +4,8 @@ use super::{converged, s};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue, VALUES_MAX,
     internals::{
-        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL, VALUES_BURST, VALUES_CHANGE,
-        VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE, VALUES_WITHDRAWABLE_MAX,
+        FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_WALK_RESPONSE, VALUES_BURST,
+        VALUES_CHANGE, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE, VALUES_WITHDRAWABLE_MAX,
     },
     records::Note,
     view::State,
@@ -181,7 +181,7 @@ impl Interceptor for Publisher {
         if is_requested && !self.sets.is_empty() {
             ctx.send_frame(from, Lane::Sync, self.frames_for(&from)[1].clone());
         }
-        !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_TELL).contains(&frame[0])
+        !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_WALK_RESPONSE).contains(&frame[0])
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {

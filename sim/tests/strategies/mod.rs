@@ -5,7 +5,7 @@
 mod accusers;
 mod floods;
 mod others;
-mod own_words;
+mod own_records;
 mod probes;
 mod silent;
 mod values;

@@ -23,7 +23,7 @@ fn every_strategy_has_matching_test() {
     let tests = [
         include_str!("accusers.rs"),
         include_str!("floods.rs"),
-        include_str!("own_words.rs"),
+        include_str!("own_records.rs"),
         include_str!("probes.rs"),
         include_str!("silent.rs"),
         include_str!("values.rs"),

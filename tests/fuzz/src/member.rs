@@ -6,7 +6,7 @@ use crate::{
     world::{Credentials, FakeSigner, FakeVerifier, START, WORLD, YEAR},
 };
 use ifrit_core::{
-    Action, Command, Config, Event, FRAME_MAX, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
+    Action, Command, Config, FRAME_MAX, Input, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
     PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
     internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
@@ -145,7 +145,7 @@ impl Run {
         Now { mono: self.now, wall: Wall(wall.0.saturating_add_signed(self.skew)) }
     }
 
-    fn handle(&mut self, event: Event<'_>) {
+    fn handle(&mut self, event: Input<'_>) {
         let (now, before) = (self.at(), self.member.counters());
         // The checks below also apply to rejected events.
         let _ = match &mut self.recorder {
@@ -200,14 +200,14 @@ impl Run {
             if self.until.is_none_or(|until| until > self.now) {
                 return;
             }
-            self.handle(Event::Wake);
+            self.handle(Input::Wake);
         }
         panic!("member keeps requesting wake-ups at the same instant");
     }
 
     fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
-        self.handle(Event::Wake);
+        self.handle(Input::Wake);
     }
 
     /// Simulates a process restart from the persisted state.
@@ -236,7 +236,7 @@ impl Run {
     }
 
     fn frame(&mut self, from: usize, lane: Lane, bytes: &[u8]) {
-        self.handle(Event::Frame { from: WORLD.members[from].id, lane, bytes });
+        self.handle(Input::Frame { from: WORLD.members[from].id, lane, bytes });
     }
 }
 
@@ -313,10 +313,10 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
         3 | 4 => {
             let peer = pick_member(choices);
             let certificate = if op < 128 { &peer.certificate } else { &peer.renewed };
-            run.handle(Event::LinkUp { member: peer.id, certificate });
+            run.handle(Input::LinkUp { member: peer.id, certificate });
         }
-        5 => run.handle(Event::LinkDown { member: pick_member(choices).id }),
-        6 => run.handle(Event::Dialing { member: pick_member(choices).id }),
+        5 => run.handle(Input::LinkDown { member: pick_member(choices).id }),
+        6 => run.handle(Input::Dialing { member: pick_member(choices).id }),
         7 => {
             let (from, len) = (choices.below(WORLD.members.len()), usize::from(choices.byte()));
             run.frame(from, lane, choices.bytes(len));
@@ -328,7 +328,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let mut signer = FakeSigner(WORLD.members[of].public);
             let mut wills = note.wills(&mut signer).map(|(_, will)| will);
             if let Some(will) = wills.nth(number % 16) {
-                run.handle(Event::Packet { from: SOURCE, local: None, bytes: will.bytes() });
+                run.handle(Input::Packet { from: SOURCE, local: None, bytes: will.bytes() });
             }
         }
         // Turns a recent probe or answer into an arbitrary packet that may have a valid nonce.
@@ -342,11 +342,11 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let (len, padding) = (choices.below(128), choices.below(256));
             packet.extend(choices.bytes(len));
             packet.resize(packet.len() + padding, 0);
-            run.handle(Event::Packet { from: SOURCE, local: None, bytes: &packet });
+            run.handle(Input::Packet { from: SOURCE, local: None, bytes: &packet });
         }
         8 => {
             let (from, len) = (pick_member(choices).id, choices.below(64));
-            run.handle(Event::Datagram { from, bytes: choices.bytes(len) });
+            run.handle(Input::Datagram { from, bytes: choices.bytes(len) });
         }
         9..=15 => {
             let (from, count) = (choices.below(WORLD.members.len()), 1 + choices.below(5));
@@ -359,7 +359,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
                 16 => wire::announce(&ids, choices.byte()),
                 17 => wire::want(&ids),
                 18 => wire::redirect(&ids, choices.byte()),
-                _ => wire::no_news(&ids),
+                _ => wire::up_to_date(&ids),
             };
             run.frame(from, lane, &frame);
         }
@@ -385,21 +385,21 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
         }
         23 => {
             let round_trip = Duration::from_millis(choices.byte().into());
-            run.handle(Event::PeerAlive { member: pick_member(choices).id, round_trip });
+            run.handle(Input::PeerAlive { member: pick_member(choices).id, round_trip });
         }
         24 => {
             if let Some(token) = run.tokens.pop() {
-                run.handle(Event::SendFailed { token });
+                run.handle(Input::SendFailed { token });
             }
         }
         25 => {
             for (member, lane, bytes) in mem::take(&mut run.sent) {
-                run.handle(Event::Written { member, lane, bytes: bytes.len() as u32 });
+                run.handle(Input::Written { member, lane, bytes: bytes.len() as u32 });
             }
         }
         26 => {
             if let Some(seq) = run.saved.pop() {
-                run.handle(Event::Persisted { seq });
+                run.handle(Input::Persisted { seq });
             }
         }
         27 => {
@@ -415,25 +415,25 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let fields = records::RevocationFields { sequence, entries, succession };
             let list =
                 fields.sign(&WORLD.params(), &mut signer).expect("list is within the size limit");
-            run.handle(Event::Frame { from, lane, bytes: &wire::revocations(&list) });
+            run.handle(Input::Frame { from, lane, bytes: &wire::revocations(&list) });
         }
         28 => {
             run.skew = i64::from(choices.byte() as i8) * 100_000;
-            run.handle(Event::Wake);
+            run.handle(Input::Wake);
         }
         29 => run.restart(u16::from(choices.byte() % 4)),
         30 => {
             let seed = u16::from(choices.byte() % 4);
             let member = pick_member(choices).id;
             run.handle(if seed == 0 {
-                Event::SeedDown { seed }
+                Input::SeedDown { seed }
             } else {
-                Event::SeedUp { seed: seed - 1, member }
+                Input::SeedUp { seed: seed - 1, member }
             });
         }
         _ => {
             let number = choices.byte();
-            run.handle(Event::Command(match number % 8 {
+            run.handle(Input::Command(match number % 8 {
                 0 => Command::SetTags(vec![number; 3]),
                 1 => Command::SetSeeds(Seeds::named(u16::from(number / 8))),
                 2 => Command::SetCertificate(WORLD.members[0].renewed.clone()),
@@ -454,7 +454,7 @@ pub(crate) fn run(bytes: &[u8]) {
     run.advance(Duration::from_millis(100));
     if mode & 4 == 0 {
         for (n, peer) in WORLD.members.iter().enumerate().skip(1) {
-            run.handle(Event::LinkUp { member: peer.id, certificate: &peer.certificate });
+            run.handle(Input::LinkUp { member: peer.id, certificate: &peer.certificate });
             let note = note(&mut Choices(&[]), &mut run, n);
             let bundle = Bundle::of(peer.id).certificate(&peer.certificate).note(&note);
             run.frame(n, Lane::Urgent, &wire::records(&[bundle]));

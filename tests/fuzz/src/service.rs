@@ -8,7 +8,7 @@
 
 use crate::world::{START, key};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
-use ifrit_ca::{Ca, DATABASE_FILE, Service, Trust};
+use ifrit_ca::{Ca, DATABASE_FILE, HttpApi, Trust};
 use ifrit_client::store::ROOT_FILE;
 use ifrit_core::{
     MemberId, Mono, Now,
@@ -130,7 +130,7 @@ fn admit(bytes: &[u8]) -> [usize; 2] {
     for (name, bytes) in &WORLD.files {
         fs::write(dir.path().join(name), bytes).expect("CA file is written");
     }
-    let service = Service::new(Arc::new(Ca::open(dir.path()).expect("CA files are valid")));
+    let service = HttpApi::new(Arc::new(Ca::open(dir.path()).expect("CA files are valid")));
     let mut now = Now { mono: Mono(0), wall: START + Duration::from_secs(5) };
     let mut newcomers = [BTreeSet::new(), BTreeSet::new()];
     service.set_trust(trust());
@@ -155,7 +155,7 @@ fn admit(bytes: &[u8]) -> [usize; 2] {
 }
 
 /// Returns the new member admitted by this response, if any.
-fn granted(service: &Service, json: &Value) -> Option<MemberId> {
+fn granted(service: &HttpApi, json: &Value) -> Option<MemberId> {
     let certificate =
         BASE64.decode(json["certificate"].as_str()?.as_bytes()).expect("valid base64");
     let root = service.ca().root();

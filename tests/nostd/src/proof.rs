@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
-    Action, Config, Event, LocalIdentity, MemberId, Mono, NetworkId, Now, PersistedState, Protocol,
+    Action, Config, Input, LocalIdentity, MemberId, Mono, NetworkId, Now, PersistedState, Protocol,
     RecoveryPolicy, RngSeed, Seeds,
     certificate::{Certificate, Root},
     crypto::{P256Signer, P256Verifier, Signed, Signer},
@@ -87,7 +87,7 @@ fn members(signer: P256Signer) -> Proof {
     let me = LocalIdentity { certificate: MEMBER.to_vec(), signer: Box::new(signer) };
     let mut member = Protocol::new(config, me, PersistedState::default(), RngSeed([5; 32]), now)
         .map_err(|_| 25)?;
-    member.handle(now, Event::Wake).map_err(|_| 26)?;
+    member.handle(now, Input::Wake).map_err(|_| 26)?;
     // A lone member emits few actions. The bound keeps an infinite action loop from hanging this
     // program.
     let drained = (0..ACTIONS_MAX).any(|_| matches!(member.poll_action(), Action::Wait { .. }));

@@ -4,8 +4,8 @@ use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
     Lane,
     internals::{
-        ANNOUNCE_MAX, FRAME_CLOCK_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WALK_MAX, WANT_MAX,
-        WalkRequest,
+        ANNOUNCE_MAX, FRAME_CLOCK_REQUEST, FRAME_LATER, FRAME_WALK_REQUEST, Prefix, WALK_MAX,
+        WANT_MAX, WalkRequest,
     },
 };
 use ifrit_sim::wire::{self, Bundle};
@@ -41,7 +41,7 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
         nodes.dedup_by_key(|(prefix, _)| *prefix);
-        [&[FRAME_WALK_ASK][..], &WalkRequest { nodes }.encode()].concat()
+        [&[FRAME_WALK_REQUEST][..], &WalkRequest { nodes }.encode()].concat()
     };
     let old = (1..=count).map(|n| {
         let mut member = victim.peer(n);
@@ -73,7 +73,7 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("future version", Lane::Urgent, later),
         kind("hello", Lane::Urgent, vec![wire::hello(0)]),
         kind("clock", Lane::Urgent, vec![wire::clock(1)]),
-        kind("clock request", Lane::Urgent, vec![vec![FRAME_CLOCK_ASK]]),
+        kind("clock request", Lane::Urgent, vec![vec![FRAME_CLOCK_REQUEST]]),
         kind("stored revocation list", Lane::Urgent, vec![wire::holds(0, [0; 8])]),
         kind(
             "announcement of unknown members",
@@ -88,7 +88,7 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("redirect", Lane::Records, (1..9).map(|salt| wire::redirect(&ids, salt)).collect()),
         kind("request for 1", Lane::Records, vec![want(1..=1)]),
         kind("request for 256", Lane::Records, vec![want(1..=members.min(WANT_MAX as u32))]),
-        kind("no updates", Lane::Records, vec![wire::no_news(&ids)]),
+        kind("no updates", Lane::Records, vec![wire::up_to_date(&ids)]),
         kind("walk request, root", Lane::Sync, vec![walk_request(0)]),
         kind("walk request, 16 nodes", Lane::Sync, vec![walk_request(1)]),
         kind("walk request, 32 nodes", Lane::Sync, vec![walk_request(2)]),

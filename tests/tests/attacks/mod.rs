@@ -9,7 +9,7 @@ use self::{
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
 use ifrit_core::{
-    Event, FRAME_MAX, Lane, Notification, Refused, RngSeed,
+    FRAME_MAX, Input, Lane, Notification, Refused, RngSeed,
     internals::{
         CHECK_WORK, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
         WORK_BURST, WORK_PER_SECOND,
@@ -284,7 +284,7 @@ fn r11_work_is_bounded_for_all_frame_kinds() {
         for kind in &kinds {
             let bytes = &kind.frames[ms % kind.frames.len()];
             for attacker in &attackers {
-                let frame = Event::Frame { from: attacker.id, lane: kind.lane, bytes };
+                let frame = Input::Frame { from: attacker.id, lane: kind.lane, bytes };
                 rejected += u32::from(victim.handle(frame).is_err());
                 assert!(victim.has_link(attacker), "{} closed the link", kind.name);
             }
@@ -393,13 +393,13 @@ fn mutated_frames_cause_no_panic_or_growth() {
         let attacker = &attackers[rng.below(20) as usize];
         if !victim.has_link(attacker) {
             let _ = victim
-                .handle(Event::LinkUp { member: attacker.id, certificate: &attacker.certificate });
+                .handle(Input::LinkUp { member: attacker.id, certificate: &attacker.certificate });
         }
         let bytes = mutate(&mut rng, &frames);
         let lane = Lane::ALL[rng.below(3) as usize];
         let event = match rng.below(5) {
-            0 => Event::Datagram { from: attacker.id, bytes: &bytes },
-            _ => Event::Frame { from: attacker.id, lane, bytes: &bytes },
+            0 => Input::Datagram { from: attacker.id, bytes: &bytes },
+            _ => Input::Frame { from: attacker.id, lane, bytes: &bytes },
         };
         accepted += u64::from(victim.handle(event).is_ok());
         if rng.below(50) == 0 {

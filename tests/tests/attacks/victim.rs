@@ -2,7 +2,7 @@
 //! certificates.
 
 use ifrit_core::{
-    Action, Config, Event, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now,
+    Action, Config, Input, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now,
     PersistedState, Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
     crypto::{P256Signer, Signer, hash},
     params::NetworkSpec,
@@ -113,7 +113,7 @@ impl Victim {
         self.link(&other);
         let bundle = Bundle::of(other.id).certificate(&other.certificate).note(&note);
         self.frame(&other, &records(&[bundle])).expect("victim has capacity");
-        self.handle(Event::LinkDown { member: other.id }).expect("event is never rejected");
+        self.handle(Input::LinkDown { member: other.id }).expect("event is never rejected");
         self.sent.clear();
     }
 
@@ -121,7 +121,7 @@ impl Victim {
         Now { mono: self.now, wall: START + self.now.since(Mono(0)) }
     }
 
-    pub(crate) fn handle(&mut self, event: Event<'_>) -> Result<(), Refused> {
+    pub(crate) fn handle(&mut self, event: Input<'_>) -> Result<(), Refused> {
         let result = self.member.handle(self.at(), event);
         self.drain();
         result
@@ -149,12 +149,12 @@ impl Victim {
             self.dialed.push(self.now);
             if self.dials != DialOutcome::Queued {
                 self.member
-                    .handle(self.at(), Event::Dialing { member })
+                    .handle(self.at(), Input::Dialing { member })
                     .expect("event is never rejected");
             }
             if self.dials == DialOutcome::Fail {
                 self.member
-                    .handle(self.at(), Event::LinkDown { member })
+                    .handle(self.at(), Input::LinkDown { member })
                     .expect("event is never rejected");
             }
         }
@@ -162,7 +162,7 @@ impl Victim {
 
     pub(crate) fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
-        self.handle(Event::Wake).expect("event is never rejected");
+        self.handle(Input::Wake).expect("event is never rejected");
     }
 
     pub(crate) fn peer(&self, n: u32) -> TestPeer {
@@ -170,12 +170,12 @@ impl Victim {
     }
 
     pub(crate) fn link(&mut self, peer: &TestPeer) {
-        self.handle(Event::LinkUp { member: peer.id, certificate: &peer.certificate })
+        self.handle(Input::LinkUp { member: peer.id, certificate: &peer.certificate })
             .expect("victim has capacity");
     }
 
     pub(crate) fn frame(&mut self, from: &TestPeer, bytes: &[u8]) -> Result<(), Refused> {
-        self.handle(Event::Frame { from: from.id, lane: Lane::Urgent, bytes })
+        self.handle(Input::Frame { from: from.id, lane: Lane::Urgent, bytes })
     }
 
     /// Returns up to `count` ring neighbours, whose gossip the victim accepts.
@@ -213,7 +213,7 @@ impl Victim {
         for (lane, bytes) in self.sent.remove(&member).unwrap_or_default() {
             *self.bytes_read.entry(member).or_default() += bytes.len();
             let bytes = bytes.len() as u32;
-            self.handle(Event::Written { member, lane, bytes }).expect("event is never rejected");
+            self.handle(Input::Written { member, lane, bytes }).expect("event is never rejected");
         }
     }
 

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
     use crate::driver::testing;
     use ifrit_core::{
-        Action, Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
+        Action, Command, Config, Input, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
         RngSeed, Seeds,
         recorder::{Ended, replay},
     };
@@ -250,7 +250,7 @@ mod tests {
 
     /// Handles one event and drains the resulting actions.
     fn step(member: &mut Protocol, recorder: &mut Recorder, n: u8) {
-        let tags = Event::Command(Command::SetTags(vec![n; 100]));
+        let tags = Input::Command(Command::SetTags(vec![n; 100]));
         recorder.handle(member, now(), tags).expect("command is accepted");
         while !matches!(recorder.poll_action(member), Action::Wait { .. }) {}
     }

@@ -12,7 +12,7 @@ use crate::{
 };
 use ifrit_core::{
     MemberId,
-    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_WALK_TELL},
+    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_WALK_RESPONSE},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "digest-liar", params: PARAMS, make };
@@ -51,7 +51,7 @@ impl Interceptor for DigestLiar {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         match message {
             Message::Datagram(bytes) => !self.send_bogus_digest(ctx, to, bytes),
-            Message::Frame(_, [FRAME_WALK_TELL, ..]) => !self.rng.chance(self.stall),
+            Message::Frame(_, [FRAME_WALK_RESPONSE, ..]) => !self.rng.chance(self.stall),
             Message::Frame(..) => true,
         }
     }

@@ -47,7 +47,7 @@ pub fn generate(seed: u64) -> String {
     if scenario.network_params.rings.is_some_and(|rings| rings <= 3)
         && !scenario.adversary.is_empty()
     {
-        // A crashed member may have no correct monitor. `crashed-out` applies if it has one.
+        // A crashed member may have no correct monitor. `crash-detected` applies if it has one.
         text += "violations_allowed = [\"undetected\"]\n";
     }
     text

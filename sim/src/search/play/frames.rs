@@ -7,7 +7,7 @@ use crate::{
 };
 use ifrit_core::{
     Lane, MemberId,
-    internals::{BODY_PROBE, DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_TELL},
+    internals::{BODY_PROBE, DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_RESPONSE},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -157,9 +157,9 @@ impl Playout<'_> {
             0..=2 => ("an announcement", Lane::Records, vec![wire::announce(&[id], salt)]),
             3 | 4 => ("a redirect", Lane::Urgent, vec![wire::redirect(&[id], salt)]),
             5 => ("a request", Lane::Urgent, vec![wire::want(&[id])]),
-            6 => ("`no-news`", Lane::Urgent, vec![wire::no_news(&[id])]),
+            6 => ("`up-to-date`", Lane::Urgent, vec![wire::up_to_date(&[id])]),
             7 => ("a request for the view", Lane::Sync, vec![wire::ask_root()]),
-            8 => ("\"not now\"", Lane::Sync, vec![vec![FRAME_WALK_TELL, 0]]),
+            8 => ("\"not now\"", Lane::Sync, vec![vec![FRAME_WALK_RESPONSE, 0]]),
             9 => ("a hello that calls its recipient down", Lane::Urgent, vec![wire::hello(wall)]),
             10 => ("a wrong time", Lane::Urgent, vec![wire::clock(wall / 2)]),
             11 => (

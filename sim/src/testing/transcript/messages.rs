@@ -2,13 +2,13 @@
 
 use super::{Transcript, letter};
 use crate::{
-    wire::{Bundle, read_announced, read_no_news, read_records, read_wanted},
+    wire::{Bundle, read_announced, read_records, read_up_to_date, read_wanted},
     world::{SentMessage, World},
 };
 use ifrit_core::{
     internals::{
-        DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_HOLDS,
-        FRAME_REVOCATIONS, FRAME_WALK_ASK, FRAME_WALK_TELL,
+        DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_LIST_VERSIONS,
+        FRAME_REVOCATIONS, FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE,
     },
     records::{Accusation, Note},
 };
@@ -36,13 +36,13 @@ impl Transcript {
         if let Some(ids) = read_wanted(&message.bytes) {
             return Some(format!("requests {}", letters_for_prefixes(world, &ids)));
         }
-        if let Some(ids) = read_no_news(&message.bytes) {
+        if let Some(ids) = read_up_to_date(&message.bytes) {
             return Some(format!("no updates for {}", letters_for_prefixes(world, &ids)));
         }
         match tag {
-            FRAME_WALK_ASK => Some("walk request".into()),
-            FRAME_WALK_TELL => Some("walk response with hashes".into()),
-            FRAME_HOLDS => Some("revocation list version".into()),
+            FRAME_WALK_REQUEST => Some("walk request".into()),
+            FRAME_WALK_RESPONSE => Some("walk response with hashes".into()),
+            FRAME_LIST_VERSIONS => Some("revocation list version".into()),
             FRAME_REVOCATIONS => Some("revocation list".into()),
             _ => None,
         }

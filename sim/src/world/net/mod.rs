@@ -54,7 +54,7 @@ const PROBES: u32 = 6;
 /// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
 /// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to
 ///   send emits an ACK-only packet: at once for a datagram, as `ifrit-node` does, and otherwise after 25 ms.
-///   [`Event::PeerAlive`](ifrit_core::Event::PeerAlive)
+///   [`Event::PeerAlive`](ifrit_core::Input::PeerAlive)
 ///   fires once per ping, when the ping or any later packet is acknowledged. If a ping or its
 ///   acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with
 ///   exponential backoff.

@@ -124,7 +124,7 @@ fn certificate_with_modified_fields_is_rejected() {
 #[test]
 fn r14_open_network_rejects_revocations() {
     use ifrit_core::{
-        Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy, Refused,
+        Command, Config, Input, Mono, Now, PersistedState, Protocol, RecoveryPolicy, Refused,
         RngSeed, Seeds,
         records::{RevocationEntry, RevocationFields},
     };
@@ -150,6 +150,6 @@ fn r14_open_network_rejects_revocations() {
     let list =
         fields.sign(&root.params, &mut open_signer(&root.params.id)).expect("sign revocation list");
     let command = Command::SetRevocations(list.signed().bytes().to_vec());
-    let result = member.expect("valid configuration").handle(now, Event::Command(command));
+    let result = member.expect("valid configuration").handle(now, Input::Command(command));
     assert_eq!(result, Err(Refused::WrongRevocations));
 }

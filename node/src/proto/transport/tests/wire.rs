@@ -6,7 +6,7 @@ use crate::proto::transport::{
     probe::{id_prefix, word},
 };
 use data_encoding::HEXLOWER;
-use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_ASK};
+use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_REQUEST};
 use std::{fs, path::Path};
 
 /// Asserts that the test vector `name` in WIRE.md equals `bytes`. Each line of a vector starts with
@@ -31,6 +31,6 @@ fn packets_and_lanes_match_wire_vectors() {
     );
     assert_wire_vector("packet knock-answer", [word(&network, 1), [9; 8]].as_flattened());
     let mut lane = LaneOut::default();
-    lane.push(&[FRAME_CLOCK_ASK]).expect("lane should have capacity");
+    lane.push(&[FRAME_CLOCK_REQUEST]).expect("lane should have capacity");
     assert_wire_vector("lane records", &lane.all(Lane::Records));
 }

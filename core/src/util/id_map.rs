@@ -5,7 +5,7 @@
 //! reads ten, and the map needs two thirds of the memory. However, insertion and removal shift the
 //! other entries, so do not use it for data that a single frame can fill.
 
-use crate::id::MemberId;
+use crate::MemberId;
 use alloc::vec::Vec;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

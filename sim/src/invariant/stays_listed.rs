@@ -22,7 +22,7 @@ use ifrit_core::{Notification, RecoveryPolicy};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub(super) struct NeverOut {
+pub(super) struct StaysListed {
     overdue: Overdue,
     /// Per observer, the subjects that it has reported down in their current run.
     removed: Option<Views>,
@@ -30,9 +30,9 @@ pub(super) struct NeverOut {
     holds: BTreeMap<(usize, usize), Duration>,
 }
 
-impl Invariant for NeverOut {
+impl Invariant for StaysListed {
     fn name(&self) -> &'static str {
-        "never-out"
+        "stays-listed"
     }
 
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, _: &mut Findings) {

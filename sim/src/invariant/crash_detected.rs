@@ -14,14 +14,14 @@ use crate::world::snapshot::{MemberFacts, Snapshot};
 use ifrit_core::Mono;
 
 #[derive(Debug, Default)]
-pub(super) struct CrashedOut {
+pub(super) struct CrashDetected {
     overdue: Overdue,
     ring_order: RingOrder,
 }
 
-impl Invariant for CrashedOut {
+impl Invariant for CrashDetected {
     fn name(&self) -> &'static str {
-        "crashed-out"
+        "crash-detected"
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {

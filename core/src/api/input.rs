@@ -1,6 +1,6 @@
 //! Inputs to a [`Protocol`](crate::Protocol).
 
-use crate::{api::config::Seeds, id::MemberId};
+use crate::{MemberId, api::config::Seeds};
 use alloc::{string::String, vec::Vec};
 use core::{
     net::{IpAddr, SocketAddr},
@@ -29,7 +29,7 @@ impl Lane {
 /// An input to a member, and the only way to change its state. Events are serialisable so that a
 /// run can be recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Event<'a> {
+pub enum Input<'a> {
     /// A ping or pong from an authenticated member.
     Datagram {
         /// The authenticated sender.
@@ -60,13 +60,13 @@ pub enum Event<'a> {
         /// The member being dialled.
         member: MemberId,
     },
-    /// A link went down or a dial failed. A failure without a preceding [`Event::Dialing`] is not
+    /// A link went down or a dial failed. A failure without a preceding [`Input::Dialing`] is not
     /// held against the member. Never rejected.
     LinkDown {
         /// The peer.
         member: MemberId,
     },
-    /// A seed was reached and identified as `member`. Send [`Event::LinkUp`] first, unless the link
+    /// A seed was reached and identified as `member`. Send [`Input::LinkUp`] first, unless the link
     /// was already up.
     SeedUp {
         /// Index of the seed.
@@ -162,20 +162,20 @@ pub enum Event<'a> {
     },
 }
 
-impl Event<'_> {
+impl Input<'_> {
     /// Copies the event and its bytes, so that it can be queued.
-    pub fn into_owned(self) -> OwnedEvent {
-        OwnedEvent(postcard::to_allocvec(&self).expect("events are serialisable"))
+    pub fn into_owned(self) -> OwnedInput {
+        OwnedInput(postcard::to_allocvec(&self).expect("events are serialisable"))
     }
 }
 
-/// An [`Event`] that owns its bytes.
+/// An [`Input`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnedEvent(Vec<u8>);
+pub struct OwnedInput(Vec<u8>);
 
-impl OwnedEvent {
+impl OwnedInput {
     /// Returns the event, for [`Protocol::handle`](crate::Protocol::handle).
-    pub fn as_event(&self) -> Event<'_> {
+    pub fn as_event(&self) -> Input<'_> {
         postcard::from_bytes(&self.0).expect("the bytes are a serialised event")
     }
 }

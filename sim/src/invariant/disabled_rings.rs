@@ -28,7 +28,7 @@ use std::{
 type TrackedAccusation = (Arc<Accusation>, Option<Mono>, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct RingsOff {
+pub(super) struct DisabledRings {
     ring_order: RingOrder,
     /// Per member, the accusations against it that it has reported.
     tracked: BTreeMap<usize, Vec<TrackedAccusation>>,
@@ -41,9 +41,9 @@ pub(super) struct RingsOff {
     changed_at: BTreeMap<usize, Mono>,
 }
 
-impl Invariant for RingsOff {
+impl Invariant for DisabledRings {
     fn name(&self) -> &'static str {
-        "rings-off"
+        "disabled-rings"
     }
 
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
@@ -135,7 +135,7 @@ impl Invariant for RingsOff {
     }
 }
 
-impl RingsOff {
+impl DisabledRings {
     fn requires_rebuttal(
         &self,
         snapshot: &Snapshot<'_>,

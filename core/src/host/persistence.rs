@@ -1,10 +1,10 @@
 //! Schedules disk writes for epoch reservations (R15) and view snapshots.
 
 use crate::{
+    Mono,
     api::action::{Action, Persist},
     limits::{SNAPSHOT_EVERY, SNAPSHOT_FIRST},
     links::Outbox,
-    time::Mono,
 };
 use alloc::collections::BTreeMap;
 use core::time::Duration;

@@ -1,8 +1,8 @@
 //! Scripts for message flow: pushes, requests, links, contacts and clocks.
 
 use crate::{
+    isolated::{converged, ms, s},
     scripts::{Script, check},
-    told::{converged, ms, s},
 };
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification,

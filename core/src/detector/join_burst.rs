@@ -1,7 +1,7 @@
 //! Detects bursts of newly discovered members (R16). The ring neighbours are not final until the
 //! burst ends.
 
-use crate::time::Mono;
+use crate::Mono;
 use core::time::Duration;
 
 /// Divisor of Δ that gives the pause after which a burst ends.

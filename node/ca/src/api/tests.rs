@@ -13,13 +13,13 @@ use std::time::Duration;
 const NOW: Now = Now { mono: Mono(1), wall: Wall(1_767_225_600_000) };
 const SOURCE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-fn service() -> (tempfile::TempDir, Service) {
+fn service() -> (tempfile::TempDir, HttpApi) {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW.wall).expect("CA is initialised");
-    (dir, Service::new(Arc::new(ca)))
+    (dir, HttpApi::new(Arc::new(ca)))
 }
 
-fn invite(service: &Service, uses: u32) -> Invite {
+fn invite(service: &HttpApi, uses: u32) -> Invite {
     service.ca().invite("x:1", uses, Duration::from_secs(60), NOW.wall).expect("invite is created")
 }
 
@@ -34,7 +34,7 @@ fn body(invite: &Invite, addr: &str) -> Vec<u8> {
     serde_json::to_vec(&request).expect("request serialises")
 }
 
-fn post(service: &Service, path: &str, body: &[u8]) -> (u16, serde_json::Value) {
+fn post(service: &HttpApi, path: &str, body: &[u8]) -> (u16, serde_json::Value) {
     let response = service.handle(NOW, SOURCE, "POST", path, body);
     (response.status, serde_json::from_slice(&response.body).expect("response is always JSON"))
 }

@@ -1,15 +1,14 @@
 //! Stores the newest known value set of each member, with a Merkle trie over all sets.
 
 use crate::{
+    MemberId, Mono,
     crypto::Hash,
-    id::MemberId,
     merkle::{
         Trie,
         walk::{self, Differences, WalkRequest, WalkResponse},
     },
-    rate_limit::{RateLimit, TokenBucket},
     records::values::{SetVersion, ValueSet},
-    time::Mono,
+    util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 

@@ -1,6 +1,6 @@
 //! Token bucket used for all rate limits in the core and the transport.
 
-use crate::time::Mono;
+use crate::Mono;
 use core::time::Duration;
 
 /// The capacity and refill rate of a [`TokenBucket`]. A token is one unit of the limited resource,

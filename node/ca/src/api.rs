@@ -53,7 +53,7 @@ pub struct Response {
 /// The CA's HTTP service: `POST /v1/enrol`, `/v1/token`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
 /// shared between connections.
 #[derive(Debug)]
-pub struct Service {
+pub struct HttpApi {
     ca: Arc<Ca>,
     /// Number of contacts given to a new member.
     contacts: usize,
@@ -67,7 +67,7 @@ pub struct Service {
     invites: Mutex<KeyedRateLimiter<[u8; 32]>>,
 }
 
-impl Service {
+impl HttpApi {
     /// Creates a service for `ca`.
     pub fn new(ca: Arc<Ca>) -> Self {
         Self {

@@ -6,11 +6,11 @@ use crate::world::snapshot::Snapshot;
 use ifrit_core::view::State;
 
 #[derive(Debug, Default)]
-pub(super) struct TellsAll;
+pub(super) struct Notifications;
 
-impl Invariant for TellsAll {
+impl Invariant for Notifications {
     fn name(&self) -> &'static str {
-        "tells-all"
+        "notifications"
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {

@@ -6,12 +6,7 @@
 //! clock to be wrong. The application is notified only if the local clock is wrong, and only once.
 
 use crate::{
-    api::event::Lane,
-    id::MemberId,
-    id_map::IdSet,
-    links::Outbox,
-    seed::Rng,
-    time::{Mono, Now, Wall},
+    MemberId, Mono, Now, Rng, Wall, api::input::Lane, links::Outbox, util::id_map::IdSet,
     wire::Frame,
 };
 use alloc::vec::Vec;
@@ -114,7 +109,7 @@ impl ClockCheck {
         }
         rng.sample(&mut voters, VOTERS);
         for peer in &voters {
-            out.send(*peer, Lane::Urgent, Frame::ClockAsk.encode());
+            out.send(*peer, Lane::Urgent, Frame::ClockRequest.encode());
         }
         self.has_enough_voters = voters.len() >= VOTERS.min(live).max(VOTERS_MIN);
         self.count = voters.len();
@@ -193,7 +188,7 @@ mod tests {
             &neighbours,
             live,
             &mut out,
-            &mut crate::seed::RngSeed([0; 32]).rng(),
+            &mut crate::types::seed::RngSeed([0; 32]).rng(),
             Mono(10),
         );
         for ahead in answers {

@@ -4,8 +4,8 @@
 //! backlogs, which peers control, do not count.
 
 use crate::{
+    Mono,
     limits::{OVERLOAD_DELAY, OVERLOAD_REPEAT, SLOWDOWN_HALF_LIFE, SLOWDOWN_HOPS, SLOWDOWN_MAX},
-    time::Mono,
 };
 use core::time::Duration;
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 struct Site {
     dir: tempfile::TempDir,
-    service: Service,
+    service: HttpApi,
     issuer: P256Signer,
     now: Now,
 }
@@ -52,7 +52,7 @@ impl Site {
         let dir = tempfile::tempdir().expect("temp dir is created");
         std::fs::copy(self.dir.path().join(DATABASE_FILE), dir.path().join(DATABASE_FILE))
             .expect("copy succeeds");
-        let service = Service::new(Arc::new(Ca::open(dir.path()).expect("CA opens")));
+        let service = HttpApi::new(Arc::new(Ca::open(dir.path()).expect("CA opens")));
         service.set_trust(Trust::clone(&self.service.trust.lock().expect("not poisoned")));
         Self { dir, service, issuer: self.issuer.clone(), now: self.now }
     }

@@ -1,11 +1,11 @@
 //! Detects an event loop that never reports the outcome of a kind of action. Such a member appears
-//! to work, but fails later: without [`Event::Dialing`], for example, it never accuses a crashed
+//! to work, but fails later: without [`Input::Dialing`], for example, it never accuses a crashed
 //! member.
 
 use crate::{
-    api::{action::Unreported, event::Event},
+    Mono,
+    api::{action::Unreported, input::Input},
     limits::REPORT_TIMEOUT,
-    time::Mono,
 };
 
 /// For each kind of action, whether its outcome has ever been reported.
@@ -30,26 +30,26 @@ impl Outcomes {
         }
     }
 
-    pub(crate) fn on_event(&mut self, event: &Event<'_>) {
+    pub(crate) fn on_event(&mut self, event: &Input<'_>) {
         let kind = match event {
-            Event::Dialing { .. } => Unreported::Dial,
-            Event::SeedUp { .. } | Event::SeedDown { .. } => Unreported::DialSeed,
-            Event::Persisted { .. } => Unreported::Persist,
-            Event::Packet { .. } => Unreported::Packet,
-            Event::Datagram { .. }
-            | Event::Frame { .. }
-            | Event::Written { .. }
-            | Event::LinkUp { .. }
-            | Event::LinkDown { .. }
-            | Event::SendFailed { .. }
-            | Event::PeerAlive { .. }
-            | Event::LinkUsed { .. }
-            | Event::CloseLink { .. }
-            | Event::Wake
-            | Event::RunQueueDelay(_)
-            | Event::Command(_)
-            | Event::Send { .. }
-            | Event::SetInbox(_) => return,
+            Input::Dialing { .. } => Unreported::Dial,
+            Input::SeedUp { .. } | Input::SeedDown { .. } => Unreported::DialSeed,
+            Input::Persisted { .. } => Unreported::Persist,
+            Input::Packet { .. } => Unreported::Packet,
+            Input::Datagram { .. }
+            | Input::Frame { .. }
+            | Input::Written { .. }
+            | Input::LinkUp { .. }
+            | Input::LinkDown { .. }
+            | Input::SendFailed { .. }
+            | Input::PeerAlive { .. }
+            | Input::LinkUsed { .. }
+            | Input::CloseLink { .. }
+            | Input::Wake
+            | Input::RunQueueDelay(_)
+            | Input::Command(_)
+            | Input::Send { .. }
+            | Input::SetInbox(_) => return,
         };
         self.0[kind as usize] = Outcome::Settled;
     }
@@ -79,7 +79,7 @@ mod tests {
         for kind in [Unreported::Persist, Unreported::Dial] {
             outcomes.on_action(kind, Mono(0));
         }
-        outcomes.on_event(&Event::Persisted { seq: 0 });
+        outcomes.on_event(&Input::Persisted { seq: 0 });
         let due = outcomes.next().expect("the dial is unreported");
         assert_eq!(outcomes.take_overdue(Mono(due.0 - 1)), None);
         assert_eq!(outcomes.take_overdue(due), Some(Unreported::Dial));

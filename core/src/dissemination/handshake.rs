@@ -2,16 +2,15 @@
 //! other skippable (R3).
 
 use crate::{
-    api::event::Lane,
+    MemberId, Mono, Now,
+    api::input::Lane,
     codes::{FRAME_LATER, HASH_CHARGES},
     crypto::{self, ShortHash},
     dissemination::frames,
-    id::MemberId,
-    id_map::IdMap,
     links::Outbox,
     membership::{Ix, Membership},
     records::accusation::Accusation,
-    time::{Mono, Now},
+    util::id_map::IdMap,
     wire::{Frame, Hello},
 };
 use alloc::{sync::Arc, vec::Vec};
