@@ -293,10 +293,6 @@ fn control_socket_path_is_configurable() {
     assert_eq!(rows[0]["id"], node.id);
     let page = &json_lines(&world.ok(&["web", "--json", "--dir", socket]))[0];
     assert!(page["url"].as_str().unwrap().contains("token="), "{page}");
-    let bundle = world.path("bundle.tar.gz");
-    let output =
-        world.ok(&["debug", "bundle", "--json", "--dir", socket, bundle.to_str().unwrap()]);
-    assert!(output.contains("cert.pem") && output.contains("directory.jsonl"), "{output}");
     world
         .run(&["members", "--dir", node.dir()])
         .expect_code(1)

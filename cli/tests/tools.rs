@@ -3,7 +3,7 @@
 
 use crate::common::{Agent, Ca, Process, World, ifrit, json_lines, wait_for, wait_with_context};
 use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::fs;
 
 /// Starts agents with names and tags, and waits until their views converge.
 fn network(world: &World, count: usize) -> Vec<Agent> {
@@ -155,74 +155,6 @@ fn ping_command_reports_round_trip_times() {
     let done =
         world.run(&["ping", "--dir", agents[0].dir(), &id, "--count", "1", "--timeout", "300ms"]);
     done.expect_code(1).expect_stderr(&["no reply from", "ifrit explain"]);
-}
-
-#[test]
-fn debug_bundle_contains_no_secrets() {
-    let world = World::new();
-    let ca = Ca::init(&world, "ca").serve(&world);
-    let invite = ca.invite(&world, &[]);
-    let agent = world.agent("node", &["--join", &invite, "--name", "first"]).started();
-    wait_for("the agent has logged a line", || {
-        (!agent.process.output()[1].is_empty()).then_some(())
-    });
-    // The archive's top-level directory is named after the archive.
-    let file = path(&world, "bundle.tar.gz");
-    world.ok(&["debug", "bundle", "--dir", agent.dir(), &file]);
-    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    let hidden = |name: &str| name.starts_with(".ifrit-bundle");
-    let left = fs::read_dir(world.path(""))
-        .unwrap()
-        .filter(|entry| hidden(&entry.as_ref().unwrap().file_name().to_string_lossy()));
-    assert_eq!(left.count(), 0, "temporary files should be removed");
-    let unpacked = path(&world, "unpacked");
-    let archive = flate2::read::GzDecoder::new(fs::File::open(&file).unwrap());
-    tar::Archive::new(archive).unpack(&unpacked).unwrap();
-    let out = format!("{unpacked}/bundle");
-    assert_eq!(fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o700);
-    assert_bundle_contents(&out, &agent, &invite);
-    world
-        .run(&["debug", "bundle", "--dir", agent.dir(), &file])
-        .expect_code(2)
-        .expect_stderr(&["already exists"]);
-    let invalid_path = path(&world, "no/such/bundle.tar.gz");
-    world
-        .run(&["debug", "bundle", "--dir", agent.dir(), &invalid_path])
-        .expect_code(1)
-        .expect_stderr(&["failed to create"]);
-}
-
-fn assert_bundle_contents(out: &str, agent: &Agent, invite: &str) {
-    let read = |name: &str| fs::read_to_string(format!("{out}/{name}")).unwrap();
-    assert!(
-        read("settings.toml").contains("name = \"first\"")
-            && read("settings.toml").contains("secret")
-    );
-    assert!(
-        read("members.jsonl").contains(&agent.id)
-            && read("metrics.jsonl").contains("ifrit_members")
-    );
-    assert!(
-        read("about.json").contains(env!("CARGO_PKG_VERSION"))
-            && read("directory.jsonl").contains("key.pem")
-    );
-    assert!(read("log.txt").lines().any(|line| !line.is_empty()));
-    assert!(
-        read("explain.jsonl").contains(&agent.id) && read("cert.pem").contains("BEGIN CERTIFICATE")
-    );
-    let key = fs::read_to_string(agent.dir.join("key.pem")).unwrap();
-    let body: Vec<_> = key.lines().filter(|line| !line.starts_with('-')).collect();
-    let token = invite.rsplit('/').next().unwrap();
-    let mut files = 0;
-    for entry in fs::read_dir(out).unwrap() {
-        let contents = fs::read_to_string(entry.unwrap().path()).unwrap();
-        let secrets = body.iter().copied().chain(["PRIVATE KEY", invite, token]);
-        for secret in secrets {
-            assert!(!contents.contains(secret), "{secret} leaked in\n{contents}");
-        }
-        files += 1;
-    }
-    assert!(files >= 10);
 }
 
 #[test]

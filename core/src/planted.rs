@@ -1,8 +1,8 @@
 //! Planted bugs and coverage marks, used to verify that the tests detect errors.
 //!
 //! Both are compiled in only with `--cfg ifrit_bug`. Such a build contains every bug, and `plant`
-//! selects the one that is active in the process. `sim/tests/bugs` lists which test detects each
-//! bug.
+//! or `IFRIT_BUG` selects the one that is active in the process. `sim/tests/bugs` lists which test
+//! detects each bug of the core, and `.ci/bugs` does so for the other crates.
 
 /// Plants a bug, as a one-line statement before or after the correct code. It expands to nothing in
 /// normal builds.
@@ -12,11 +12,13 @@
 /// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is
 ///   active.
 #[cfg(not(ifrit_bug))]
+#[doc(hidden)]
+#[macro_export]
 macro_rules! planted {
     ($bug:ident $($wrong:tt)*) => {};
 }
 
-/// Counts how often this point is reached. A no-op in normal builds.
+/// Records that this point is reached. A no-op in normal builds.
 #[cfg(not(ifrit_bug))]
 macro_rules! mark {
     ($mark:ident) => {
@@ -25,12 +27,14 @@ macro_rules! mark {
 }
 
 #[cfg(ifrit_bug)]
+#[doc(hidden)]
+#[macro_export]
 macro_rules! planted {
     ($bug:ident => let $name:ident = $wrong:expr) => {
-        let $name = if $crate::planted::is_on($crate::planted::Bug::$bug) { $wrong } else { $name };
+        let $name = if $crate::planted::is_on(stringify!($bug)) { $wrong } else { $name };
     };
     ($bug:ident $(if $condition:expr)? => $wrong:expr) => {
-        if $crate::planted::is_on($crate::planted::Bug::$bug) $(&& $condition)? {
+        if $crate::planted::is_on(stringify!($bug)) $(&& $condition)? {
             $wrong;
         }
     };
@@ -39,7 +43,7 @@ macro_rules! planted {
 #[cfg(ifrit_bug)]
 macro_rules! mark {
     ($mark:ident) => {
-        $crate::planted::reached($crate::planted::Mark::$mark)
+        $crate::planted::reached(stringify!($mark))
     };
 }
 
@@ -48,186 +52,33 @@ pub use on::*;
 
 #[cfg(ifrit_bug)]
 mod on {
-    use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+    use std::{
+        collections::BTreeSet,
+        env,
+        string::String,
+        sync::{LazyLock, Mutex, RwLock},
+    };
 
-    /// Defines an enum with a description for each variant.
-    macro_rules! names {
-        ($(#[$doc:meta])* $kind:ident { $($name:ident: $about:literal,)* }) => {
-            $(#[$doc])*
-            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-            pub enum $kind { $(#[doc = $about] $name),* }
-
-            impl $kind {
-                /// All variants.
-                pub const ALL: &[Self] = &[$(Self::$name),*];
-
-                /// Returns the description, prefixed with the rule it relates to.
-                pub fn about(self) -> &'static str {
-                    match self { $(Self::$name => $about),* }
-                }
-            }
-        };
-    }
-
-    names! {
-        /// A planted bug.
-        Bug {
-            NonPredecessor: "R1: an accusation is accepted despite live members between accuser and accused",
-            IgnoredMask: "R1: an accusation on a disabled ring is accepted",
-            SkipAccused: "R1: suspected members between accuser and accused are skipped",
-            AccuserMatters: "R2: accusations by suspected or skippable members are ignored",
-            Circle: "R2: accusations against skippable members may support each other in a cycle",
-            LastAccuser: "R2: the latest accuser on a ring is kept instead of the closest",
-            NarrowAnswer: "R3: a member rebuts only accusations that are valid in its own view",
-            NoDisabling: "R3: rings are never disabled",
-            UnanswerableDisables: "R3: accusations that need no rebuttal disable rings",
-            ExtraRing: "R3: t+1 rings may be disabled",
-            SmallClusterDisables: "R3: t rings may be disabled regardless of cluster size",
-            SlowAnswer: "R3: consecutive rebuttals are at least 4Δ apart",
-            RenewalsShared: "R3: all peers that see a member as skippable share one renewal limit",
-            DownUntold: "R3: a member that is skippable is not notified",
-            TimerSurvives: "R4: a rebuttal does not cancel the accusations and their timer",
-            AgesStand: "R4: accusations that skip a member keep their age when it signs a new note",
-            AgesAtOnce: "R4: accusations age while rate limits may still delay the notes on which they depend",
-            FireFirst: "R4: a timer fires before received records about its member are processed",
-            OwnDelta: "R4: a member derives Δ from its own round trips",
-            LateFires: "R34: timers ignore that the local event loop is late",
-            AgesBeforeJoin: "R4: accusations age before the member has joined",
-            OwnLoss: "R5: the miss threshold depends on the loss rate of the link to the accused",
-            NoBackoff: "R5: signs of overload do not delay accusations",
-            NoLinkNoMiss: "R5: an incomplete dial does not count as a miss",
-            NoDuty: "R6: missing accusations against skippable members are not signed",
-            NoHold: "R6: a skippable member becomes live immediately when its accusations lose their support",
-            AccusationsFirst: "R7: accusations are sent before the records on which they depend",
-            ParkedKept: "R7: parked accusations are not pushed",
-            PushAll: "R7: accusations on additional rings are also pushed",
-            StallHides: "R7: records withheld by one announcer are not requested from another",
-            PastLease: "R9: notes remain valid after their lease has expired",
-            DatesDecide: "R9: future-dated notes are rejected",
-            ClockExpires: "R9: a wall clock jump expires leases",
-            FailedBody: "R10: a record first seen with an invalid signature is later rejected despite a valid one",
-            RefusalBlamed: "R10: accusations rejected by the view count as misbehaviour",
-            GarbageSpends: "R12: invalid notes consume their owner's rate limit and queue slot",
-            TwinsUnordered: "R12: among queued notes with the same epoch, the one from the highest link gets the token",
-            Redials: "R12: dials have no backoff",
-            WaitsStay: "R12: a successful handshake does not reset the dial backoff",
-            FirstOfEpoch: "R12: the first note of an epoch is kept instead of the one with the lower hash",
-            NewsCharged: "R13: walks that yield new records count as unproductive",
-            SupplyAll: "R13: every member serves its full view to any peer",
-            EmptyLeaf: "R13: the digest does not cover accusations",
-            ForgedList: "R14: a revocation list is accepted without the CA's signature",
-            AnySuccessor: "R14: a new root is accepted without the old root's signature",
-            OlderList: "R14: an older revocation list replaces a newer one",
-            OmissionReadmits: "R14: a later revocation list readmits the members that it omits",
-            ProofDiscarded: "R14: the link to a revoked member is closed before the proof is sent",
-            RevokedHeard: "R14: records and links of revoked members are accepted",
-            AnyKey: "R14: a certificate with a different key replaces the current one",
-            EpochRepeats: "R15: epochs repeat after a restart",
-            NoJump: "R15: a member does not jump above the epoch of a foreign note with its id",
-            OneContact: "R16: one contact is enough to join",
-            UpUntested: "R30: a member is listed without a test, however old its run",
-            OneVolley: "R28: all probes of a test fall into one tolerated pause",
-            AnyNonce: "R27: a replayed answer passes a test",
-            NoDamping: "R31: a flapping member is listed again at once",
-            StallerKept: "R16: a contact that sends nothing useful is kept",
-            NoHeal: "heal: members that are skippable are never dialled",
-            MixedValues: "R18: changed values are accepted without verifying the signed hash",
-            OldRunKept: "R23: values from an earlier run are not replaced",
-            StrangersRefused: "unknown peers: a member ignores accusations against itself sent by an unknown peer",
-        }
-    }
-
-    names! {
-        /// A code location that a simulation sweep must reach.
-        Mark {
-            R1Valid: "R1: an accusation becomes valid",
-            R1OverOut: "R1: a valid accusation skips members that are not live",
-            R1Blocked: "R1: an accusation is rejected because a live member is in between",
-            R1Disabled: "R1: an accusation on a disabled ring is rejected",
-            R1Stale: "R1: an accusation for an older epoch is dropped",
-            R1Future: "R1: an accusation for a newer epoch triggers a request for the note",
-            R1UnknownAccuser: "R1: the records of an unknown accuser are requested",
-            R2Closer: "R2: a closer accuser replaces the current one",
-            R2Farther: "R2: a more distant accuser is dropped",
-            R2Parked: "R2: an accusation is parked",
-            R2Unparked: "R2: a parked accusation becomes valid",
-            R2Refound: "R2: the fixpoint is recomputed",
-            R3Answer: "R3: a rebuttal is signed",
-            R3Wide: "R3: a member rebuts an accusation that is not valid in its own view",
-            R3Disable: "R3: a ring is disabled",
-            R3DisableTwice: "R3: a ring is disabled after a second accusation, although neither is valid",
-            R3Late: "R3: a valid accusation arrives after the rebuttal",
-            R3Full: "R3: t rings are disabled, so one is re-enabled",
-            R3RingBack: "R3: a disabled ring is re-enabled",
-            R3ShownOut: "R3: a peer reports that it sees this member as skippable",
-            R3ShownOften: "R3: a peer reports this member as skippable too often",
-            R4Down: "R4: a timer fires and a member becomes skippable",
-            R4Saved: "R4: a received record cancels a timer that was about to fire",
-            R34Late: "R34: the local event loop was late",
-            R5Miss: "R5: a ping is missed",
-            R5Accuse: "R5: an unresponsive member is accused",
-            R5AckedOnly: "R5: a ping is acknowledged before any pong arrives",
-            R5Median: "R5: the median loss of the other members is used",
-            R5DialMiss: "R5: a member without a link is dialled instead of pinged",
-            R5MissedTurn: "R5: members monitored by an accused member are pinged",
-            R5Delayed: "R5: an accusation is delayed because the cluster seems overloaded",
-            R5Past: "R5: the successor of an accused member is pinged",
-            R6Duty: "R6: a missing accusation against a skippable member is signed",
-            R6Hold: "R6: a member that is skippable is quarantined",
-            R6HoldEnds: "R6: a quarantine ends and the member returns",
-            R7PushParked: "R7: a parked accusation is pushed",
-            R7Later: "R7: accusations on additional rings are announced after Δ",
-            R7Another: "R7: a record is requested from another announcer",
-            R9Renew: "R9: a vote confirms a clock that has jumped",
-            R9OutOfLease: "R9: a note is rejected because its lease has expired",
-            R9ToldClock: "R9: a vote finds that the local clock is wrong",
-            R10Remembered: "R10: a known bad signature is rejected without verifying it again",
-            R10Blamed: "R10: a record counts as misbehaviour",
-            R12Waits: "R12: a note is queued because its owner exceeded its rate limit",
-            R12OutOfTurn: "R12: a queued note is processed out of turn",
-            R12Equivocation: "R12: two notes have the same epoch",
-            R12Withheld: "R12: a dial is postponed",
-            R13Walk: "R13: a walk begins",
-            R13Charged: "R13: the next walk is delayed after unproductive walks",
-            R13Redirect: "R13: an unknown peer is redirected to its ring neighbours",
-            R14Renewed: "R14: a newer certificate replaces the current one",
-            R15Jump: "R15: a member jumps above the epoch of a foreign note",
-            R15ShowOwn: "R15: a member that sends its own outdated note receives the newest one",
-            R16Confirmed: "R16: joined with enough contacts",
-            R16Unconfirmed: "R16: joined with all responsive contacts",
-            R16Alone: "R16: joined without a contact",
-            R16Silent: "R16: accused members that do not answer a newcomer become skippable together",
-            R28Passed: "R28: a test passes",
-            R28Postponed: "R28: a test waits for its budget",
-            R29Down: "R29: a test fails and a member is reported down",
-            R16More: "R16: additional members from an earlier view become contacts",
-            R16Seed: "R16: a seed is retried",
-            Heal: "heal: a member that is skippable is dialled",
-            HealLinked: "heal: a member that is skippable responds over an existing link",
-            Left: "leave: a note announces that its owner is leaving",
-        }
-    }
-
-    /// One-based index of the active bug, or 0 if none is active.
-    static PLANTED: AtomicUsize = AtomicUsize::new(0);
+    static PLANTED: LazyLock<RwLock<Option<String>>> =
+        LazyLock::new(|| RwLock::new(env::var("IFRIT_BUG").ok()));
+    static REACHED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
 
     /// Activates `bug` process-wide and deactivates any other bug.
-    pub fn plant(bug: Option<Bug>) {
-        PLANTED.store(bug.map_or(0, |bug| bug as usize + 1), Relaxed);
+    pub fn plant(bug: Option<String>) {
+        *PLANTED.write().expect("never poisoned") = bug;
     }
 
-    pub(crate) fn is_on(bug: Bug) -> bool {
-        PLANTED.load(Relaxed) == bug as usize + 1
+    /// Returns `true` if `bug` is active.
+    pub fn is_on(bug: &str) -> bool {
+        PLANTED.read().expect("never poisoned").as_deref() == Some(bug)
     }
 
-    static REACHED: [AtomicU64; Mark::ALL.len()] = [const { AtomicU64::new(0) }; Mark::ALL.len()];
-
-    pub(crate) fn reached(mark: Mark) {
-        REACHED[mark as usize].fetch_add(1, Relaxed);
+    pub(crate) fn reached(mark: &'static str) {
+        REACHED.lock().expect("never poisoned").insert(mark);
     }
 
-    /// Returns the number of times `mark` was reached since the last call.
-    pub fn take_count(mark: Mark) -> u64 {
-        REACHED[mark as usize].swap(0, Relaxed)
+    /// Returns `true` if `mark` was reached since the last call.
+    pub fn take_mark(mark: &str) -> bool {
+        REACHED.lock().expect("never poisoned").remove(mark)
     }
 }

@@ -83,7 +83,7 @@
 //! [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant
 //! receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the
 //! end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the
-//! invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
+//! invariant can fail, plant a bug that it catches (`sim/tests/bugs/names.rs`).
 //!
 //! # Test your service
 //! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they
@@ -120,9 +120,7 @@ pub mod wire;
 pub mod world;
 
 pub use self::{
-    report::{
-        excused_removals, is_member_trace, member_page, report_page, report_summary, run_command,
-    },
+    report::{excused_removals, report_page, report_summary, run_command},
     run::{
         Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED, Options,
         Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,

@@ -173,8 +173,8 @@ fn modified_event_produces_readable_diff() {
         assert_eq!(difference.events, events as u64, "all earlier events should match");
         for expected in [
             format!("at record {number}"),
-            "a ping (25 bytes".to_owned(),
-            "send a pong (".to_owned(),
+            "Datagram { from".to_owned(),
+            "Datagram { to".to_owned(),
         ] {
             assert!(error.to_string().contains(&expected), "{expected} is missing: {error}");
         }
@@ -224,7 +224,7 @@ fn diverging_replay_fails_at_first_differing_record() {
         panic!("replay should diverge with a different verifier")
     };
     assert_eq!(difference.mismatch, Mismatch::Actions);
-    assert!(difference.event.starts_with("records ("), "{difference}");
+    assert!(difference.event.starts_with("Frame { from"), "{difference}");
     assert!(difference.to_string().contains("BadSignature"), "{difference}");
     // If the verifier accepts only the CA's signatures, even the member's own recorded signature is
     // rejected.

@@ -48,12 +48,11 @@ fn table() -> Vec<(String, Vec<(String, String)>)> {
 
 #[test]
 fn items_referenced_by_flaws_exist() {
-    let planted = read("core/src/planted.rs");
-    let (bugs, marks) =
-        planted.split_once("        Mark {").expect("planted.rs lists bugs before marks");
+    let planted = read("sim/tests/bugs/names.rs");
+    let (bugs, marks) = planted.split_once("    Mark {").expect("names.rs lists bugs before marks");
     let (core, rules, invariants) =
         (sources("core/src"), sources("sim/tests/rules"), sources("sim/src/invariant"));
-    let is_listed = |list: &str, name: &str| list.contains(&format!("            {name}: \""));
+    let is_listed = |list: &str, name: &str| list.contains(&format!("        {name}: \""));
     let is_test = |text: &str, name: &str| text.contains(&format!("fn {name}("));
     for (flaw, coverage) in table() {
         for (kind, name) in coverage {
@@ -84,5 +83,19 @@ fn every_invariant_is_documented() {
             text.contains(&format!("| `{name}` |")),
             "{name} is not in sim/src/invariant/checks.md"
         );
+    }
+}
+
+/// Bugs and marks are matched by name, so one that is not listed would never be checked.
+#[test]
+fn every_planted_bug_and_mark_is_listed() {
+    let listed = read("sim/tests/bugs/names.rs") + &read(".ci/bugs");
+    let code = ["core/src", "node/src", "node/client/src", "node/ca/src"].map(sources).concat();
+    let uses =
+        ["  planted!(", "::planted!(", " mark!("].iter().flat_map(|call| code.split(call).skip(1));
+    let names: Vec<&str> = uses.filter_map(|rest| rest.split([' ', ')']).next()).collect();
+    assert!(names.len() > 100, "{names:?}");
+    for name in names {
+        assert!(listed.contains(&format!("{name}: ")), "{name} is not listed");
     }
 }

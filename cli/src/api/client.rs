@@ -17,7 +17,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// All members, even if the agent has not joined.
-pub(crate) const MEMBERS: &str = "/v1/members?partial=true&all=true";
 
 /// The API of the agent that has this directory or control socket.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,6 @@
 
 use super::state::Running;
 use crate::{
-    agent::logging::recent,
     api::model::{
         AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms,
     },
@@ -148,7 +147,6 @@ pub(super) async fn about(client: &Client, settings: &AgentSettings) -> Result<A
         patience_ms: network.patience_ms,
         warnings: client.warnings().iter().map(ToString::to_string).collect(),
         settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
-        log: recent::lines(),
     })
 }
 

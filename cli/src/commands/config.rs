@@ -23,7 +23,7 @@ Examples:
   ifrit config show --config ifrit.toml --json | jq .settings.listen
 
 Shows the settings that an agent would use if started now with the same flags and environment. For the \
-settings of a running agent, use `ifrit debug bundle`.")]
+settings of a running agent, use `GET /v1/agent`.")]
 pub(crate) struct ConfigShowArgs {
     /// Also print the network parameters and derived values. Requires an enrolled directory.
     #[arg(long)]

@@ -5,7 +5,6 @@ mod args;
 mod ca;
 mod completions;
 mod config;
-mod debug;
 mod demo;
 mod explain;
 mod leave;
@@ -126,9 +125,6 @@ pub(crate) enum Command {
     /// Show an agent's settings.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Collect diagnostics for a bug report.
-    #[command(subcommand)]
-    Debug(debug::DebugCommand),
     /// Print a completion script for your shell.
     Completions(completions::CompletionsArgs),
     /// Generate man pages.
@@ -155,7 +151,6 @@ impl Command {
             Self::Ping(args) => ping::run(&args, out),
             Self::Metrics(args) => metrics::run(&args, out),
             Self::Web(args) => web::run(&args, out),
-            Self::Debug(debug::DebugCommand::Bundle(args)) => debug::bundle(&args, out),
             Self::Completions(args) => completions::run(&args, Cli::command()),
             Self::Man(args) => man::run(&args, Cli::command(), out),
         }

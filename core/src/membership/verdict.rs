@@ -101,8 +101,7 @@ impl Membership {
             &accusation.accused,
         );
         #[cfg(ifrit_bug)]
-        let between =
-            between.take_while(|_| !crate::planted::is_on(crate::planted::Bug::NonPredecessor));
+        let between = between.take_while(|_| !crate::planted::is_on("NonPredecessor"));
         between
     }
 

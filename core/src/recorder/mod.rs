@@ -38,12 +38,9 @@
 mod digest;
 mod format;
 mod replay;
-mod words;
 
 pub use format::MAGIC;
-pub use replay::{
-    Difference, Ended, Mismatch, ReplayError, ReplayObserver, Replayed, replay, replay_observed,
-};
+pub use replay::{Difference, Ended, Mismatch, ReplayError, Replayed, replay};
 
 use self::{
     digest::RunningDigest,

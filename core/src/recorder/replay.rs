@@ -3,10 +3,9 @@
 use super::{
     digest::{RunningDigest, ShortDigest},
     format::{Header, OpenError, ReadError, Record, Records, VERSION},
-    words,
 };
 use crate::{
-    MemberId, Notification, Now,
+    MemberId, Now,
     api::{
         action::Action,
         config::{Config, ConfigError, LocalIdentity, PersistedState},
@@ -14,16 +13,9 @@ use crate::{
     },
     certificate::{Certificate, CertificateError, Root},
     crypto::{PublicKey, Signature, Signer, Verifier},
-    protocol::{Protocol, view::View},
+    protocol::Protocol,
 };
-use alloc::{
-    borrow::ToOwned,
-    boxed::Box,
-    string::{String, ToString},
-    sync::Arc,
-    vec,
-    vec::Vec,
-};
+use alloc::{borrow::ToOwned, boxed::Box, string::String, sync::Arc, vec, vec::Vec};
 use core::{
     fmt,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -31,6 +23,9 @@ use core::{
 
 /// Maximum number of actions listed in a [`Difference`].
 const LISTED_ACTIONS_MAX: usize = 32;
+
+/// Maximum number of characters in the description of an event or action, which may hold a frame.
+const DESCRIPTION_MAX: usize = 200;
 
 /// The result of a replay that matched the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,41 +171,14 @@ impl fmt::Display for Difference {
 /// Returns a [`ReplayError`] at the first divergence, or if the trace is damaged. A truncated trace
 /// is not an error; see [`Ended`].
 pub fn replay(bytes: &[u8], verifier: Arc<dyn Verifier>) -> Result<Replayed, ReplayError> {
-    match Run::new(bytes, Arc::clone(&verifier), None, false)?.run() {
-        // Formatting descriptions is slow, so it is only done in a second pass after a divergence.
-        Err(ReplayError::Differs(_)) => Run::new(bytes, verifier, None, true)?.run(),
-        result => result,
-    }
+    Run::new(bytes, verifier)?.run()
 }
 
-/// Like [`replay`], but reports events and actions to an observer.
-///
-/// # Errors
-/// Returns the same errors as [`replay`]. The observer also receives the event that diverged.
-pub fn replay_observed(
-    bytes: &[u8],
-    verifier: Arc<dyn Verifier>,
-    observer: &mut dyn ReplayObserver,
-) -> Result<Replayed, ReplayError> {
-    match Run::new(bytes, Arc::clone(&verifier), Some(observer), false)?.run() {
-        Err(ReplayError::Differs(_)) => Run::new(bytes, verifier, None, true)?.run(),
-        result => result,
-    }
+fn describe(item: &impl fmt::Debug) -> String {
+    alloc::format!("{item:?}").chars().take(DESCRIPTION_MAX).collect()
 }
 
-/// Observes a replay.
-pub trait ReplayObserver {
-    /// Called after the member has handled an event, with the resulting view.
-    fn event(&mut self, _now: Now, _event: &Input<'_>, _view: View<'_>) {}
-
-    /// Called for each action that the member emits.
-    fn action(&mut self, _now: Now, _action: &Action) {}
-
-    /// Called after [`ReplayObserver::action`] for each notification, with the current view.
-    fn notification(&mut self, _now: Now, _notification: &Notification, _view: View<'_>) {}
-}
-
-struct Run<'a, 'w> {
+struct Run<'a> {
     records: Records<'a>,
     header: Header<'a>,
     member: Protocol,
@@ -222,17 +190,10 @@ struct Run<'a, 'w> {
     last: Option<(u64, Now, Input<'a>)>,
     awaits_check: bool,
     result: Replayed,
-    describes_actions: bool,
-    observer: Option<&'w mut dyn ReplayObserver>,
 }
 
-impl<'a, 'w> Run<'a, 'w> {
-    fn new(
-        bytes: &'a [u8],
-        verifier: Arc<dyn Verifier>,
-        observer: Option<&'w mut dyn ReplayObserver>,
-        describes_actions: bool,
-    ) -> Result<Self, ReplayError> {
+impl<'a> Run<'a> {
+    fn new(bytes: &'a [u8], verifier: Arc<dyn Verifier>) -> Result<Self, ReplayError> {
         let (header, records) = Records::open(bytes)?;
         let root = Root::from_bundle(&header.root, &*verifier)?;
         let certificate = Certificate::parse(header.certificate, &root)?;
@@ -279,8 +240,6 @@ impl<'a, 'w> Run<'a, 'w> {
             last: None,
             awaits_check: true,
             result,
-            describes_actions,
-            observer,
         };
         run.digest.root(&run.member.view().digest());
         Ok(run)
@@ -321,17 +280,14 @@ impl<'a, 'w> Run<'a, 'w> {
         self.last = Some((self.records.number, now, event.clone()));
         self.awaits_check = true;
         if let Err(refused) = self.member.handle(now, event) {
-            return Err(self.differs(Mismatch::Refused(refused), None, Vec::new()));
+            return Err(self.differs(Mismatch::Refused(refused), None, &[]));
         }
         self.digest.root(&self.member.view().digest());
-        if let (Some(observer), Some((_, now, event))) = (&mut self.observer, &self.last) {
-            observer.event(*now, event, self.member.view());
-        }
         Ok(())
     }
 
     fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<(), ReplayError> {
-        let (actions, descriptions) = self.drain(drained);
+        let actions = self.drain(drained);
         let signed = self.check.signed.load(Ordering::Relaxed);
         let mismatch = if self.check.is_wrong.load(Ordering::Relaxed) || signed > self.signatures {
             Mismatch::UnexpectedSignature
@@ -340,7 +296,7 @@ impl<'a, 'w> Run<'a, 'w> {
         } else if self.digest.value() != *digest {
             Mismatch::Actions
         } else {
-            self.result.actions += u64::from(actions);
+            self.result.actions += actions.len() as u64;
             if self.awaits_check
                 && let Some((_, now, _)) = &self.last
             {
@@ -350,31 +306,20 @@ impl<'a, 'w> Run<'a, 'w> {
             self.awaits_check = false;
             return Ok(());
         };
-        Err(self.differs(mismatch, Some(drained), descriptions))
+        Err(self.differs(mismatch, Some(drained), &actions))
     }
 
-    /// Drains up to `wanted` actions. Returns their count and, if enabled, their descriptions.
-    fn drain(&mut self, wanted: u32) -> (u32, Vec<String>) {
-        let mut descriptions = Vec::new();
-        for drained in 0..wanted {
+    /// Drains up to `wanted` actions.
+    fn drain(&mut self, wanted: u32) -> Vec<Action> {
+        let mut actions = Vec::new();
+        while actions.len() < wanted as usize
+            && !matches!(actions.last(), Some(Action::Wait { .. }))
+        {
             let action = self.member.poll_action();
             self.digest.action(&action);
-            let now = self.last.as_ref().map_or(self.header.now, |(_, now, _)| *now);
-            if let Some(observer) = &mut self.observer {
-                observer.action(now, &action);
-            }
-            if self.describes_actions && descriptions.len() < LISTED_ACTIONS_MAX {
-                descriptions.push(words::action(&action));
-            }
-            match (action, &mut self.observer) {
-                (Action::Wait { .. }, _) => return (drained + 1, descriptions),
-                (Action::Notify(notification), Some(observer)) => {
-                    observer.notification(now, &notification, self.member.view());
-                }
-                _ => {}
-            }
+            actions.push(action);
         }
-        (wanted, descriptions)
+        actions
     }
 
     fn damaged(&self) -> ReplayError {
@@ -385,24 +330,21 @@ impl<'a, 'w> Run<'a, 'w> {
         &self,
         mismatch: Mismatch,
         recorded: Option<u32>,
-        actions: Vec<String>,
+        actions: &[Action],
     ) -> ReplayError {
-        let start = || String::from("the start");
         let (record, at, event) = match &self.last {
-            Some((record, now, event)) => (*record, *now, words::event(event)),
-            None => (0, self.header.now, start()),
+            Some((record, now, event)) => (*record, *now, describe(event)),
+            None => (0, self.header.now, String::from("the start")),
         };
-        let version = self.result.version.to_string();
-        let events = self.result.events;
         ReplayError::Differs(Box::new(Difference {
             record,
-            events,
+            events: self.result.events,
             at,
             event,
             mismatch,
-            actions,
+            actions: actions.iter().take(LISTED_ACTIONS_MAX).map(describe).collect(),
             recorded,
-            version,
+            version: self.result.version.clone(),
         }))
     }
 }

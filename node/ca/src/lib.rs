@@ -41,7 +41,6 @@ mod workloads;
 
 pub use ifrit_core::certificate::Grant;
 
-pub(crate) use self::{api::BURST, invites::INVITE_RETENTION};
 pub use self::{
     api::{BODY_MAX, HttpApi, Response},
     database::Ca,

@@ -6,7 +6,6 @@
 
 mod curves;
 mod grid;
-mod member;
 mod ring;
 mod scale;
 mod tables;
@@ -14,7 +13,6 @@ mod terminal;
 mod time;
 mod words;
 
-pub use member::{is_member_trace, member_page};
 pub use terminal::{excused_removals, report_summary};
 pub use words::run_command;
 

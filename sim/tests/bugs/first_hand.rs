@@ -1,10 +1,11 @@
 //! Scripts for probes, tests and their verdicts (R27 to R31).
 
+use crate::names::Bug;
 use crate::{
     isolated::{converged, s},
     scripts::{Script, check},
 };
-use ifrit_core::{MemberId, Notification, planted::Bug, view::State};
+use ifrit_core::{MemberId, Notification, view::State};
 use ifrit_sim::{
     Setup, World,
     world::{AdversaryCtx, Interceptor, Message},

@@ -1,6 +1,6 @@
 //! The scenarios that catch each planted bug.
 
-use ifrit_core::planted::Bug;
+use crate::names::Bug;
 
 /// Candidate scenarios for each bug, tried in order until one fails.
 pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[

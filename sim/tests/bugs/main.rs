@@ -13,16 +13,17 @@ mod first_hand;
 mod isolated;
 mod list;
 mod message_flow;
+mod names;
 mod revoked;
 mod scripts;
 mod search;
 mod values;
 
-use ifrit_core::planted::{Bug, Mark, plant, take_count};
 use ifrit_sim::{
     Options, Outcome,
     scenario::{self, Scenario},
 };
+use names::{Bug, Mark, plant, take_mark};
 use std::{
     collections::BTreeSet,
     path::Path,
@@ -132,7 +133,7 @@ fn sweep_of_256_seeds_reaches_every_mark() {
     const SEEDS: u64 = 256;
     let _guard = lock_globals();
     for mark in Mark::ALL {
-        _ = take_count(*mark);
+        _ = take_mark(*mark);
     }
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
     for seed in 0..SEEDS {
@@ -141,14 +142,14 @@ fn sweep_of_256_seeds_reaches_every_mark() {
             failed.push(seed);
         }
         for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
-            *seeds += u64::from(take_count(*mark) > 0);
+            *seeds += u64::from(take_mark(*mark));
         }
     }
     // Members normally rebut before their quarantine ends, so a script is needed to reach the
     // expiry.
     assert_eq!(scripts::cycle(), Ok(()));
     for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
-        *seeds += u64::from(take_count(*mark) > 0);
+        *seeds += u64::from(take_mark(*mark));
     }
     let mut marks: Vec<_> =
         Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();

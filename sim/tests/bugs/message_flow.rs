@@ -1,5 +1,6 @@
 //! Scripts for message flow: pushes, requests, links, contacts and clocks.
 
+use crate::names::Bug;
 use crate::{
     isolated::{converged, ms, s},
     scripts::{Script, check},
@@ -7,7 +8,6 @@ use crate::{
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification,
     internals::{FRAME_HELLO, FRAME_RECORDS},
-    planted::Bug,
 };
 use ifrit_sim::{
     Setup, World,

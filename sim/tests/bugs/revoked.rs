@@ -1,6 +1,7 @@
 //! Scripts for revocation lists. Scenarios catch forged lists, but not outdated ones, which stay in
 //! effect for only milliseconds.
 
+use crate::names::Bug;
 use crate::{
     isolated::{converged, s},
     scripts::{Script, check},
@@ -9,7 +10,6 @@ use ifrit_core::{
     Command, Lane,
     crypto::P256Signer,
     params::NetworkSpec,
-    planted::Bug,
     records::{RevocationFields, Revocations},
     view::State,
 };

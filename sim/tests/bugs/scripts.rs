@@ -2,10 +2,10 @@
 //! small network and checks the result.
 
 use crate::isolated::{Harness, converged, garbled, ms, s};
+use crate::names::Bug;
 use ifrit_core::{
     Command, MemberId, Mono, Notification,
     internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_REQUEST},
-    planted::Bug,
     records::{self, Mask, Note},
     view::State,
 };

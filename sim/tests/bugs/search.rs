@@ -1,7 +1,7 @@
 //! Tests the search: with a bug planted, it must find a way to remove a correct member.
 
+use crate::names::Bug;
 use crate::{lock_globals, with_bug};
-use ifrit_core::planted::Bug;
 use ifrit_sim::search::{Exclude, Search, play};
 
 /// Maximum number of runs per search. The number needed is printed; if plan generation changes,

@@ -1,10 +1,11 @@
 //! Scripts for published values.
 
+use crate::names::Bug;
 use crate::{
     isolated::{converged, s},
     scripts::{Script, check},
 };
-use ifrit_core::{MemberId, internals::FRAME_VALUES, planted::Bug};
+use ifrit_core::{MemberId, internals::FRAME_VALUES};
 use ifrit_sim::{
     World,
     world::{AdversaryCtx, Interceptor, Message},

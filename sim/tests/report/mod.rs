@@ -5,11 +5,11 @@ mod synthetic;
 
 use browser::{Browser, Scheme, WIDTH};
 use ifrit_sim::{
-    Options, Setup, World,
+    Options,
     scenario::Scenario,
     trace::{ReadError, SubjectState, Trace, TraceRecorder},
 };
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 fn json(trace: &Trace) -> String {
     let mut text = Vec::new();
@@ -233,50 +233,4 @@ fn partition_trace_is_accurate() {
     );
     let Some(browser) = Browser::find() else { return };
     check_rendering(&browser, "partition", &ifrit_sim::report_page(&trace));
-}
-
-#[test]
-#[ignore = "slow; run by .ci/run"]
-fn recorded_member_trace_renders_as_html() {
-    let spawn = crate::recorded::recorded::<{ usize::MAX }>;
-    let mut world = World::bootstrap(Setup { spawn, ..Setup::new(8, 1) });
-    world.run_for(Duration::from_secs(20));
-    world.crash(5);
-    world.run_for(Duration::from_secs(20));
-    let verifier = world.pki().verifier();
-    drop(world);
-    let traces = crate::recorded::take_traces();
-    let (_, trace) =
-        traces.into_iter().find(|(index, _)| *index == 0).expect("member 0 has a trace");
-    let page = ifrit_sim::member_page(&trace, verifier.clone()).expect("complete trace renders");
-    for text in [
-        "✓ replay matches",
-        "the run ended normally",
-        "this member has joined",
-        " is down, accused by ",
-        "members that went down",
-        "links",
-    ] {
-        assert!(page.contains(text), "page is missing {text}");
-    }
-    assert!(
-        page.contains("<span class=\"when\">0 s</span> <span>this member has joined")
-            || page.contains("<span class=\"when\">0 s</span><span>this member has joined")
-    );
-    let cut = ifrit_sim::member_page(&trace[..trace.len() / 2], verifier.clone())
-        .expect("truncated trace renders");
-    assert!(cut.contains("✓ replay matches") && cut.contains("the trace is truncated"));
-    let is_damaged = |at: usize| {
-        let mut damaged = trace.clone();
-        damaged[at] ^= 1;
-        let page = ifrit_sim::member_page(&damaged, verifier.clone())
-            .expect("trace renders up to the corruption");
-        page.contains("✗ replay failed") && page.contains("is damaged")
-    };
-    // A corrupted length field can look like truncation. The field is four bytes long, so try five
-    // offsets.
-    assert!((0..5).any(|more| is_damaged(trace.len() / 2 + more)));
-    assert!(ifrit_sim::member_page(b"ifrit tr", verifier).is_err());
-    let Some(browser) = Browser::find() else { return };
-    check_rendering(&browser, "member", &page);
 }

@@ -1,16 +1,12 @@
 //! Logging to stderr.
 
-pub(crate) mod recent;
-
 use crate::{
     output::stream::Stream,
     settings::values::{LogFilter, LogFormat},
 };
 use anyhow::Context;
-use recent::Recent;
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, fmt::writer::MakeWriterExt, layer::SubscriberExt, reload,
-    util::SubscriberInitExt,
+    EnvFilter, Layer, Registry, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
 /// Handle for changing the log level at runtime.
@@ -22,7 +18,7 @@ impl Logging {
     pub(crate) fn start(filter: &LogFilter, format: LogFormat) -> Self {
         let (filter, handle) = reload::Layer::new(filter.filter());
         let lines = tracing_subscriber::fmt::layer()
-            .with_writer((|| Stream::Stderr).and(Recent))
+            .with_writer(|| Stream::Stderr)
             .with_ansi(Stream::Stderr.has_colours());
         let lines = match format {
             LogFormat::Text => lines.boxed(),

@@ -82,8 +82,6 @@ pub(crate) struct AboutRow {
     pub(crate) warnings: Vec<String>,
     /// Settings as lines of TOML.
     pub(crate) settings: Vec<String>,
-    /// Most recent log lines.
-    pub(crate) log: Vec<String>,
 }
 
 /// The agent's web page.

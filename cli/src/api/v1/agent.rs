@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 use utoipa::ToSchema;
 
-/// Describe this agent: its id, settings and recent log.
+/// Describe this agent: its id and settings.
 #[utoipa::path(get, path = "/v1/agent", responses((status = 200, body = AboutRow)))]
 pub(super) async fn about(agent: Agent, _: NoParams) -> Result<Json<AboutRow>, ApiError> {
     let settings = agent.settings.borrow().clone();

@@ -33,7 +33,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         return Err(format!("{file} is not a scenario, so --seed does not apply"));
     }
     let bytes = std::fs::read(&args.trace).map_err(|error| format!("{file}: {error}"))?;
-    if ifrit_sim::is_member_trace(&bytes) {
+    if bytes.starts_with(&ifrit_core::recorder::MAGIC) {
         let replayed = recorder::replay(&bytes, Arc::new(RingVerifier));
         return print_member_result(args, replayed).map_err(|error| format!("{file}: {error}"));
     }
