@@ -51,10 +51,10 @@ fn main() {
     let mut world = measured(
         "start",
         || World::converged(Setup::new(members, 1)),
-        |world| (Duration::from_nanos(world.now().0), world.events_handled()),
+        |world| (Duration::from_nanos(world.now().0), world.journal().events_handled()),
     );
     let run_phase = |world: &mut World, label: &str, seconds: u64| {
-        let (at, handled) = (world.now(), world.events_handled());
+        let (at, handled) = (world.now(), world.journal().events_handled());
         measured(
             label,
             || world.run_for(Duration::from_secs(seconds)),
@@ -62,7 +62,7 @@ fn main() {
         );
         println!(
             "         {} events, digest {:016x}",
-            world.events_handled() - handled,
+            world.journal().events_handled() - handled,
             world.digest()
         );
         assert_eq!(world.now().since(at), Duration::from_secs(seconds));

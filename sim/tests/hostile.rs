@@ -67,12 +67,12 @@ fn spin_checked(members: usize, seed: u64, rings: u8) -> Setup {
 #[test]
 fn lone_member_does_not_spin() {
     let mut world = World::converged(spin_checked(1, 1, 3));
-    let before = world.events_handled();
+    let before = world.journal().events_handled();
     world.run_for(SECOND * 3600);
     assert!(
-        world.events_handled() - before < 3600,
+        world.journal().events_handled() - before < 3600,
         "too many events for a lone member: {}",
-        world.events_handled() - before
+        world.journal().events_handled() - before
     );
     world.leave(0);
 }

@@ -437,7 +437,7 @@ fn same_seed_gives_identical_run() {
             send_command(&mut world, 0, b'p', 1, &[]);
             world.run_for(MS * 10);
         }
-        (world.digest(), world.events_handled())
+        (world.digest(), world.journal().events_handled())
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
@@ -475,7 +475,7 @@ fn warm_world_is_deterministic() {
     let run = || {
         let mut world = World::converged(Setup::new(20, 6));
         world.run_for(Duration::from_secs(5));
-        (world.digest(), world.events_handled(), world.now())
+        (world.digest(), world.journal().events_handled(), world.now())
     };
     assert_eq!(run(), run());
 }
@@ -489,7 +489,7 @@ fn record_sharing_does_not_change_behaviour() {
             world.crash(node);
         }
         world.run_for(Duration::from_secs(4));
-        (world.digest(), world.events_handled())
+        (world.digest(), world.journal().events_handled())
     };
     assert_eq!(run(true), run(false));
 }

@@ -16,8 +16,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between events after which the agent hangs: it sends a keep-alive every 15 s.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// All members, even if the agent has not joined.
-
 /// The API of the agent that has this directory or control socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Api<'a>(pub(crate) &'a Path);

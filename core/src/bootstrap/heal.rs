@@ -71,7 +71,7 @@ impl Heal {
         if self.next_dial <= now {
             // Once the network has recovered, members that are still skippable in this view may have no
             // other way to learn that they are considered skippable.
-            let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
+            let is_back = members.healing().has_reconnected(params.delta * HEAL_DELTAS, now);
             self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
             self.backoff = (self.backoff * 2).min(HEAL_WAIT_MAX);
             // An unanswered dial is expensive, so only a few members dial in each round, regardless
@@ -108,7 +108,7 @@ impl Heal {
         now: Mono,
     ) -> Vec<MemberId> {
         mark!(HealLinked);
-        if members.has_reconnected(members.delta() * 4, now) {
+        if members.healing().has_reconnected(members.delta() * 4, now) {
             return Vec::new();
         }
         let mut others = linked_skippable_members(members, out);

@@ -10,6 +10,7 @@ pub(crate) mod answers;
 pub(crate) mod frames;
 pub(crate) mod handshake;
 mod push;
+mod reconciler;
 mod referrals;
 mod requests;
 mod revocations;
@@ -18,6 +19,7 @@ mod uploads;
 
 pub(crate) use announcements::Announcements;
 pub(crate) use push::Push;
+pub(crate) use reconciler::{Reconcile, Reconciler};
 pub(crate) use referrals::Referrals;
 pub(crate) use requests::{Requester, Requests};
 pub(crate) use revocations::ListExchange;

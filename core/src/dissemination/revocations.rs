@@ -9,22 +9,27 @@
 //! The signature is verified last, only once, and only if the list adds something.
 
 use crate::{
-    MemberId, Mono,
+    DisconnectReason, MemberId, Mono,
     api::{action::Action, input::Lane},
-    limits::LISTS_ADVERTISED_MAX,
+    limits::{CLOSING_DELTAS, CLOSING_MAX, LISTS_ADVERTISED_MAX},
     links::Outbox,
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
     util::id_map::IdMap,
     wire::Frame,
 };
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 /// Tracks the revocation list versions exchanged with each peer.
 #[derive(Debug, Default)]
 pub(crate) struct ListExchange {
     /// Per-peer state. Empty until some member has a list.
     peers: IdMap<PeerState>,
+    /// Links to revoked members that are still open, and the time at which to close each.
+    closing: BTreeMap<MemberId, Mono>,
 }
 
 #[derive(Debug, Default)]
@@ -121,12 +126,7 @@ impl ListExchange {
 
     /// Sends a revoked member the list that revokes it. Without the list, that member would never
     /// learn the reason and would redial forever. Returns `true` if a list was sent.
-    pub(crate) fn send_proof(
-        to: MemberId,
-        members: &Membership,
-        out: &mut Outbox,
-        now: Mono,
-    ) -> bool {
+    fn send_proof(to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) -> bool {
         let revoked = members.revocations();
         let list = revoked.lists().chain(revoked.all()).find(|list| list.contains(&to));
         let Some(list) = list.filter(|_| !out.is_quota_exhausted(&to, now)) else { return false };
@@ -134,6 +134,46 @@ impl ListExchange {
         out.quota().spend(to, bytes.len(), now);
         out.push(Action::Frame { to, lane: Lane::Urgent, bytes });
         true
+    }
+
+    /// Sends a revoked member the proof, and closes its link once that has had time to arrive:
+    /// closing a link discards its undelivered frames. The link must not be in the link table, so
+    /// that nothing is accepted from it in the meantime.
+    pub(crate) fn close_revoked(
+        &mut self,
+        member: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
+        self.closing.remove(&member);
+        let has_proof =
+            self.closing.len() < CLOSING_MAX && Self::send_proof(member, members, out, now);
+        let delay = if has_proof { CLOSING_DELTAS } else { 0 };
+        planted!(ProofDiscarded => let delay = 0);
+        if delay > 0 {
+            self.closing.insert(member, now + members.delta() * delay);
+        } else {
+            out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
+        }
+    }
+
+    /// Closes the links to revoked members that have had time to receive the proof.
+    pub(crate) fn poll_closing(&mut self, out: &mut Outbox, now: Mono) {
+        self.closing.retain(|&member, at| {
+            if *at <= now {
+                out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
+            }
+            *at > now
+        });
+    }
+
+    pub(crate) fn next_close(&self) -> Option<Mono> {
+        self.closing.values().min().copied()
+    }
+
+    pub(crate) fn on_closed(&mut self, member: &MemberId) {
+        self.closing.remove(member);
     }
 
     /// Pushes a new list in full to those `targets` that may lack it, and advertises it to all

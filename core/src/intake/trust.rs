@@ -1,6 +1,7 @@
 //! The trusted root and signature verification. Each signature is verified only once (R10).
 
 use crate::{
+    Refused,
     certificate::{Certificate, Root},
     codes::HASH_FAILED,
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
@@ -60,6 +61,48 @@ impl Trust {
 
     pub(crate) fn verifier(&self) -> &dyn Verifier {
         &*self.verifier
+    }
+
+    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be
+    /// older unless it was issued by the next root.
+    pub(crate) fn validate_renewal(
+        &self,
+        der: &[u8],
+        stored: &Certificate,
+    ) -> Result<Certificate, Refused> {
+        let root = self.root();
+        let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
+        let is_same = certificate.id == stored.id && certificate.key() == stored.key();
+        let is_newer =
+            certificate.not_before >= stored.not_before || certificate.supersedes(stored);
+        if is_same && is_newer && certificate.verify(root, self.verifier()) {
+            Ok(certificate)
+        } else {
+            Err(Refused::WrongCertificate)
+        }
+    }
+
+    /// Validates a successor or reissue of the root, which the current root must have signed (R14).
+    pub(crate) fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
+        let (root, verifier) = (self.root(), self.verifier());
+        let root = root.successor(bundle, verifier).or_else(|| root.reissue(bundle, verifier));
+        root.ok_or(Refused::WrongCertificate)
+    }
+
+    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to
+    /// trust afterwards.
+    pub(crate) fn validate_revocations(
+        &self,
+        bytes: &[u8],
+    ) -> Result<(Revocations, Root), Refused> {
+        let list =
+            Revocations::parse(bytes, self.network()).map_err(|_| Refused::WrongRevocations)?;
+        let root = list.root_after(self.root(), self.verifier());
+        match root {
+            Some(root) => Ok((list, root)),
+            None if list.has_unsupported_root(self.root(), self.verifier()) => Err(Refused::Later),
+            None => Err(Refused::WrongRevocations),
+        }
     }
 
     pub(crate) fn verify(&mut self, key: &PublicKey, signed: &Signed) -> bool {

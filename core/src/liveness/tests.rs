@@ -30,7 +30,7 @@ impl Observer {
     fn new() -> Self {
         let (network, mut out) = (network(35), Outbox::default());
         let mut members = world(&network);
-        members.take_unreviewed();
+        members.changes().take_unreviewed();
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
         let (liveness, rng) = (Liveness::new(Default::default(), now(0)), RngSeed([1; 32]).rng());
         Self { liveness, members, network, out, rng, ms: 0, silent: BTreeSet::new(), probes: 0 }
@@ -46,7 +46,7 @@ impl Observer {
         for _ in 0..seconds * 100 {
             self.ms += 10;
             self.members.review_parked(now(self.ms).mono);
-            for (ix, previous) in self.members.take_unreviewed() {
+            for (ix, previous) in self.members.changes().take_unreviewed() {
                 self.call(|liveness, ctx| liveness.on_changed(ix, previous.as_deref(), ctx));
             }
             self.call(Liveness::poll);
@@ -194,7 +194,7 @@ fn r29_test_runs_although_its_accusation_has_become_invalid() {
 fn r30_member_is_unconfirmed_until_it_fails_a_test() {
     let mut observer = Observer::new();
     observer.accuse(1, 0);
-    observer.members.take_unreviewed();
+    observer.members.changes().take_unreviewed();
     let member = ix(&observer.members, 1);
     observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
     observer.run(2);
@@ -249,7 +249,7 @@ fn r32_parked_accusation_starts_a_test_once_the_skipped_member_is_close_to_expir
     observer.set_leaving(skipped, true);
     observer.accuse(1, 1);
     observer.set_leaving(skipped, false);
-    observer.members.take_unreviewed();
+    observer.members.changes().take_unreviewed();
     observer.run(60);
     assert_eq!(observer.probes, 0);
     observer.run(1200);

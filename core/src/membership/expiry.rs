@@ -91,8 +91,8 @@ impl Membership {
         let changed =
             BTreeSet::from_iter(new.filter_map(|it| Some(RoleChange::from_key(&it.id)?.member)));
         for (&member, ix) in self.roster.iter().filter(|(id, _)| changed.contains(&id.suffix())) {
-            self.notifications
-                .push(Notification::Updated { member, epoch: self.roster[ix].note.epoch() });
+            self.changes
+                .notify(Notification::Updated { member, epoch: self.roster[ix].note.epoch() });
         }
         self.revoked.insert(list, now.wall, self.params.max_clock_skew);
         self.revoked_since.retain(|id, _| self.revoked.contains(id));
@@ -150,16 +150,13 @@ impl Membership {
         self.unjudged.extend(changed.iter().copied());
         self.unjudged.remove(&ix);
         self.rings.remove(&self.roster, ix);
-        self.stale_leaves.remove(&ix);
-        self.tree.set(&self.roster, ix, None);
+        self.tree.remove(ix, &self.roster);
         self.live -= usize::from(self.is_live(ix));
         self.timed_out.remove(&ix);
         self.doubts.remove(&ix);
-        self.unreviewed.remove(&ix);
         self.roster.remove(ix);
-        self.mark_all_changed();
-        self.notifications.push(notification);
-        self.stale_leaves.extend(changed);
+        self.changes.on_removed(ix, notification);
+        changed.into_iter().for_each(|accused| self.tree.invalidate(accused));
         self.judge_pending(now);
     }
 }

@@ -42,8 +42,9 @@ impl Membership {
         self.is_joining = false;
         // R7: a suspected member may not have received any accusation yet.
         let accusation = |ix: &Ix| self.evidence(*ix, now).map(Arc::clone);
-        self.pushes = self.suspects.iter().filter_map(accusation).collect();
+        let pushes = self.suspects.iter().filter_map(accusation).collect();
+        self.changes.set_pushes(pushes);
         self.resume_ages(now);
-        self.mark_all_changed();
+        self.changes.mark_all_changed();
     }
 }

@@ -5,9 +5,12 @@
 //! stay skippable (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
 
 mod ages;
+mod changes;
+mod digest;
 mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod healing;
 mod joining;
 mod oracle;
 mod roster;
@@ -16,15 +19,18 @@ mod sorted;
 mod support;
 #[cfg(test)]
 mod tests;
-mod touched;
 mod verdict;
 
+pub(crate) use changes::{Changes, Touched};
 pub(crate) use roster::{Ix, Peer, Roster, Slot, Status, Suspicion};
 pub(crate) use sorted::Sorted;
-pub(crate) use touched::Touched;
 pub(crate) use verdict::AccusationCheck;
 
-use self::shared::{NoInterning, RecordInterner};
+use self::{
+    digest::RecordTree,
+    healing::Healing,
+    shared::{NoInterning, RecordInterner},
+};
 use crate::{
     MemberId, Mono, Now, Wall,
     api::action::Notification,
@@ -60,7 +66,7 @@ pub(crate) struct Membership {
     pending_params: Option<(Mono, Params)>,
     roster: Roster,
     rings: Rings,
-    tree: Trie,
+    tree: RecordTree,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
     /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the
@@ -87,34 +93,20 @@ pub(crate) struct Membership {
     newcomers: Vec<Ix>,
     /// Members whose accusations must be re-evaluated.
     unjudged: BTreeSet<Ix>,
-    /// Members whose records changed since the last [`Membership::take_unreviewed`], each with the
-    /// note that it had at that time, if it was known.
-    unreviewed: BTreeMap<Ix, Option<Arc<Note>>>,
-    /// Members whose hash tree leaf is stale. Each leaf is rehashed once per turn.
-    stale_leaves: BTreeSet<Ix>,
     /// Highest rank assigned so far (R2, see [`support`]).
     rank: u64,
     /// Whether a member that is skippable may have lost its support (R2).
     support_lost: bool,
     /// Time since which accusation ages have been paused (R4).
     paused_since: Option<Mono>,
-    /// Time at which a skippable member was last reached (R6).
-    reconnected: Option<Mono>,
-    /// Time at which a skippable member last signed a note, and the earliest time at which any recently
-    /// returned member became skippable (R6).
-    returned: Option<(Mono, Mono)>,
+    healing: Healing,
     /// Whether the local member is joining, in which case accusations that skip live members are
     /// parked too (see [`joining`]).
     is_joining: bool,
     live: usize,
     /// Remaining budget for [`oracle`] checks in debug builds.
     oracle_credit: usize,
-    /// Members whose note, status or accusations changed since the last
-    /// [`Membership::take_changes`].
-    changes: Option<Touched>,
-    notifications: Vec<Notification>,
-    /// Accusations to push: the first valid and the first parked one against each member (R7).
-    pushes: Vec<Arc<Accusation>>,
+    changes: Changes,
 }
 
 impl Membership {
@@ -125,7 +117,7 @@ impl Membership {
             pending_params: None,
             roster: Roster::default(),
             rings: Rings::new(network.id, network.rings),
-            tree: Trie::default(),
+            tree: RecordTree::default(),
             store: Arc::new(NoInterning),
             revoked: RevocationSet::default(),
             revoked_since: BTreeMap::new(),
@@ -138,19 +130,14 @@ impl Membership {
             timers: BTreeSet::new(),
             newcomers: Vec::new(),
             unjudged: BTreeSet::new(),
-            unreviewed: BTreeMap::new(),
-            stale_leaves: BTreeSet::new(),
             rank: 0,
             support_lost: false,
             paused_since: paused_at(now),
-            reconnected: None,
-            returned: None,
+            healing: Healing::default(),
             is_joining: false,
             live: 0,
             oracle_credit: 0,
-            changes: Some(Touched::all()),
-            notifications: Vec::new(),
-            pushes: Vec::new(),
+            changes: Changes::new(),
         }
     }
 
@@ -206,6 +193,14 @@ impl Membership {
     /// Returns the assumed maximum number of Byzantine live members, which is at least one.
     pub(crate) fn byzantine_max(&self) -> u64 {
         (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
+    }
+
+    pub(crate) fn healing(&self) -> &Healing {
+        &self.healing
+    }
+
+    pub(crate) fn on_reconnected(&mut self, now: Mono) {
+        self.healing.on_reconnected(now);
     }
 
     pub(crate) fn live(&self) -> usize {
@@ -383,7 +378,7 @@ impl Membership {
         self.set_certificate(ix, certificate, now.mono);
         self.set_expiry(ix, until, now.mono);
         self.judge_pending(now.mono);
-        self.stale_leaves.insert(ix);
+        self.tree.invalidate(ix);
     }
 
     fn set_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Mono) {
@@ -396,7 +391,7 @@ impl Membership {
         peer.renewed = true;
         if old.grant() != peer.certificate.grant() {
             let (member, epoch) = (old.id, peer.note.epoch());
-            self.notifications.push(Notification::Updated { member, epoch });
+            self.changes.notify(Notification::Updated { member, epoch });
         }
     }
 
@@ -438,9 +433,9 @@ impl Membership {
         self.newcomers.push(ix);
         self.expiries.insert((until, ix));
         self.live += usize::from(status.is_live());
-        self.mark_all_changed(); // the newcomer will change the rings
-        self.stale_leaves.insert(ix);
-        self.unreviewed.insert(ix, None);
+        self.changes.mark_all_changed(); // the newcomer will change the rings
+        self.tree.invalidate(ix);
+        self.changes.mark_unreviewed(ix, None);
         ix
     }
 
@@ -469,7 +464,7 @@ impl Membership {
     ) -> bool {
         let (was, since) = (self.status(ix), self.status_since(ix));
         if was == Status::TimedOut {
-            self.on_returned(since, now);
+            self.healing.on_returned(since, self.params.detection, now);
         }
         self.mark_unreviewed(ix);
         let peer = &mut self.roster[ix];
@@ -505,8 +500,8 @@ impl Membership {
             self.suspicions.insert(ix, suspicion.restarted());
         }
         self.unjudged.insert(ix);
-        self.mark_changed(ix); // the mask determines the member's monitors
-        self.stale_leaves.insert(ix);
+        self.changes.mark_changed(ix); // the mask determines the member's monitors
+        self.tree.invalidate(ix);
         self.judge_pending(now);
         accused && was.is_live() && status.is_live()
     }
@@ -519,7 +514,7 @@ impl Membership {
             return;
         }
         let (was_live, is_live) = (was.is_live(), status.is_live());
-        self.mark_changed(ix);
+        self.changes.mark_changed(ix);
         if status == Status::TimedOut {
             self.timed_out.insert(ix, now);
         } else {
@@ -555,7 +550,7 @@ impl Membership {
             self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
         let Some(stored_hash) = stored.map(|stored| *stored.hash()) else { return true };
         mark!(R12Equivocation);
-        self.notify(Notification::Equivocation { member, epoch });
+        self.changes.notify(Notification::Equivocation { member, epoch });
         *note.hash() <= stored_hash
     }
 
@@ -583,29 +578,25 @@ impl Membership {
     /// Responds to a hash tree query.
     pub(crate) fn respond(&mut self, request: &WalkRequest) -> WalkResponse {
         self.rehash();
-        walk::respond(&self.tree, &self.roster, request)
+        walk::respond(self.tree.trie(), &self.roster, request)
     }
 
     /// Compares a peer's hash tree nodes with the local tree.
     pub(crate) fn compare(&mut self, response: &WalkResponse) -> Differences {
         self.rehash();
-        walk::compare(&self.tree, &self.roster, response)
+        walk::compare(self.tree.trie(), &self.roster, response)
     }
 
     /// Rehashes the changed leaves and their ancestors. Returns the root hash.
     fn rehash(&mut self) -> Hash {
-        for ix in core::mem::take(&mut self.stale_leaves) {
-            let leaf = self.leaf_hash(ix);
-            self.tree.set(&self.roster, ix, Some(leaf));
-        }
-        self.tree.settle_with(&self.roster, &*self.store)
+        let leaves = self.tree.stale().map(|ix| (ix, self.leaf_hash(ix))).collect();
+        self.tree.update(leaves, &self.roster, &*self.store)
     }
 
     /// Returns the hash of a member's records, as stored in the hash tree after
     /// [`Membership::rehash`].
     pub(crate) fn leaf(&self, ix: Ix) -> Hash {
-        let hashed = self.tree.leaf(&self.roster, &self.roster[ix].certificate.id);
-        let leaf = if self.stale_leaves.contains(&ix) { None } else { hashed.copied() };
+        let leaf = self.tree.leaf(ix, &self.roster);
         debug_assert!(
             leaf.is_none_or(|leaf| leaf == self.leaf_hash(ix)),
             "leaf changed without being marked stale"
@@ -623,55 +614,13 @@ impl Membership {
         crypto::hash(HASH_LEAF, &parts)
     }
 
-    // ---- change tracking ----
-
-    fn mark_changed(&mut self, ix: Ix) {
-        self.changes.get_or_insert_default().add(ix);
-    }
-
     fn mark_unreviewed(&mut self, ix: Ix) {
-        self.unreviewed.entry(ix).or_insert_with(|| Some(Arc::clone(&self.roster[ix].note)));
+        self.changes.mark_unreviewed(ix, Some(&self.roster[ix].note));
     }
 
-    /// Takes the members whose note or accusations changed since the last call, each with its note
-    /// before the change, or `None` if it is new.
-    pub(crate) fn take_unreviewed(&mut self) -> BTreeMap<Ix, Option<Arc<Note>>> {
-        core::mem::take(&mut self.unreviewed)
-    }
-
-    /// Marks all members as changed, so that every component re-examines the whole view.
-    pub(crate) fn mark_all_changed(&mut self) {
-        self.changes = Some(Touched::all());
-    }
-
-    /// Records a change that affects only the local member.
-    pub(crate) fn mark_self_changed(&mut self) {
-        self.changes.get_or_insert_default();
-    }
-
-    /// Returns `true` if anything changed since the last [`Membership::take_changes`].
-    pub(crate) fn has_changed(&self) -> bool {
-        self.changes.is_some()
-    }
-
-    /// Takes the members whose note, status or accusations changed since the last call.
-    pub(crate) fn take_changes(&mut self) -> Option<Touched> {
-        self.changes.take()
-    }
-
-    /// Queues a notification for the application, ordered with the membership changes.
-    pub(crate) fn notify(&mut self, notification: Notification) {
-        self.notifications.push(notification);
-    }
-
-    /// Takes the notifications queued for the application since the last call.
-    pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
-        core::mem::take(&mut self.notifications)
-    }
-
-    /// Takes the accusations to push (R7).
-    pub(crate) fn take_pushes(&mut self) -> Vec<Arc<Accusation>> {
-        core::mem::take(&mut self.pushes)
+    /// Returns the changes that other components have yet to react to.
+    pub(crate) fn changes(&mut self) -> &mut Changes {
+        &mut self.changes
     }
 }
 

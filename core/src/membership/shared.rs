@@ -95,7 +95,7 @@ impl SharedView {
         }
         members.add_newcomers(since);
         members.rehash();
-        members.unreviewed.clear();
+        members.changes.take_unreviewed();
         Self { members: Arc::new(members), ..self.clone() }
     }
 

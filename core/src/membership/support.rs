@@ -53,7 +53,7 @@ impl Membership {
                 if let Some(suspicion) = self.suspicions.get_mut(&ix) {
                     suspicion.rank = Some(self.rank);
                     if suspicion.quarantined_until.take().is_some() {
-                        self.mark_changed(ix);
+                        self.changes.mark_changed(ix);
                         self.invalidate_dependents(ix);
                     }
                 }
@@ -79,7 +79,8 @@ impl Membership {
     fn quarantine(&mut self, ix: Ix, now: Mono) {
         // The members on the far side of a partition become skippable within a few rounds of accusations.
         let is_related = |since: Mono| since <= self.status_since(ix) + self.params.detection * 2;
-        let may_have_returned = self.recently_returned(now).is_some_and(is_related);
+        let may_have_returned =
+            self.healing.recently_returned(self.params.detection, now).is_some_and(is_related);
         let duration = self.params.detection + self.params.delta * 2;
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
             suspicion.rank = Some(UNSUPPORTED);
@@ -89,23 +90,10 @@ impl Membership {
                 planted!(NoHold => suspicion.quarantined_until = Some(now));
                 suspicion.may_have_returned = may_have_returned;
                 self.invalidate_dependents(ix);
-                self.mark_changed(ix);
+                self.changes.mark_changed(ix);
                 self.mark_unreviewed(ix);
             }
         }
-    }
-
-    /// Records that a member that had been skippable since `since` has signed a new note (R6).
-    pub(super) fn on_returned(&mut self, since: Mono, now: Mono) {
-        self.returned =
-            Some((now, self.recently_returned(now).map_or(since, |earlier| earlier.min(since))));
-    }
-
-    /// Returns the earliest time at which any recently returned member became skippable.
-    fn recently_returned(&self, now: Mono) -> Option<Mono> {
-        self.returned
-            .filter(|(at, _)| now.since(*at) <= self.params.detection)
-            .map(|(_, since)| since)
     }
 
     /// Returns `true` if only a quarantine keeps the member skippable (R6).
@@ -117,15 +105,5 @@ impl Membership {
     /// it was partitioned.
     pub(crate) fn is_cut_off(&self, id: &MemberId) -> bool {
         self.is_timed_out(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
-    }
-
-    /// Records successful contact with a member that is skippable in the local view (R6).
-    pub(crate) fn on_reconnected(&mut self, now: Mono) {
-        self.reconnected = Some(now);
-    }
-
-    /// Returns `true` if a skippable member was reached within the last `span`.
-    pub(crate) fn has_reconnected(&self, span: Duration, now: Mono) -> bool {
-        self.reconnected.is_some_and(|at| now.since(at) <= span)
     }
 }

@@ -145,7 +145,7 @@ proptest! {
             fire_all(&mut state, now(ms));
             offer(&mut state, &network, &record, now(ms));
             let status = |state: &Membership, ix| (state.is_live(ix), state.is_suspected(ix), *state.peer(ix).note.hash());
-            for ix in state.take_unreviewed().into_keys() {
+            for ix in state.changes().take_unreviewed().into_keys() {
                 reported.insert(state.id(ix), status(&state, ix));
             }
 for (id, ix) in state.iter() {
@@ -210,9 +210,9 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
             state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED).mono);
         }
     }
-    assert_eq!(state.take_pushes().len(), 1);
+    assert_eq!(state.changes().take_pushes().len(), 1);
     fire_all(&mut state, now(3 * SETTLED));
-    assert_eq!(state.take_pushes().len(), 1);
+    assert_eq!(state.changes().take_pushes().len(), 1);
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn r1_suspected_member_cannot_be_skipped() {
     state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
-    assert_eq!(state.pushes.len(), 2);
+    assert_eq!(state.changes.clone().take_pushes().len(), 2);
     // The accusation becomes valid once the skipped member is skippable.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);

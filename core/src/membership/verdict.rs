@@ -194,7 +194,7 @@ impl Membership {
         {
             mark!(R7PushParked);
             suspicion.pushed_parked = true;
-            self.pushes.push(Arc::clone(&slot.accusation));
+            self.changes.push(Arc::clone(&slot.accusation));
         }
     }
 
@@ -280,10 +280,10 @@ impl Membership {
                 (_, _) => {}
             }
             if slot.valid || valid {
-                self.stale_leaves.insert(ix);
+                self.tree.invalidate(ix);
             }
             if slot.valid && !valid {
-                self.mark_changed(ix); // R6: this ring needs a new accusation
+                self.changes.mark_changed(ix); // R6: this ring needs a new accusation
             }
             slot.valid = valid;
             slot.since = since;
@@ -291,7 +291,7 @@ impl Membership {
         let is_valid = suspicion.is_valid();
         if was_valid != is_valid {
             self.doubts.insert(ix, now);
-            self.mark_changed(ix);
+            self.changes.mark_changed(ix);
         }
         self.mark_unreviewed(ix);
         // R7: otherwise attackers could spend the push on an accusation that they then invalidate.
@@ -322,7 +322,7 @@ impl Membership {
         if cfg!(ifrit_bug) && self.between(&accusation).next().is_some() {
             mark!(R1OverOut);
         }
-        self.pushes.push(accusation);
+        self.changes.push(accusation);
     }
 
     // ---- stored accusations ----

@@ -1,6 +1,6 @@
 //! One-way application messages (R26).
 //!
-//! A message travels on [`Lane::App`](crate::Lane::App) in frames of at most [`PAGE`] bytes. The recipient responds
+//! A message travels on [`Lane::App`] in frames of at most [`PAGE`] bytes. The recipient responds
 //! to each message, in order, with a frame that accepts or refuses it. A sender keeps at
 //! most [`MESSAGE_WINDOW`] bytes unanswered. This window provides end-to-end back-pressure, so the
 //! recipient never has to stop reading the link, and membership traffic is never queued behind more
@@ -15,14 +15,16 @@
 mod incoming;
 mod outgoing;
 
-pub(crate) use self::{incoming::IncomingMessages, outgoing::OutgoingMessages};
+use self::{incoming::IncomingMessages, outgoing::OutgoingMessages};
 use crate::{
+    Inbox, Lane, MemberId, Notification,
     api::action::Misbehaviour,
     codes::{
         FRAME_MESSAGE, FRAME_MESSAGE_ACCEPTED, FRAME_MESSAGE_CLOSE, FRAME_MESSAGE_PART,
         FRAME_MESSAGE_REFUSED,
     },
     limits::{LANE_QUEUE_MAX, MESSAGE_MAX, MESSAGE_OVERHEAD, MESSAGE_WINDOW, PAGE},
+    links::Outbox,
 };
 use alloc::vec::Vec;
 
@@ -36,7 +38,107 @@ const fn cost(len: usize) -> usize {
     len + MESSAGE_OVERHEAD
 }
 
-/// A frame on [`Lane::App`](crate::Lane::App).
+/// The messages in both directions, on all links.
+#[derive(Debug)]
+pub(crate) struct Messages {
+    me: MemberId,
+    outgoing: OutgoingMessages,
+    incoming: IncomingMessages,
+    /// Number of frames of a later version that were ignored.
+    unknown: u64,
+}
+
+impl Messages {
+    pub(crate) fn new(me: MemberId) -> Self {
+        Self { me, outgoing: Default::default(), incoming: Default::default(), unknown: 0 }
+    }
+
+    /// Returns the send queues.
+    pub(crate) fn outgoing(&mut self) -> &mut OutgoingMessages {
+        &mut self.outgoing
+    }
+
+    pub(crate) fn unknown(&self) -> u64 {
+        self.unknown
+    }
+
+    pub(crate) fn has_capacity(&self, to: &MemberId, out: &Outbox) -> bool {
+        // A response may arrive before `Input::Written`, and a full lane would drop frames.
+        self.outgoing.has_capacity(to, *to == self.me || self.is_open(to, out))
+            && out.queued(to, Lane::App) < MESSAGE_WINDOW
+    }
+
+    /// Returns `true` if there is a link to `peer` that takes new messages.
+    pub(crate) fn is_open(&self, peer: &MemberId, out: &Outbox) -> bool {
+        out.is_connected(peer) && !self.outgoing.is_draining(peer)
+    }
+
+    /// Returns `true` if closing the link to `peer` would lose a message in either direction.
+    pub(crate) fn has_pending(&self, peer: &MemberId) -> bool {
+        self.outgoing.has_in_flight(peer) || self.incoming.has_buffered(peer)
+    }
+
+    /// Passes a message to the local member. [`Messages::deliver`] must follow.
+    pub(crate) fn send_to_self(&mut self, token: u64, bytes: &[u8]) -> Result<(), Misbehaviour> {
+        self.outgoing.await_response(self.me, token, bytes.len());
+        self.incoming.push(self.me, bytes, true)
+    }
+
+    /// Handles a frame. Returns `true` if it carries data, in which case [`Messages::deliver`] must
+    /// follow.
+    pub(crate) fn on_frame(
+        &mut self,
+        from: MemberId,
+        frame: &[u8],
+        out: &mut Outbox,
+    ) -> Result<bool, Misbehaviour> {
+        let (sequence, frame) = MessageFrame::decode(frame)?;
+        self.incoming.on_frame(from, sequence)?;
+        match frame {
+            Some(MessageFrame::Data { bytes, is_last }) => {
+                self.incoming.push(from, bytes, is_last)?
+            }
+            Some(MessageFrame::Response { is_accepted }) => {
+                self.outgoing.on_response(from, is_accepted, out)
+            }
+            Some(MessageFrame::Close) => self.outgoing.drain(from, true),
+            None => self.unknown += 1,
+        }
+        Ok(matches!(frame, Some(MessageFrame::Data { .. })))
+    }
+
+    /// Returns the senders whose messages can be delivered now.
+    pub(crate) fn set_inbox(&mut self, inbox: Inbox) -> Vec<MemberId> {
+        self.incoming.set_inbox(inbox)
+    }
+
+    /// Delivers or refuses the complete messages of one sender, unless the inbox is paused. Returns
+    /// `false` if the sender is not reading: dropping a response would shift all later ones.
+    pub(crate) fn deliver(&mut self, from: MemberId, is_member: bool, out: &mut Outbox) -> bool {
+        let is_accepted = self.incoming.inbox() == Inbox::Open && is_member;
+        while let Some(bytes) = self.incoming.pop(&from) {
+            if out.queued(&from, Lane::App) >= LANE_QUEUE_MAX {
+                return false;
+            }
+            if is_accepted {
+                out.notify(Notification::Message { from, bytes: bytes.into() });
+            }
+            if from == self.me {
+                self.outgoing.on_response(from, is_accepted, out);
+            } else {
+                self.outgoing.send(from, MessageFrame::Response { is_accepted }, out);
+            }
+        }
+        true
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: MemberId, out: &mut Outbox) {
+        self.outgoing.on_link_down(peer, out);
+        self.incoming.on_link_down(&peer);
+    }
+}
+
+/// A frame on [`Lane::App`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageFrame<'a> {
     /// The next bytes of a message.

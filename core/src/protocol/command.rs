@@ -82,9 +82,11 @@ impl Protocol {
                 Err(Refused::TooLarge { limit: SEEDS_MAX })
             }
             Command::SetValues(changes) => self.values.check(changes),
-            Command::SetCertificate(der) => self.validate_renewal(der).map(|_| ()),
-            Command::SetRevocations(list) => self.validate_revocations(list).map(|_| ()),
-            Command::SetRoot(bundle) => self.validate_root(bundle).map(|_| ()),
+            Command::SetCertificate(der) => {
+                self.trust.validate_renewal(der, self.certificate()).map(|_| ())
+            }
+            Command::SetRevocations(list) => self.trust.validate_revocations(list).map(|_| ()),
+            Command::SetRoot(bundle) => self.trust.validate_root(bundle).map(|_| ()),
             Command::Leave
             | Command::ConfirmValues
             | Command::SetTags(_)
@@ -92,44 +94,6 @@ impl Protocol {
             | Command::SetSeeds(_) => Ok(()),
             #[cfg(feature = "testing")]
             Command::SetProtocolMinor(_) => Ok(()),
-        }
-    }
-
-    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be
-    /// older unless it was issued by the next root.
-    fn validate_renewal(&self, der: &[u8]) -> Result<Certificate, Refused> {
-        let root = self.trust.root();
-        let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
-        let stored = &self.membership.peer(self.my_ix).certificate;
-        let is_same = certificate.id == self.me && certificate.key() == stored.key();
-        let is_newer =
-            certificate.not_before >= stored.not_before || certificate.supersedes(stored);
-        if is_same && is_newer && certificate.verify(root, self.trust.verifier()) {
-            Ok(certificate)
-        } else {
-            Err(Refused::WrongCertificate)
-        }
-    }
-
-    /// Validates a successor or reissue of the root, which the current root must have signed (R14).
-    fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
-        let (root, verifier) = (self.trust.root(), self.trust.verifier());
-        let root = root.successor(bundle, verifier).or_else(|| root.reissue(bundle, verifier));
-        root.ok_or(Refused::WrongCertificate)
-    }
-
-    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to
-    /// trust afterwards.
-    fn validate_revocations(&self, bytes: &[u8]) -> Result<(Revocations, Root), Refused> {
-        let list = Revocations::parse(bytes, self.trust.network())
-            .map_err(|_| Refused::WrongRevocations)?;
-        let root = list.root_after(self.trust.root(), self.trust.verifier());
-        match root {
-            Some(root) => Ok((list, root)),
-            None if list.has_unsupported_root(self.trust.root(), self.trust.verifier()) => {
-                Err(Refused::Later)
-            }
-            None => Err(Refused::WrongRevocations),
         }
     }
 
@@ -158,9 +122,9 @@ impl Protocol {
                 self.own.set_addrs(addrs, now.mono);
             }
             Command::SetCertificate(der) => {
-                let certificate = self.validate_renewal(&der)?;
+                let certificate = self.trust.validate_renewal(&der, self.certificate())?;
                 // If two certificates have the same start time, all members keep the same one.
-                if certificate.supersedes(&self.membership.peer(self.my_ix).certificate) {
+                if certificate.supersedes(self.certificate()) {
                     self.membership.replace_certificate(self.my_ix, Arc::new(certificate), now);
                     self.handshakes.on_renewed();
                 }
@@ -168,14 +132,14 @@ impl Protocol {
             }
             Command::SetSeeds(seeds) => self.bootstrap.set_seeds(seeds, now.mono),
             Command::SetRevocations(list) => {
-                let (list, root) = self.validate_revocations(&list)?;
+                let (list, root) = self.trust.validate_revocations(&list)?;
                 self.apply_list(list, root, None, now);
             }
             Command::SetRoot(bundle) => {
-                let root = self.validate_root(&bundle)?;
+                let root = self.trust.validate_root(&bundle)?;
                 self.set_root(root, now);
             }
-            Command::SetValues(changes) => self.set_values(changes, now.mono),
+            Command::SetValues(changes) => self.values.set(self.me, changes, now.mono),
             Command::ConfirmValues => {
                 let (values, mut context) = self.values(now.mono);
                 values.request_confirmations(&mut context);

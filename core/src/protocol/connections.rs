@@ -16,7 +16,7 @@ impl Protocol {
         }
         let certificate = match self.check_link(&member, der, now) {
             Ok(_) if self.membership.ignores(&member) => {
-                return self.close_revoked(member, now.mono);
+                return self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
             }
             Ok(certificate) => certificate,
             Err(reason) => {
@@ -44,11 +44,11 @@ impl Protocol {
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
         self.liveness.on_contact(member, now.mono);
-        self.sync.on_link_up(member, now.mono);
+        self.reconciler.sync_mut().on_link_up(member, now.mono);
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
         self.greet(member, now.mono);
-        self.outgoing.on_link_up(member, &mut self.out);
+        self.messages.outgoing().on_link_up(member, &mut self.out);
         if self.values.number(&self.me) > 0 {
             // R22: the last change may have been pushed before this link existed.
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
@@ -58,7 +58,7 @@ impl Protocol {
             self.heal.on_link_up(self.membership.params().heal_period);
         }
         if dialed && (was_skippable || self.bootstrap.is_known(&member)) {
-            self.start_sync(member, now.mono);
+            self.reconcile().start_sync(member);
         }
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
@@ -101,7 +101,7 @@ impl Protocol {
         let delta = self.membership.slow_delta();
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
-                && !self.requests.has_in_flight(peer)
+                && !self.reconciler.requests().has_in_flight(peer)
                 && self.inboxes.is_empty_for(peer)
                 && (is_silent || self.referrals.was_referred(peer, now - delta / 8))
         };
@@ -111,7 +111,7 @@ impl Protocol {
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
-        self.closing.remove(&member);
+        self.lists.on_closed(&member);
         if self.dialer.failed(&member) {
             self.detector.on_dial_failed(&member, self.now.mono);
         }
@@ -124,12 +124,10 @@ impl Protocol {
             return;
         }
         self.out.link_down(member);
-        self.outgoing.on_link_down(*member, &mut self.out);
-        self.incoming.on_link_down(member);
+        self.messages.on_link_down(*member, &mut self.out);
         self.inboxes.on_link_down(member);
         self.notes.on_link_down(member);
-        self.requests.give_up_on(member);
-        self.sync.on_link_down(member);
+        self.reconciler.on_link_down(member);
         self.handshakes.on_link_down(member);
         self.lists.on_link_down(member);
         self.referrals.on_link_down(member);
@@ -167,7 +165,7 @@ impl Protocol {
         if self.bootstrap.on_seed_up(seed, member, now) && self.links.contains(&member) {
             self.links.adopt(&member, now);
             self.bootstrap.on_sync(now);
-            self.start_sync(member, now);
+            self.reconcile().start_sync(member);
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{
     },
     codes::DATAGRAM_PACKET,
     dissemination::{
-        Busy, Requester, SyncStep, Uploads, answers,
+        Busy, Reconcile, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
     },
     limits::ANNOUNCE_MAX,
@@ -40,7 +40,11 @@ impl Protocol {
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
             Ok(Frame::WalkRequest(request)) => self.on_sync_request(from, &request, now.mono),
-            Ok(Frame::WalkResponse(response)) => self.on_sync_response(from, &response, now.mono),
+            Ok(Frame::WalkResponse(response)) => {
+                if self.reconcile().on_sync_response(from, &response) {
+                    self.bootstrap.wake(now.mono);
+                }
+            }
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
             Ok(Frame::ClockRequest) => {
                 self.handshakes.reply_with_clock(from, self.membership.delta(), &mut self.out, now);
@@ -62,9 +66,13 @@ impl Protocol {
             Ok(Frame::ValuesPush(base, change)) => {
                 self.on_values(from, &change, Some(base), now.mono)
             }
-            Ok(Frame::ValuesWalkRequest(request)) => self.on_values_ask(from, &request, now.mono),
+            Ok(Frame::ValuesWalkRequest(request)) => {
+                let (values, mut context) = self.values(now.mono);
+                values.on_walk_request(from, &request, &mut context);
+            }
             Ok(Frame::ValuesWalkResponse(response)) => {
-                self.on_values_tell(from, &response, bytes.len(), now.mono)
+                let (values, mut context) = self.values(now.mono);
+                values.on_walk_response(from, &response, bytes.len(), &mut context);
             }
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => {
@@ -99,7 +107,7 @@ impl Protocol {
                 return self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
             }
         };
-        self.sync.on_digest(&from, datagram.digest);
+        self.reconciler.sync_mut().on_digest(&from, datagram.digest);
         if datagram.kind != Kind::Pong {
             let pong = self.datagram(Kind::Pong, datagram.token);
             if pong.values == datagram.values {
@@ -120,12 +128,7 @@ impl Protocol {
             self.on_round_trip(from, round_trip);
         }
         if is_response {
-            // If the views differ, the member that sent the ping starts the sync. An unsolicited
-            // pong never triggers one.
-            if datagram.digest != self.digest.into() {
-                self.sync.on_difference(from, now.mono);
-                self.sync_next_peer(now.mono);
-            }
+            self.reconcile().on_pong(from, &datagram);
             self.on_values_digest(from, &datagram, now.mono);
         }
         self.liveness.on_contact(from, now.mono);
@@ -140,7 +143,8 @@ impl Protocol {
         let is_response = self.detector.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
             self.on_round_trip(from, round_trip);
-            self.sync.on_agreement(&from, self.digest.into());
+            let digest = self.reconciler.digest().into();
+            self.reconciler.sync_mut().on_agreement(&from, digest);
         }
         is_response
     }
@@ -166,7 +170,7 @@ impl Protocol {
             return;
         }
         self.on_connectivity_restored(member, now);
-        self.start_sync(member, now);
+        self.reconcile().start_sync(member);
     }
 
     /// Handles a sign of life from a connected member that is skippable in the local view. Other skippable
@@ -210,7 +214,7 @@ impl Protocol {
         {
             self.bootstrap.on_unknown_announced(&self.membership, now);
         }
-        self.request_differing(from, summaries);
+        self.reconcile().request_differing(from, summaries);
     }
 
     fn on_referral(&mut self, from: MemberId, lane: Lane, summaries: &[Summary]) {
@@ -220,29 +224,7 @@ impl Protocol {
             let others = summaries.iter().map(|summary| summary.id).filter(|id| *id != me);
             self.bootstrap.on_referral(from, others);
         }
-        self.request_differing(from, summaries);
-    }
-
-    /// Requests the listed records that are missing or differ locally.
-    fn request_differing(&mut self, from: MemberId, summaries: &[Summary]) {
-        let me = self.me.prefix();
-        for theirs in summaries.iter().filter(|theirs| theirs.id != me) {
-            let want = match self.membership.ix_by_prefix(&theirs.id) {
-                Some(ix) if summary(&self.membership, ix) == *theirs => continue,
-                Some(ix) => want_newer(&self.membership, ix),
-                None => Want::unknown_member(theirs.id, true),
-            };
-            self.want(from, want, Some(theirs.leaf));
-        }
-    }
-
-    /// Requests records from a peer. `advertised` is the record hash that the peer advertised, if
-    /// any.
-    pub(super) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
-        if self.links.contains(&from) {
-            let is_neighbour = || !self.bootstrap.has_joined() || self.detector.is_neighbour(&from);
-            self.requests.add(from, is_neighbour, want, advertised, &self.membership);
-        }
+        self.reconcile().request_differing(from, summaries);
     }
 
     fn on_want(&mut self, from: MemberId, wants: &[Want], now: Mono) {
@@ -273,45 +255,17 @@ impl Protocol {
     /// Handles a response from `from` that either contains a member's records or states that there
     /// are no newer ones.
     pub(super) fn on_records_response(&mut self, id: &IdPrefix, from: &MemberId, now: Mono) {
-        let Self { membership: members, out, rng, .. } = self;
-        let requester = Requester { members, out, rng };
-        let was_requested = self.requests.on_response(id, from, requester, now);
-        if was_requested && !self.bootstrap.has_joined() && self.requests.is_idle(from) {
+        if self.reconcile().on_response(id, from) && !self.bootstrap.has_joined() {
             self.bootstrap.wake(now); // this may have been the last missing record
         }
     }
 
     // ---- view sync ----
 
-    pub(super) fn poll_dissemination(&mut self, now: Mono) {
-        self.announcements.poll(&self.membership, now);
-        let Self { membership: members, out, rng, .. } = self;
-        let mut requester = Requester { members, out, rng };
-        for peer in self.requests.poll(&mut requester, now) {
-            self.sync.on_unanswered(&peer);
-        }
-        self.sync.poll(self.membership.slow_delta(), now);
-        self.sync_next_peer(now);
-    }
-
-    /// Starts a sync with the next queued peer, if one is due.
-    fn sync_next_peer(&mut self, now: Mono) {
-        let (digest, delta) = (self.digest.into(), self.membership.slow_delta());
-        while let Some(peer) =
-            self.sync.next_peer(digest, !self.requests.is_empty(), self.new_records, delta, now)
-        {
-            self.start_sync(peer, now);
-        }
-    }
-
-    /// Starts a sync with a peer, unless recent syncs with it were unproductive.
-    pub(super) fn start_sync(&mut self, peer: MemberId, now: Mono) {
-        if self.requests.is_idle(&peer) && self.sync.start(peer, self.new_records, now) {
-            self.counters.syncs += 1;
-            self.lists.advertise(peer, &self.membership, &mut self.out);
-            let nodes = alloc::vec![(Prefix::ROOT, self.membership.tree_root())];
-            self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
-        }
+    pub(super) fn reconcile(&mut self) -> Reconcile<'_> {
+        let detector = self.bootstrap.has_joined().then_some(&self.detector);
+        let Self { reconciler: state, me, membership: members, lists, out, rng, now, .. } = self;
+        Reconcile { state, me: *me, members, detector, lists, out, rng, now: now.mono }
     }
 
     fn on_sync_request(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
@@ -334,47 +288,6 @@ impl Protocol {
             work: &mut self.work,
             out: &mut self.out,
             now: self.now,
-        }
-    }
-
-    fn on_sync_response(&mut self, from: MemberId, response: &WalkResponse, now: Mono) {
-        if response.nodes.is_empty() {
-            self.requests.give_up_on(&from);
-            return self.sync.on_busy(&from, self.membership.slow_delta(), now);
-        }
-        if !self.sync.on_response(&from) {
-            return;
-        }
-        let differences = self.membership.compare(response);
-        let mut local = Vec::new();
-        for id in &differences.members {
-            let want = match self.membership.ix(id) {
-                Some(ix) => {
-                    local.push(*id);
-                    if differences.local_only.binary_search(id).is_ok() {
-                        continue;
-                    }
-                    want_newer(&self.membership, ix)
-                }
-                None => Want::unknown_member(id.prefix(), true),
-            };
-            self.want(from, want, None);
-        }
-        for chunk in local.chunks(ANNOUNCE_MAX) {
-            // A short response can claim that the peer lacks thousands of members.
-            if self.out.quota().remaining(&from, Purpose::Other, now) > 0 {
-                let frame = Frame::Redirect(summaries(&self.membership, chunk)).encode();
-                self.out.upload(from, Lane::Sync, frame, now);
-            }
-        }
-        match self.sync.advance(&from, differences.deeper, now) {
-            Some(SyncStep::Request(nodes)) => {
-                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode())
-            }
-            Some(SyncStep::Done) => {
-                self.bootstrap.wake(now);
-            }
-            None => {}
         }
     }
 }

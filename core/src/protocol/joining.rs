@@ -13,8 +13,8 @@ macro_rules! exchange {
         &Exchange {
             members: &$member.membership,
             links: &$member.links,
-            sync: &$member.sync,
-            requests: &$member.requests,
+            sync: $member.reconciler.sync(),
+            requests: $member.reconciler.requests(),
             inboxes: &$member.inboxes,
         }
     };
@@ -119,8 +119,8 @@ impl Protocol {
                 continue;
             }
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
-                Some(ContactStep::Compare) => self.start_sync(contact, now),
-                Some(ContactStep::Disconnect) if !self.has_messages(&contact) => {
+                Some(ContactStep::Compare) => self.reconcile().start_sync(contact),
+                Some(ContactStep::Disconnect) if !self.messages.has_pending(&contact) => {
                     self.disconnect(contact, DisconnectReason::Idle)
                 }
                 Some(ContactStep::Disconnect) | None => {}

@@ -74,7 +74,7 @@ impl Protocol {
     /// each member is judged together with the accusations against it.
     pub(super) fn review_members(&mut self) {
         let me = self.me;
-        let mut notifications = self.membership.take_notifications();
+        let mut notifications = self.membership.changes().take_notifications();
         for notification in &notifications {
             if let Notification::Expired { member } | Notification::Revoked { member } =
                 notification
@@ -90,7 +90,7 @@ impl Protocol {
             return;
         }
         self.membership.add_newcomers(self.now.mono);
-        let mut changed = self.membership.take_unreviewed();
+        let mut changed = self.membership.changes().take_unreviewed();
         changed.remove(&self.my_ix);
         if !changed.is_empty() {
             self.with_liveness(|liveness, _, ctx| {

@@ -20,28 +20,20 @@ impl Protocol {
         if len > MESSAGE_MAX {
             return Err(Refused::TooLarge { limit: MESSAGE_MAX });
         }
-        let is_connected = *to == self.me || self.is_open(to);
-        // A response may arrive before `Input::Written`, and a full lane would drop frames.
-        let has_capacity = self.outgoing.has_capacity(to, is_connected)
-            && self.out.queued(to, Lane::App) < MESSAGE_WINDOW;
+        let has_capacity = self.messages.has_capacity(to, &self.out);
         if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
-    }
-
-    /// Returns `true` if there is a link to the member that takes new messages.
-    fn is_open(&self, member: &MemberId) -> bool {
-        self.out.is_connected(member) && !self.outgoing.is_draining(member)
     }
 
     /// Closes a link once the messages in both directions have been answered.
     pub(super) fn drain_link(&mut self, peer: MemberId) {
         if self.links.contains(&peer) {
-            self.outgoing.drain(peer, false);
+            self.messages.outgoing().drain(peer, false);
             self.poll_drain(peer);
         }
     }
 
     fn poll_drain(&mut self, peer: MemberId) {
-        if self.outgoing.poll_drain(peer, &mut self.out) {
+        if self.messages.outgoing().poll_drain(peer, &mut self.out) {
             self.disconnect(peer, DisconnectReason::Drained);
         }
     }
@@ -56,12 +48,14 @@ impl Protocol {
         if self.is_gone(&to) {
             self.out.notify(Notification::Sent { to, token, result: Err(SendError::Unreachable) });
         } else if to == self.me {
-            self.outgoing.await_response(to, token, bytes.len());
-            self.on_message_data(to, bytes, true, now);
-        } else if self.is_open(&to) {
-            self.outgoing.transmit(to, token, bytes, &mut self.out);
+            match self.messages.send_to_self(token, bytes) {
+                Ok(()) => self.deliver(to),
+                Err(kind) => self.on_misbehaviour(to, kind, now),
+            }
+        } else if self.messages.is_open(&to, &self.out) {
+            self.messages.outgoing().transmit(to, token, bytes, &mut self.out);
         } else {
-            self.outgoing.enqueue(to, token, bytes, now);
+            self.messages.outgoing().enqueue(to, token, bytes, now);
             return true;
         }
         false
@@ -75,61 +69,33 @@ impl Protocol {
         }
         self.links.on_used(&from, now);
         self.counters.received.frame(frame);
-        let frame = MessageFrame::decode(frame)
-            .and_then(|(sequence, frame)| self.incoming.on_frame(from, sequence).map(|()| frame));
-        match frame {
-            Ok(Some(MessageFrame::Data { bytes, is_last })) => {
-                self.on_message_data(from, bytes, is_last, now);
-            }
-            Ok(Some(MessageFrame::Response { is_accepted })) => {
-                self.outgoing.on_response(from, is_accepted, &mut self.out);
-            }
-            Ok(Some(MessageFrame::Close)) => self.outgoing.drain(from, true),
-            Ok(None) => self.counters.unknown += 1,
+        match self.messages.on_frame(from, frame, &mut self.out) {
+            Ok(true) => self.deliver(from),
+            Ok(false) => {}
             Err(kind) => self.on_misbehaviour(from, kind, now),
         }
         self.poll_drain(from);
     }
 
-    fn on_message_data(&mut self, from: MemberId, bytes: &[u8], is_last: bool, now: Mono) {
-        match self.incoming.push(from, bytes, is_last) {
-            Ok(()) => self.deliver(from),
-            Err(kind) => self.on_misbehaviour(from, kind, now),
-        }
-    }
-
     pub(super) fn set_inbox(&mut self, inbox: Inbox) {
-        for from in self.incoming.set_inbox(inbox) {
+        for from in self.messages.set_inbox(inbox) {
             self.deliver(from);
         }
     }
 
-    /// Delivers or refuses the complete messages of one sender, unless the inbox is paused.
     fn deliver(&mut self, from: MemberId) {
-        let is_accepted =
-            self.incoming.inbox() == Inbox::Open && self.view().accepts_messages_from(&from);
-        while let Some(bytes) = self.incoming.pop(&from) {
-            if self.out.queued(&from, Lane::App) >= LANE_QUEUE_MAX {
-                // The peer is not reading. Dropping a response would shift all later ones.
-                return self.disconnect(from, DisconnectReason::Crowded);
-            }
-            if is_accepted {
-                self.out.notify(Notification::Message { from, bytes: bytes.into() });
-            }
-            if from == self.me {
-                self.outgoing.on_response(from, is_accepted, &mut self.out);
-            } else {
-                self.outgoing.send(from, MessageFrame::Response { is_accepted }, &mut self.out);
-            }
+        let is_member = self.view().accepts_messages_from(&from);
+        if !self.messages.deliver(from, is_member, &mut self.out) {
+            self.disconnect(from, DisconnectReason::Crowded);
         }
     }
 
     /// Dials the recipients of queued messages, and fails the messages that cannot be sent.
     pub(super) fn poll_messages(&mut self, now: Mono) {
-        self.outgoing.postpone_dials(now);
-        for (to, deadline) in self.outgoing.to_dial().collect::<Vec<_>>() {
+        self.messages.outgoing().postpone_dials(now);
+        for (to, deadline) in self.messages.outgoing().to_dial().collect::<Vec<_>>() {
             if deadline <= now || self.own.is_leaving() || self.is_gone(&to) {
-                self.outgoing.fail_queued(to, &mut self.out);
+                self.messages.outgoing().fail_queued(to, &mut self.out);
             } else {
                 self.dialer.dial(to, &self.membership, &mut self.out, now);
             }
@@ -143,22 +109,17 @@ impl Protocol {
             if let Notification::Down { .. } | Notification::Died { .. } = notification
                 && let Some(member) = notification.subject()
             {
-                self.outgoing.fail_in_flight(member, &mut self.out);
+                self.messages.outgoing().fail_in_flight(member, &mut self.out);
             }
         }
     }
 
-    /// Returns `true` if closing the link to `peer` would lose a message in either direction.
-    pub(super) fn has_messages(&self, peer: &MemberId) -> bool {
-        self.outgoing.has_in_flight(peer) || self.incoming.has_buffered(peer)
-    }
-
     /// Returns the time of the next redial or dial timeout.
-    pub(super) fn next_message_timer(&self) -> Option<Mono> {
+    pub(super) fn next_message_timer(&mut self) -> Option<Mono> {
         let timer = |(to, deadline): (MemberId, Mono)| {
             let redial = self.dialer.next(&to).filter(|at| *at > self.now.mono);
             redial.map_or(deadline, |at| at.min(deadline))
         };
-        self.outgoing.to_dial().map(timer).min()
+        self.messages.outgoing().to_dial().map(timer).min()
     }
 }

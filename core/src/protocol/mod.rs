@@ -27,10 +27,11 @@ use crate::{
         input::{Input, Lane, Refused},
     },
     bootstrap::{Bootstrap, Heal},
+    certificate::Certificate,
     crypto::{Hash, Signature, Signer},
     detector::{Detector, Step, join_burst::JoinBurst},
     dissemination::{
-        Announcements, ListExchange, Push, Referrals, Requests, Sync, handshake::Handshakes,
+        Announcements, ListExchange, Push, Reconciler, Referrals, handshake::Handshakes,
     },
     host::{
         clock_check::ClockCheck, persistence::Persistence, slowdown::Slowdown, unreported::Outcomes,
@@ -43,7 +44,7 @@ use crate::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
     },
-    messages::{IncomingMessages, OutgoingMessages},
+    messages::Messages,
     params::Params,
     rebuttal::{LocalNote, Reservation},
     records::accusation,
@@ -100,8 +101,6 @@ pub struct Protocol {
     validity: Validity,
 
     links: LinkTable,
-    /// Links to revoked members that are still open, and the time at which to close each (R14).
-    closing: BTreeMap<MemberId, Mono>,
     out: Outbox,
     dialer: Dialer,
     work: WorkBudget,
@@ -112,13 +111,11 @@ pub struct Protocol {
     notes: NoteLimiter,
     floods: NoteFloods,
     announcements: Announcements,
-    requests: Requests,
-    sync: Sync,
+    reconciler: Reconciler,
     referrals: Referrals,
     lists: ListExchange,
     values: Values,
-    outgoing: OutgoingMessages,
-    incoming: IncomingMessages,
+    messages: Messages,
 
     bootstrap: Bootstrap,
     burst: JoinBurst,
@@ -130,13 +127,8 @@ pub struct Protocol {
     outcomes: Outcomes,
 
     counters: Counters,
-    /// Number of new records seen so far.
-    new_records: u64,
     /// Remaining budget of accusation signatures for the current event.
     signs_left: u32,
-    /// Digest of the view after the last turn, and the time at which it last changed.
-    digest: Hash,
-    digest_since: Mono,
     next_sweep: Mono,
     /// Time at which this member closes its links after leaving.
     leave_deadline: Option<Mono>,
@@ -234,7 +226,6 @@ impl Protocol {
             own,
             validity: Validity::Valid,
             links: LinkTable::default(),
-            closing: BTreeMap::new(),
             out: Outbox::default(),
             dialer: Dialer::default(),
             work: WorkBudget::default(),
@@ -244,13 +235,11 @@ impl Protocol {
             notes: NoteLimiter::default(),
             floods: NoteFloods::default(),
             announcements: Announcements::default(),
-            requests: Requests::default(),
-            sync: Sync::default(),
+            reconciler: Reconciler::default(),
             referrals: Referrals::default(),
             lists: ListExchange::default(),
             values: Values::default(),
-            outgoing: OutgoingMessages::default(),
-            incoming: IncomingMessages::default(),
+            messages: Messages::new(id),
             outcomes: Outcomes::default(),
             bootstrap: Bootstrap::new(id, seeds, contacts, mono),
             burst: JoinBurst::default(),
@@ -259,10 +248,7 @@ impl Protocol {
             slowdown: Slowdown::default(),
             persistence: Persistence::new(mono),
             counters: Counters { signed: 1, ..Counters::default() },
-            new_records: 0,
             signs_left: SIGNS_PER_EVENT - 1,
-            digest: [0; 32],
-            digest_since: mono,
             next_sweep: mono,
             leave_deadline: None,
             now,
@@ -404,6 +390,8 @@ impl Protocol {
             failed,
             work,
             pings_missed,
+            syncs: self.reconciler.syncs(),
+            unknown: self.counters.unknown + self.messages.unknown(),
             ..self.counters
         }
     }
@@ -432,7 +420,8 @@ impl Protocol {
         self.poll_validity(now);
         self.propagate_changes(now);
         self.poll_detector(now);
-        self.poll_dissemination(now.mono);
+        self.announcements.poll(&self.membership, now.mono);
+        self.reconcile().poll();
         self.answer_probes(now.mono);
         self.review_members();
         // R28: only `Wake` fails a test, so that a driver can pass in waiting answers first.
@@ -443,7 +432,7 @@ impl Protocol {
         self.poll_values(now);
         self.poll_messages(now.mono);
         self.sweep(now);
-        if self.membership.has_changed() {
+        if self.membership.changes().has_changed() {
             // This member has just made an accusation or joined. Update the monitored set now
             // rather than at the next event.
             self.propagate_changes(now);
@@ -510,10 +499,10 @@ impl Protocol {
     /// Propagates membership changes to the components that depend on them.
     fn propagate_changes(&mut self, now: Now) {
         if self.own.is_leaving() {
-            self.membership.take_changes();
+            self.membership.changes().take_touched();
             self.detector.take_pending_accusations();
         }
-        while let Some(changes) = self.membership.take_changes() {
+        while let Some(changes) = self.membership.changes().take_touched() {
             self.own.wake(now.mono);
             self.bootstrap.wake(now.mono);
             self.out.quota().set_view(self.membership.wire_size());
@@ -536,7 +525,7 @@ impl Protocol {
     /// Sends the messages accumulated during this turn.
     fn flush(&mut self, now: Mono) {
         let has_joined = self.bootstrap.has_joined();
-        let mut pushes = self.membership.take_pushes();
+        let mut pushes = self.membership.changes().take_pushes();
         if !has_joined {
             pushes.clear();
         }
@@ -550,11 +539,7 @@ impl Protocol {
             let to = self.push().random_neighbours(None);
             self.announcements.send(to, &self.membership, &mut self.out, now);
         }
-        self.requests.flush(&self.membership, &mut self.out, now);
-        let digest = self.membership.digest();
-        if core::mem::replace(&mut self.digest, digest) != digest {
-            self.digest_since = now;
-        }
+        self.reconcile().flush();
     }
 
     /// Performs periodic housekeeping: closes links, saves the view, and drops stale rate-limiter
@@ -563,8 +548,8 @@ impl Protocol {
         if self.leave_deadline.is_some_and(|at| at <= now.mono) {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
         }
-        self.poll_closing(now.mono);
-        self.persistence.poll(self.new_records, &mut self.out, now.mono);
+        self.lists.poll_closing(&mut self.out, now.mono);
+        self.persistence.poll(self.reconciler.new_records(), &mut self.out, now.mono);
         if now.mono < self.next_sweep {
             return;
         }
@@ -573,7 +558,7 @@ impl Protocol {
         self.membership.review_parked(now.mono);
         self.dialer.sweep(now.mono);
         self.out.sweep(now.mono);
-        self.outgoing.sweep(&mut self.out);
+        self.messages.outgoing().sweep(&mut self.out);
         self.work.sweep(self.links.len(), now.mono);
         self.message_work.sweep(self.links.len(), now.mono);
         self.notes.sweep(now.mono);
@@ -583,11 +568,11 @@ impl Protocol {
         // Links to skippable members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| {
             let is_wanted = self.detector.is_neighbour(id) || self.membership.is_timed_out(id);
-            is_wanted && !self.outgoing.is_draining(id) || self.has_messages(id)
+            is_wanted && self.messages.is_open(id, &self.out) || self.messages.has_pending(id)
         };
         let idle = self.links.idle(is_needed, self.membership.slow_delta(), now.mono);
         for peer in idle {
-            if self.outgoing.is_draining(&peer) {
+            if self.messages.outgoing().is_draining(&peer) {
                 // The peer has not responded since the last sweep.
                 self.disconnect(peer, DisconnectReason::Idle);
             } else if self.bootstrap.has_joined() {
@@ -608,11 +593,12 @@ impl Protocol {
         if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
             return (Some(self.now.mono), WaitReason::Backlog);
         }
-        let next_close = self.closing.values().min().copied();
+        let next_close = self.lists.next_close();
         if self.leave_deadline.is_some() && self.links.is_empty() {
             return (next_close, WaitReason::Idle);
         }
         let (is_monitoring, values) = (self.is_monitoring(), self.next_values());
+        let next_message = self.next_message_timer();
         let next_ping = self.detector.next();
         let next_dial = self.detector.next_dial(&self.out);
         let params = self.membership.params();
@@ -626,18 +612,18 @@ impl Protocol {
             (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
             (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
             (self.announcements.next(), WaitReason::Gossip),
-            (self.requests.next(), WaitReason::Gossip),
+            (self.reconciler.requests().next(), WaitReason::Gossip),
             (self.notes.next(params.note_limit()), WaitReason::Gossip),
-            (self.sync.next(self.membership.slow_delta()), WaitReason::Gossip),
+            (self.reconciler.sync().next(self.membership.slow_delta()), WaitReason::Gossip),
             (values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
-            (self.next_message_timer(), WaitReason::Message),
+            (next_message, WaitReason::Message),
             (self.outcomes.next(), WaitReason::Idle),
             (next_close, WaitReason::Idle),
             (self.membership.next_expiry(), WaitReason::Lease),
             (self.next_own_expiry(), WaitReason::Lease),
             ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
-            (self.persistence.next(self.new_records), WaitReason::Idle),
+            (self.persistence.next(self.reconciler.new_records()), WaitReason::Idle),
         ];
         let times = deadlines.into_iter().filter_map(|(at, reason)| at.map(|at| (at, reason)));
         times
@@ -700,7 +686,12 @@ impl Protocol {
 
     /// Builds a ping or pong with the local digests.
     fn datagram(&self, kind: Kind, token: u64) -> Datagram {
-        Datagram { kind, token, digest: self.digest.into(), values: self.values.digest(token) }
+        Datagram {
+            kind,
+            token,
+            digest: self.reconciler.digest().into(),
+            values: self.values.digest(token),
+        }
     }
 
     fn encode(&self, datagram: &Datagram) -> Vec<u8> {
@@ -742,7 +733,7 @@ impl Protocol {
         if self.membership.check(&accusation, now.mono) != AccusationCheck::Fresh {
             return;
         }
-        self.new_records += 1;
+        self.reconciler.on_new_records(1);
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
         // R7: the accuser also sends the accusation and all its dependencies to the accused, even
         // if another accuser's accusation is being pushed. A member that is skippable is notified when
@@ -754,6 +745,10 @@ impl Protocol {
     }
 
     // ---- local note ----
+
+    fn certificate(&self) -> &Arc<Certificate> {
+        &self.membership.peer(self.my_ix).certificate
+    }
 
     /// Signs and disseminates a new note if one is due.
     fn sign_note(&mut self, now: Now) {
@@ -770,7 +765,7 @@ impl Protocol {
             self.trust.network(),
             &mut *self.signer,
         ));
-        let certificate = Arc::clone(&self.membership.peer(self.my_ix).certificate);
+        let certificate = Arc::clone(self.certificate());
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
         let (ix, has_joined) = (self.my_ix, self.bootstrap.has_joined());
@@ -781,7 +776,7 @@ impl Protocol {
             self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
             self.own.end();
             // The next run must know that it left other members behind.
-            self.new_records += 1;
+            self.reconciler.on_new_records(1);
             self.persistence.save_soon(now.mono);
         }
         self.own.schedule(&self.membership, now.mono);

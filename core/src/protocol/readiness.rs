@@ -66,7 +66,7 @@ impl Protocol {
 
     /// Returns the last instant at which peers with the same clock accept the local certificate.
     fn accepted_until(&self) -> Wall {
-        let certificate = &self.membership.peer(self.my_ix).certificate;
+        let certificate = self.certificate();
         certificate.not_after + self.membership.params().max_clock_skew
     }
 
@@ -86,13 +86,13 @@ impl Protocol {
                 self.out.notify(Notification::Expired { member: self.me });
             }
             Validity::Expired(previous) => {
-                self.membership.mark_all_changed();
+                self.membership.changes().mark_all_changed();
                 // If the certificate is the same, only the local clock was wrong.
                 if previous == until || !self.bootstrap.has_joined() {
                     return self.resume();
                 }
                 self.validity = Validity::Renewed(now.mono);
-                self.sync.discard_results();
+                self.reconciler.sync_mut().discard_results();
                 self.bootstrap.start_rejoin();
             }
             Validity::Renewed(since) if self.has_rejoined(now.mono.since(since)) => {
@@ -116,7 +116,8 @@ impl Protocol {
         let has_same_view = |peer: &MemberId| {
             self.membership.ix(peer).is_some_and(|ix| self.membership.is_live(ix))
                 && (self.view().agrees_with(peer) == Some(true)
-                    || self.sync.is_complete(peer) && self.requests.is_idle(peer))
+                    || self.reconciler.sync().is_complete(peer)
+                        && self.reconciler.requests().is_idle(peer))
         };
         let may_join =
             self.bootstrap.is_confirmed() || elapsed >= self.membership.slow_delta() * DIAL_DELTAS;

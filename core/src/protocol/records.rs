@@ -39,7 +39,8 @@ impl Protocol {
         let sender = Sender {
             id: from,
             is_neighbour: self.detector.is_neighbour(&from),
-            is_solicited: self.requests.has_in_flight(&from) || self.sync.is_running(&from),
+            is_solicited: self.reconciler.requests().has_in_flight(&from)
+                || self.reconciler.sync().is_running(&from),
         };
         let received = bundles.len();
         let network = self.trust.network();
@@ -132,7 +133,7 @@ impl Protocol {
         }
         self.on_records_response(&bundle.id.prefix(), &from, now.mono);
         self.counters.new_records += new_records;
-        self.new_records += new_records;
+        self.reconciler.on_new_records(new_records);
         if new_records > 0 {
             self.links.on_useful(&from, now.mono);
         }
@@ -156,8 +157,11 @@ impl Protocol {
                 mark!(R15ShowOwn);
                 self.handshakes.echo_note(from, &self.membership, &mut self.out, now);
             }
-            Rejection::Needs(want) => self.want(from, want, None),
-            Rejection::NeedsNewer(ix) => self.want(from, want_newer(&self.membership, ix), None),
+            Rejection::Needs(want) => self.reconcile().want(from, want, None),
+            Rejection::NeedsNewer(ix) => {
+                let want = want_newer(&self.membership, ix);
+                self.reconcile().want(from, want, None);
+            }
             Rejection::Misbehaviour(kind) => {
                 mark!(R10Blamed);
                 self.on_misbehaviour(from, kind, now);
@@ -291,7 +295,9 @@ impl Protocol {
             self.own.wake(now.mono);
         }
         let (accusation, reaction) = checked?;
-        self.membership.notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
+        self.membership
+            .changes()
+            .notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
         if let Some(flood) =
             self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono)
         {
@@ -299,7 +305,7 @@ impl Protocol {
         }
         self.own.on_accusation(accusation, reaction);
         if reaction == Reaction::Store {
-            self.membership.mark_self_changed();
+            self.membership.changes().mark_self_changed();
         }
         Ok(())
     }
@@ -330,7 +336,7 @@ impl Protocol {
         };
         let is_accepted = u64::from(outcome.is_ok());
         self.counters.new_records += is_accepted;
-        self.new_records += is_accepted;
+        self.reconciler.on_new_records(is_accepted);
     }
 
     /// Handles records about the local member (R14). After a restore from backup, peers may store a
@@ -360,7 +366,7 @@ impl Protocol {
         {
             self.out.notify(Notification::IdentityInUse { epoch });
         }
-        self.membership.mark_self_changed();
+        self.membership.changes().mark_self_changed();
         Ok(())
     }
 }

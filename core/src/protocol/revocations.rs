@@ -43,7 +43,7 @@ impl Protocol {
         if !self.membership.needs_list(&list, now.wall) {
             return;
         }
-        self.new_records += 1;
+        self.reconciler.on_new_records(1);
         self.counters.new_records += 1;
         let list = Arc::new(list);
         self.membership.revoke(Arc::clone(&list), self.my_ix, now);
@@ -53,7 +53,7 @@ impl Protocol {
             self.links.peers().filter(|id| list.contains(id)).copied().collect();
         for member in revoked {
             self.on_link_down(member);
-            self.close_revoked(member, now.mono);
+            self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
         }
         let targets = self.push().targets(list.hash(), from);
         self.lists.spread(&list, &targets, &self.membership, &mut self.out, now.mono);
@@ -64,32 +64,6 @@ impl Protocol {
             self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
             self.out.notify(Notification::Revoked { member: self.me });
         }
-    }
-
-    /// Sends a revoked member the proof, and closes its link once that has had time to arrive:
-    /// closing a link discards its undelivered frames. The link must not be in the link table, so
-    /// that nothing is accepted from it in the meantime.
-    pub(super) fn close_revoked(&mut self, member: MemberId, now: Mono) {
-        self.closing.remove(&member);
-        let has_proof = self.closing.len() < CLOSING_MAX
-            && ListExchange::send_proof(member, &self.membership, &mut self.out, now);
-        let delay = if has_proof { CLOSING_DELTAS } else { 0 };
-        planted!(ProofDiscarded => let delay = 0);
-        if delay > 0 {
-            self.closing.insert(member, now + self.membership.delta() * delay);
-        } else {
-            self.out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
-        }
-    }
-
-    /// Closes the links to revoked members that have had time to receive the proof.
-    pub(super) fn poll_closing(&mut self, now: Mono) {
-        self.closing.retain(|&member, at| {
-            if *at <= now {
-                self.out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
-            }
-            *at > now
-        });
     }
 
     /// Switches to a new trusted root. After a rotation, all stored certificates are attributed to

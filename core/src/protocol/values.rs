@@ -25,10 +25,6 @@ impl Protocol {
         )
     }
 
-    pub(super) fn set_values(&mut self, changes: Vec<SetValue>, now: Mono) {
-        self.values.set(self.me, changes, now);
-    }
-
     // A member exchanges values only after joining, because it has no neighbours until then.
 
     pub(super) fn on_values_advertised(
@@ -62,22 +58,6 @@ impl Protocol {
             Ok(None) => {}
             Err(kind) => self.on_misbehaviour(from, kind, now),
         }
-    }
-
-    pub(super) fn on_values_ask(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
-        let (values, mut context) = self.values(now);
-        values.on_walk_request(from, request, &mut context);
-    }
-
-    pub(super) fn on_values_tell(
-        &mut self,
-        from: MemberId,
-        response: &WalkResponse,
-        bytes: usize,
-        now: Mono,
-    ) {
-        let (values, mut context) = self.values(now);
-        values.on_walk_response(from, response, bytes, &mut context);
     }
 
     /// Handles the values digest in a solicited pong.

@@ -206,13 +206,13 @@ impl View<'_> {
 
     /// Returns the view's digest. Equal views have equal digests (R13).
     pub fn digest(&self) -> Hash {
-        self.0.digest
+        self.0.reconciler.digest()
     }
 
     /// Returns the local time at which the digest last changed. In an idle network, this is the
     /// time of the last note renewal.
     pub fn digest_since(&self) -> Mono {
-        self.0.digest_since
+        self.0.reconciler.digest_since()
     }
 
     /// Returns the number of live members, including the local member.
@@ -395,7 +395,7 @@ impl View<'_> {
     /// Views differ briefly while records spread. Returns `None` before the first ping or pong, and
     /// for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
-        let theirs = self.0.sync.digest(id)?;
+        let theirs = self.0.reconciler.sync().digest(id)?;
         if !self.0.detector.is_neighbour(id) {
             return None;
         }

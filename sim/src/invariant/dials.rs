@@ -26,7 +26,7 @@ impl Invariant for Dials {
         }
         // Allow two extra dials: one already due at the start, and one after an incoming handshake.
         let allowed = span.as_secs().div_ceil(DIAL_BACKOFF_MIN.as_secs()) + 2;
-        for (pair, dials) in snapshot.world.all_dials() {
+        for (pair, dials) in snapshot.world.journal().all_dials() {
             let before = self.before.insert(*pair, *dials).unwrap_or(0);
             let (from, to) = *pair;
             let restarted =

@@ -23,6 +23,7 @@ pub(crate) mod cpu;
 mod disk;
 mod event;
 pub(crate) mod interceptor;
+mod journal;
 pub(crate) mod net;
 pub(crate) mod pki;
 mod process;
@@ -48,6 +49,7 @@ pub use self::{
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };
 pub use crate::rng::{CounterRng, Decision};
+pub use journal::Journal;
 
 use self::{
     disk::Disk,
@@ -189,17 +191,10 @@ pub struct World {
     empty_view: SharedView,
     /// The instant that corresponds to `Mono(0)` for full nodes.
     quic_origin: Instant,
-    /// Number of dials per (dialer, peer) pair, excluding seed dials.
-    dials: BTreeMap<(usize, usize), u64>,
-    /// Bytes of probes and answers sent to each address.
-    packet_bytes: HashMap<SocketAddr, u64>,
     observations: Vec<Observation>,
-    /// Recorded messages. `None` until [`World::record_messages`] is called.
-    messages: Option<Vec<SentMessage>>,
     /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
-    digest: Digest,
-    events_handled: u64,
+    journal: Journal,
 }
 
 /// Interval at which conditions are polled.
@@ -237,13 +232,9 @@ impl World {
             twins: BTreeMap::new(),
             empty_view,
             quic_origin: quic::origin(),
-            dials: BTreeMap::new(),
-            packet_bytes: HashMap::new(),
             observations: Vec::new(),
-            messages: None,
             crashed_adversaries: Vec::new(),
-            digest: Digest::default(),
-            events_handled: 0,
+            journal: Journal::default(),
         };
         for index in 0..members {
             world.add_process(index);
@@ -492,16 +483,6 @@ impl World {
         }
     }
 
-    /// Returns the number of dials per (dialer, peer) pair, excluding seed dials.
-    pub(crate) fn all_dials(&self) -> &BTreeMap<(usize, usize), u64> {
-        &self.dials
-    }
-
-    /// Returns the number of times `dialer` has dialled `peer`, excluding seed dials.
-    pub fn dials(&self, dialer: usize, peer: usize) -> u64 {
-        self.dials.get(&(dialer, peer)).copied().unwrap_or(0)
-    }
-
     /// Returns the notifications received by all applications, in chronological order.
     pub fn observations(&self) -> &[Observation] {
         &self.observations
@@ -521,24 +502,17 @@ impl World {
 
     /// Starts recording all messages between cores. Intended for small worlds and short runs.
     pub fn record_messages(&mut self) {
-        self.messages.get_or_insert_default();
-    }
-
-    /// Returns the messages sent at or after `since`. Empty unless [`World::record_messages`] has
-    /// been called.
-    pub fn messages_since(&self, since: Mono) -> &[SentMessage] {
-        let messages = self.messages.as_deref().unwrap_or_default();
-        &messages[messages.partition_point(|message| message.at < since)..]
+        self.journal.record_messages();
     }
 
     /// Returns a running digest of all member actions. Identical runs have the same digest.
     pub fn digest(&self) -> u64 {
-        self.digest.0
+        self.journal.digest()
     }
 
-    /// Returns the number of events that members have handled.
-    pub fn events_handled(&self) -> u64 {
-        self.events_handled
+    /// Returns the counts and records of the members' actions.
+    pub fn journal(&self) -> &Journal {
+        &self.journal
     }
 
     /// Returns the number of bytes that a member has sent, including UDP, IP and QUIC headers.
@@ -582,22 +556,5 @@ impl World {
             (self.certificate(node).len() + note) as u64
         };
         self.running().into_iter().map(size).sum()
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Digest(u64);
-
-impl Digest {
-    fn add(&mut self, words: &[u64], bytes: &[u8]) {
-        let mut state = words.iter().fold(self.0, |state, word| mix(state ^ word));
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in chunks.by_ref() {
-            state =
-                mix(state ^ u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long")));
-        }
-        let mut last = [0; 8];
-        last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
-        self.0 = mix(state ^ u64::from_le_bytes(last) ^ (bytes.len() as u64) << 56);
     }
 }

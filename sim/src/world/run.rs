@@ -157,9 +157,9 @@ impl World {
         if let Some(at) = timer.fired(now) {
             self.schedule.enqueue(node, at, EventKind::Wake);
         } else if timer.is_due(now) {
-            let before = self.digest.0;
+            let before = self.digest();
             self.deliver_event(node, CoreInput::Wake);
-            let has_acted = before != self.digest.0;
+            let has_acted = before != self.digest();
             self.count_idle_wakeup(node, has_acted);
         }
     }
@@ -320,7 +320,7 @@ impl World {
         }
         let now = self.clocks(node);
         let Some(Program::Core(machine)) = &mut self.processes[node].program else { return Ok(()) };
-        self.events_handled += 1;
+        self.journal.on_event();
         let result = machine.handle(now, event);
         self.schedule.charge(cpu::EVENT);
         if self.schedule.is_cpu_limited() {
@@ -335,7 +335,7 @@ impl World {
     fn deliver_quic_input(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
         let now = self.clocks(node);
         let Some(Program::Quic(quic)) = &mut self.processes[node].program else { return Ok(()) };
-        self.events_handled += 1;
+        self.journal.on_event();
         let result = quic.handle(now, input);
         self.drain_actions(node);
         result
@@ -435,7 +435,7 @@ impl World {
         bytes: &[u8],
         number: u64,
     ) {
-        self.digest.add(&[self.now().0, 10, node as u64], bytes);
+        self.journal.on_action(&[self.now().0, 10, node as u64], bytes);
         let count = u64::from(self.schedule.incarnation(node)) << 40 | number;
         let to = self.by_addr.get(&to).copied();
         let to = to.filter(|to| self.tamper(node, *to, bytes, count));
@@ -445,19 +445,14 @@ impl World {
 
     /// Sends a packet that needs no link (R27) on behalf of `node`.
     pub fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: &[u8]) {
-        self.digest.add(&[self.now().0, 11, node as u64], bytes);
+        self.journal.on_action(&[self.now().0, 11, node as u64], bytes);
         let count = self.processes[node].packets_sent;
         self.processes[node].packets_sent += 1;
-        *self.packet_bytes.entry(to).or_default() += bytes.len() as u64;
+        self.journal.on_packet(to, bytes.len());
         let to = self.by_addr.get(&to).copied();
         let packet = UdpPacket { from: self.processes[node].addr, to, ecn: None, bytes };
         // The high bit separates these packets' random decisions from those of the links.
         self.net.send_udp(&mut self.schedule, node, packet, count | 1 << 62);
-    }
-
-    /// Returns the number of bytes of probes and answers sent to `addr`, which need not be a member's.
-    pub fn packet_bytes_to(&self, addr: SocketAddr) -> u64 {
-        self.packet_bytes.get(&addr).copied().unwrap_or(0)
     }
 
     /// Passes a packet to the on-path attacker. Returns `true` if the packet is forwarded.
@@ -525,7 +520,7 @@ impl World {
             Action::Dial { member, addr, is_down } => {
                 self.digest_action(8, node, Some(&member), &[]);
                 if let Some(peer) = self.find(&member) {
-                    *self.dials.entry((node, peer)).or_default() += 1;
+                    self.journal.on_dial(node, peer);
                 }
                 self.dial(node, member, addr, is_down);
             }
@@ -546,14 +541,12 @@ impl World {
         let subject = subject.map_or(u64::MAX, |id| {
             u64::from_le_bytes(id.0[..8].try_into().expect("slice is 8 bytes long"))
         });
-        self.digest.add(&[self.now().0, kind, node as u64, subject], bytes);
+        self.journal.on_action(&[self.now().0, kind, node as u64, subject], bytes);
     }
 
     fn record_message(&mut self, from: usize, to: usize, frame: bool, bytes: &[u8]) {
         let at = self.now();
-        if let Some(messages) = &mut self.messages {
-            messages.push(SentMessage { at, from, to, frame, bytes: bytes.to_vec() });
-        }
+        self.journal.on_message(|| SentMessage { at, from, to, frame, bytes: bytes.to_vec() });
     }
 
     fn observe(&mut self, observer: usize, notice: Notification) {

@@ -54,7 +54,7 @@ fn down_without_links() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.crash(3);
     world.run_for(s(70));
-    let dials = |world: &World| (0..20).map(|node| world.dials(node, 3)).sum::<u64>();
+    let dials = |world: &World| (0..20).map(|node| world.journal().dials(node, 3)).sum::<u64>();
     let before = dials(&world);
     check(
         world.run_until_condition(s(60), |world| dials(world) > before).is_some(),

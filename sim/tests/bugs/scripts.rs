@@ -521,6 +521,7 @@ fn down_and_pinging() -> Result<(), String> {
     world.record_messages();
     world.run_for(world.params().rebuttal_timeout * 3);
     let mut frames = world
+        .journal()
         .messages_since(since)
         .iter()
         .filter(|sent| sent.frame && sent.to == 3 && linked.contains(&sent.from));
@@ -627,8 +628,11 @@ fn redial_rate() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.corrupt(3, Box::new(LinkCloser));
     world.run_for(s(SECONDS));
-    let max_dials =
-        (0..20).filter(|node| *node != 3).map(|node| world.dials(node, 3)).max().unwrap_or(0);
+    let max_dials = (0..20)
+        .filter(|node| *node != 3)
+        .map(|node| world.journal().dials(node, 3))
+        .max()
+        .unwrap_or(0);
     check(
         max_dials <= SECONDS / 5 + 1,
         format!("a peer dialled the member {max_dials} times in {SECONDS} s"),

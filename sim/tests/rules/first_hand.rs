@@ -193,7 +193,7 @@ fn reflected(members: usize) -> u64 {
         world.accuse_to_all(world.along(ring, attacker, -1), attacker, ring);
         world.run_for(s(1) / 2);
     }
-    let (bytes, elapsed) = (world.packet_bytes_to(victim), world.now().since(start));
+    let (bytes, elapsed) = (world.journal().packet_bytes_to(victim), world.now().since(start));
     // One test for each observer and interval, and the one at the start. A probe has 203 bytes.
     let tests = members as f64 * (elapsed.as_secs_f64() / interval.as_secs_f64() + 1.0);
     assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 203) as f64, "{bytes} bytes");
@@ -218,7 +218,7 @@ fn r27_transport_without_packets_joins_and_detects_crashes() {
     world.run_for(world.params().detection * 2);
     assert_eq!(reported_down(&world), [1].into());
     assert!(world.all_see(1, State::Down));
-    let sent = |node| world.packet_bytes_to(world.sees(2, node).unwrap().addrs[0]);
+    let sent = |node| world.journal().packet_bytes_to(world.sees(2, node).unwrap().addrs[0]);
     assert_eq!((0..=30).map(sent).sum::<u64>(), 0);
 }
 

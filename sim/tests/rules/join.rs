@@ -79,7 +79,7 @@ fn r5_mutual_successors_dial_only_once() {
     world.run_for(s(10));
     for (one, other) in (0..7).flat_map(|one| (0..one).map(move |other| (one, other))) {
         assert!(world.linked(one).contains(&other), "{one} and {other} should have a link");
-        let dials = world.dials(one, other) + world.dials(other, one);
+        let dials = world.journal().dials(one, other) + world.journal().dials(other, one);
         assert!(dials <= 1, "{one} and {other} dialled {dials} times");
     }
 }
@@ -448,7 +448,7 @@ fn r16_members_named_in_sync_are_not_dialled_as_contacts() {
         world.start(newcomer);
         world.run_for(s(2));
         assert!(!world.member(newcomer).view().joined(), "newcomer should wait for its other seed");
-        named.map(|other| world.dials(newcomer, other))
+        named.map(|other| world.journal().dials(newcomer, other))
     };
     assert_eq!(
         dials(Lane::Records),
@@ -544,7 +544,7 @@ fn same_seed_gives_identical_run() {
         world.run_for(s(10));
         world.restart(3);
         world.run_for(s(10));
-        (world.digest(), world.events_handled(), world.observations().len())
+        (world.digest(), world.journal().events_handled(), world.observations().len())
     };
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));

@@ -178,6 +178,7 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
     };
     assert!(world.run_until_condition(s(60), is_back).is_some(), "{}", world.explain());
     let frames = world
+        .journal()
         .messages_since(since)
         .iter()
         .filter(|message| message.frame && message.from != 2 && message.to == 9);
@@ -244,7 +245,9 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
     assert!(world.linked(9).len() > 4 && list_sequence(&world, 9) == 0, "{}", world.explain());
     filtering.store(false, Ordering::Relaxed);
     let dials = |world: &World| {
-        (0..12).map(|node| world.dials(node, 9) + world.dials(9, node)).sum::<u64>()
+        (0..12)
+            .map(|node| world.journal().dials(node, 9) + world.journal().dials(9, node))
+            .sum::<u64>()
     };
     let before = dials(&world);
     assert!(
@@ -267,7 +270,7 @@ fn r14_member_revoked_while_offline_is_notified_on_dial() {
     world.heal();
     let itself = |world: &World| world.sees(2, 2).unwrap().state == State::Revoked;
     assert!(world.run_until_condition(s(60), itself).is_some(), "{}", world.explain());
-    let dials = |world: &World| (0..12).map(|node| world.dials(2, node)).sum::<u64>();
+    let dials = |world: &World| (0..12).map(|node| world.journal().dials(2, node)).sum::<u64>();
     let before = dials(&world);
     world.run_for(s(120));
     assert_eq!(dials(&world), before, "revoked member should stop dialling");

@@ -54,7 +54,7 @@ fn probe_reflector() {
     assert_unharmed(&world);
     let host = world.sees(victim, victim).unwrap().addrs[0].ip();
     let bytes: u64 =
-        (9000..9008).map(|port| world.packet_bytes_to(SocketAddr::new(host, port))).sum();
+        (9000..9008).map(|port| world.journal().packet_bytes_to(SocketAddr::new(host, port))).sum();
     // Each member tests each attacker, with two volleys to four addresses.
     let tests = 1.0 + s(30).div_duration_f64(world.params().ping_interval());
     let probes = tests * (world.len() * attackers.len() * 2 * VOLLEY * 4) as f64;

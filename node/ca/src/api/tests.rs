@@ -1,7 +1,7 @@
 mod tokens;
 
+use super::BURST;
 use super::*;
-use crate::BURST;
 use ifrit_core::{Mono, Wall, params::NetworkSpec};
 use ifrit_node::{
     internals::base32,

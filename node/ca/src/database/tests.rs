@@ -2,7 +2,9 @@ mod crash;
 mod lifecycle;
 
 use super::*;
-use crate::{CertificateState, Enrolled, INVITE_RETENTION, InviteState, Refusal, invite_id};
+use crate::{
+    CertificateState, Enrolled, InviteState, Refusal, invite_id, invites::INVITE_RETENTION,
+};
 use ifrit_client::store::{ROOT_FILE, load_root};
 use ifrit_core::{
     MemberId,

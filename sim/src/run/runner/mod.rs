@@ -154,7 +154,7 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
-            events_before: world.events_handled(),
+            events_before: world.journal().events_handled(),
             meter,
             state: RunState { world, truth, views: Views::new(members), params },
         };
@@ -439,7 +439,7 @@ impl<'a> Runner<'a> {
             detection: self.stats.detection(),
             traffic: Traffic { bytes_per_member_per_s: rates },
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),
-            events: world.events_handled() - self.events_before,
+            events: world.journal().events_handled() - self.events_before,
             wall_s: round(self.meter.wall_s()),
             peak_rss_bytes: peak_rss_bytes(),
             digest: String::new(),

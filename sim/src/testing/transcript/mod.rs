@@ -132,7 +132,7 @@ impl Transcript {
                 add_line(&mut lines, what, seen.at, seen.observer, None);
             }
         }
-        for message in world.messages_since(self.reported) {
+        for message in world.journal().messages_since(self.reported) {
             if let Some(what) =
                 self.message(world, message).filter(|what| (self.message_filter)(message, what))
             {

@@ -1,0 +1,214 @@
+//! Finds and fetches the records that the local view lacks (R7, R13): view syncs find differences,
+//! and requests resolve them.
+
+use super::{
+    ListExchange, Requester, Requests, Sync, SyncStep,
+    frames::{summaries, summary, want_newer},
+};
+use crate::{
+    Lane, MemberId, Mono, Rng,
+    crypto::Hash,
+    detector::Detector,
+    limits::ANNOUNCE_MAX,
+    links::{Outbox, Purpose},
+    membership::Membership,
+    merkle::{
+        Prefix,
+        walk::{WalkRequest, WalkResponse},
+    },
+    types::id::IdPrefix,
+    wire::{Datagram, Frame, Summary, Want},
+};
+use alloc::vec::Vec;
+
+/// The view syncs and record requests in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Reconciler {
+    requests: Requests,
+    sync: Sync,
+    /// Digest of the view after the last turn, and the time at which it last changed.
+    digest: Hash,
+    digest_since: Mono,
+    /// Number of new records seen so far. A sync during which it stays the same was unproductive.
+    new_records: u64,
+    syncs: u64,
+}
+
+impl Reconciler {
+    pub(crate) fn requests(&self) -> &Requests {
+        &self.requests
+    }
+
+    pub(crate) fn sync(&self) -> &Sync {
+        &self.sync
+    }
+
+    pub(crate) fn sync_mut(&mut self) -> &mut Sync {
+        &mut self.sync
+    }
+
+    pub(crate) fn digest(&self) -> Hash {
+        self.digest
+    }
+
+    pub(crate) fn digest_since(&self) -> Mono {
+        self.digest_since
+    }
+
+    pub(crate) fn new_records(&self) -> u64 {
+        self.new_records
+    }
+
+    pub(crate) fn syncs(&self) -> u64 {
+        self.syncs
+    }
+
+    pub(crate) fn on_new_records(&mut self, count: u64) {
+        self.new_records += count;
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
+        self.requests.give_up_on(peer);
+        self.sync.on_link_down(peer);
+    }
+}
+
+/// A [`Reconciler`] together with what it needs from other components.
+#[derive(Debug)]
+pub(crate) struct Reconcile<'a> {
+    pub(crate) state: &'a mut Reconciler,
+    pub(crate) me: MemberId,
+    pub(crate) members: &'a mut Membership,
+    /// `None` before the join, when every peer counts as a neighbour.
+    pub(crate) detector: Option<&'a Detector>,
+    pub(crate) lists: &'a mut ListExchange,
+    pub(crate) out: &'a mut Outbox,
+    pub(crate) rng: &'a mut Rng,
+    pub(crate) now: Mono,
+}
+
+impl Reconcile<'_> {
+    /// Requests the listed records that are missing or differ locally.
+    pub(crate) fn request_differing(&mut self, from: MemberId, summaries: &[Summary]) {
+        let me = self.me.prefix();
+        for theirs in summaries.iter().filter(|theirs| theirs.id != me) {
+            let want = match self.members.ix_by_prefix(&theirs.id) {
+                Some(ix) if summary(self.members, ix) == *theirs => continue,
+                Some(ix) => want_newer(self.members, ix),
+                None => Want::unknown_member(theirs.id, true),
+            };
+            self.want(from, want, Some(theirs.leaf));
+        }
+    }
+
+    /// Requests records from a peer. `advertised` is the record hash that the peer advertised, if
+    /// any.
+    pub(crate) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
+        if self.out.is_connected(&from) {
+            let is_neighbour = || self.detector.is_none_or(|it| it.is_neighbour(&from));
+            self.state.requests.add(from, is_neighbour, want, advertised, self.members);
+        }
+    }
+
+    pub(crate) fn poll(&mut self) {
+        let Self { members, out, rng, .. } = self;
+        let mut requester = Requester { members, out, rng };
+        for peer in self.state.requests.poll(&mut requester, self.now) {
+            self.state.sync.on_unanswered(&peer);
+        }
+        self.state.sync.poll(self.members.slow_delta(), self.now);
+        self.sync_next_peer();
+    }
+
+    /// Starts a sync with the next queued peer, if one is due.
+    fn sync_next_peer(&mut self) {
+        let (digest, delta) = (self.state.digest.into(), self.members.slow_delta());
+        while let Some(peer) = self.state.sync.next_peer(
+            digest,
+            !self.state.requests.is_empty(),
+            self.state.new_records,
+            delta,
+            self.now,
+        ) {
+            self.start_sync(peer);
+        }
+    }
+
+    /// Starts a sync with a peer, unless recent syncs with it were unproductive.
+    pub(crate) fn start_sync(&mut self, peer: MemberId) {
+        if self.state.requests.is_idle(&peer)
+            && self.state.sync.start(peer, self.state.new_records, self.now)
+        {
+            self.state.syncs += 1;
+            self.lists.advertise(peer, self.members, self.out);
+            let nodes = alloc::vec![(Prefix::ROOT, self.members.tree_root())];
+            self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
+        }
+    }
+
+    /// Returns `true` if the response completes the sync.
+    pub(crate) fn on_sync_response(&mut self, from: MemberId, response: &WalkResponse) -> bool {
+        if response.nodes.is_empty() {
+            self.state.requests.give_up_on(&from);
+            self.state.sync.on_busy(&from, self.members.slow_delta(), self.now);
+            return false;
+        }
+        if !self.state.sync.on_response(&from) {
+            return false;
+        }
+        let differences = self.members.compare(response);
+        let mut local = Vec::new();
+        for id in &differences.members {
+            let want = match self.members.ix(id) {
+                Some(ix) => {
+                    local.push(*id);
+                    if differences.local_only.binary_search(id).is_ok() {
+                        continue;
+                    }
+                    want_newer(self.members, ix)
+                }
+                None => Want::unknown_member(id.prefix(), true),
+            };
+            self.want(from, want, None);
+        }
+        for chunk in local.chunks(ANNOUNCE_MAX) {
+            // A short response can claim that the peer lacks thousands of members.
+            if self.out.quota().remaining(&from, Purpose::Other, self.now) > 0 {
+                let frame = Frame::Redirect(summaries(self.members, chunk)).encode();
+                self.out.upload(from, Lane::Sync, frame, self.now);
+            }
+        }
+        match self.state.sync.advance(&from, differences.deeper, self.now) {
+            Some(SyncStep::Request(nodes)) => {
+                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode())
+            }
+            Some(SyncStep::Done) => return true,
+            None => {}
+        }
+        false
+    }
+
+    /// Handles a solicited pong. If the views differ, the member that sent the ping starts the sync.
+    pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram) {
+        if pong.digest != self.state.digest.into() {
+            self.state.sync.on_difference(from, self.now);
+            self.sync_next_peer();
+        }
+    }
+
+    /// Handles the response to a request. Returns `true` if it was the last one pending at `from`.
+    pub(crate) fn on_response(&mut self, id: &IdPrefix, from: &MemberId) -> bool {
+        let Self { state: Reconciler { requests, .. }, members, out, rng, now, .. } = self;
+        requests.on_response(id, from, Requester { members, out, rng }, *now)
+            && requests.is_idle(from)
+    }
+
+    /// Sends the requests of this turn, and updates the digest.
+    pub(crate) fn flush(&mut self) {
+        self.state.requests.flush(self.members, self.out, self.now);
+        let digest = self.members.digest();
+        if core::mem::replace(&mut self.state.digest, digest) != digest {
+            self.state.digest_since = self.now;
+        }
+    }
+}

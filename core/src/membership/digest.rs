@@ -1,0 +1,53 @@
+//! The hash tree over the members' records (R13).
+
+use super::{Ix, Roster, shared::RecordInterner};
+use crate::{crypto::Hash, merkle::Trie};
+use alloc::{collections::BTreeSet, vec::Vec};
+
+/// A hash tree whose leaves are rehashed once per turn, however often they change.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RecordTree {
+    trie: Trie,
+    stale: BTreeSet<Ix>,
+}
+
+impl RecordTree {
+    pub(super) fn trie(&self) -> &Trie {
+        &self.trie
+    }
+
+    pub(super) fn invalidate(&mut self, ix: Ix) {
+        self.stale.insert(ix);
+    }
+
+    pub(super) fn stale(&self) -> impl Iterator<Item = Ix> {
+        self.stale.iter().copied()
+    }
+
+    /// Replaces the stale leaves. Returns the root hash.
+    pub(super) fn update(
+        &mut self,
+        leaves: Vec<(Ix, Hash)>,
+        roster: &Roster,
+        store: &dyn RecordInterner,
+    ) -> Hash {
+        self.stale.clear();
+        for (ix, leaf) in leaves {
+            self.trie.set(roster, ix, Some(leaf));
+        }
+        self.trie.settle_with(roster, store)
+    }
+
+    /// Returns a member's leaf, unless it is stale.
+    pub(super) fn leaf(&self, ix: Ix, roster: &Roster) -> Option<Hash> {
+        self.trie
+            .leaf(roster, &roster[ix].certificate.id)
+            .copied()
+            .filter(|_| !self.stale.contains(&ix))
+    }
+
+    pub(super) fn remove(&mut self, ix: Ix, roster: &Roster) {
+        self.stale.remove(&ix);
+        self.trie.set(roster, ix, None);
+    }
+}
