@@ -1,6 +1,6 @@
 //! Measures the CPU time and thread wake-ups of idle members that share a process. Requires Linux.
 //!
-//! `cargo bench -p ifrit-tests --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`:
+//! `cargo bench --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`:
 //! each member sends four pings a second.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 

@@ -1,6 +1,6 @@
 //! Checks 1000 start/stop cycles for leaks of file descriptors, threads, tasks and resident memory.
 //!
-//! `cargo bench -p ifrit-tests --bench restarts [-- STARTS]`. One member keeps running while a
+//! `cargo bench --bench restarts [-- STARTS]`. One member keeps running while a
 //! second member repeatedly starts from its data directory, joins, sends a request and stops. Runs
 //! on both drivers. Compare the last line of output with the line printed after the first 10 % of
 //! the cycles.

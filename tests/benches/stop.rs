@@ -1,6 +1,6 @@
 //! Measures how long a busy member takes to stop.
 //!
-//! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and
+//! `cargo bench --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and
 //! requests, half of which never get a response. One member is then stopped without draining. Runs
 //! on both drivers.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]

@@ -1,6 +1,6 @@
 //! Checks that a cluster of ephemeral members levels off under continuous replacement.
 //!
-//! `cargo bench -p ifrit-tests --bench turnover [-- REPLACEMENTS]`. Ten members run at a time, and
+//! `cargo bench --bench turnover [-- REPLACEMENTS]`. Ten members run at a time, and
 //! the oldest is replaced again and again. The network's lease is 32 s, so certificates last 10 s
 //! instead of 50 minutes. Fails if a size in the last quarter of the run exceeds that in the first
 //! half by half.

@@ -46,15 +46,15 @@ pub(crate) struct PlanArgs {
 }
 
 /// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with
-/// `cargo run --release -p ifrit-sim --example broadcast_cost`: 345 B/s at 2.3 pings per second
+/// `cargo bench --bench broadcast_cost`: 345 B/s at 2.3 pings per second
 /// (preset lan).
 const PING_BYTES: f64 = 150.0;
-/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench -p ifrit-sim
+/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench
 /// --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
 const MEMBER_BYTES: f64 = 990.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 8.4;
-/// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench -p ifrit
+/// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
 /// Memory per link, as assumed by [`LINKS_MAX`](ifrit_node::internals::LINKS_MAX).

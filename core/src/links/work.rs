@@ -2,7 +2,7 @@
 //!
 //! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender
 //! is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time.
-//! Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim
+//! Most frame types take less; announcements of known members take 23 ns. `cargo bench
 //! --bench frames` prints the figure for each type. Two things are not covered: signature
 //! verification, which is needed only for new records and for forgeries that close the link, and
 //! building responses, which R13 bounds in bytes.

@@ -35,7 +35,7 @@ pub enum Cpu {
     Cores(usize),
 }
 
-// Costs in nanoseconds. All except START and WAKE are measured by `cargo bench -p ifrit-sim --bench
+// Costs in nanoseconds. All except START and WAKE are measured by `cargo bench --bench
 // cpu`.
 
 /// Cost of starting `ifrit agent` with its supervisor, including the first writes to disk.

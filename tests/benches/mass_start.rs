@@ -1,4 +1,4 @@
-//! Starts all agents of a `lan` network at once, with one seed: `cargo bench -p ifrit --bench
+//! Starts all agents of a `lan` network at once, with one seed: `cargo bench --bench
 //! mass_start -- [MEMBERS]`. Fails if the views stay incomplete or a member is reported down.
 
 #[path = "../tests/common/mod.rs"]

@@ -1,6 +1,6 @@
 //! Measures the traffic sent to down members, and the time to recover from a short partition.
 //!
-//! `cargo run --release -p ifrit-sim --example down_cost`
+//! `cargo bench --bench down_cost`
 
 use ifrit_sim::{Setup, World};
 use std::time::Duration;

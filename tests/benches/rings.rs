@@ -1,4 +1,4 @@
-//! Benchmarks the memory usage and update cost of the rings. Run with `cargo bench -p ifrit-core
+//! Benchmarks the memory usage and update cost of the rings. Run with `cargo bench
 //! --bench rings`.
 //!
 //! Timings vary between machines; only the byte counts and ratios are meaningful.

@@ -1,4 +1,4 @@
-//! Benchmarks the trie: memory, updates, digests and walks. Run with `cargo bench -p ifrit-core
+//! Benchmarks the trie: memory, updates, digests and walks. Run with `cargo bench
 //! --bench trie`.
 //!
 //! Timings vary between machines; only the byte counts and ratios are meaningful.

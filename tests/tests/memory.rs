@@ -1,7 +1,7 @@
 //! Measures a real member's memory use per known member. This is a separate binary because the
 //! counting allocator is process-global.
 
-#[path = "../../core/benches/counting/mod.rs"]
+#[path = "../benches/counting/mod.rs"]
 mod counting;
 #[path = "../benches/known/mod.rs"]
 mod known;

@@ -1,6 +1,6 @@
 //! Measures the time and memory needed to simulate crashes in a large network.
 //!
-//! `cargo run --release -p ifrit-sim --example large -- MEMBERS CRASHED [--no-sharing]`
+//! `cargo bench --bench large -- MEMBERS CRASHED [--no-sharing]`
 //!
 //! With `--no-sharing`, each member keeps its own copy of new records. This must not change the
 //! digest.
@@ -27,7 +27,7 @@ fn report(label: &str, begun: Instant) {
 #[expect(clippy::disallowed_methods, reason = "reports wall-clock time")]
 fn main() {
     let (flags, numbers): (Vec<_>, Vec<_>) =
-        env::args().skip(1).partition(|arg| arg == "--no-sharing");
+        env::args().skip(1).filter(|arg| arg != "--bench").partition(|arg| arg == "--no-sharing");
     let mut numbers =
         numbers.iter().map(|number| number.parse().expect("arguments must be numbers"));
     let (members, crashed): (usize, usize) =

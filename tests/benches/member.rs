@@ -1,7 +1,7 @@
 //! Measures the cost of a real member: bytes per known member, and the CPU time of a join relative
 //! to its signature checks.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench member [N] [memory] [rings=K]`. Passing `memory`
+//! Run with `cargo bench --bench member [N] [memory] [rings=K]`. Passing `memory`
 //! skips the join, which is useful for large N.
 
 mod clock;

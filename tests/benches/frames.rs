@@ -1,7 +1,7 @@
 //! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R11) and
 //! per megabyte.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench frames [-- MEMBERS]`.
+//! Run with `cargo bench --bench frames [-- MEMBERS]`.
 //! [`ifrit_core::internals::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000
 //! members on a shared core, with a clock resolution of 4 ms per 2000 frames:
 //!

@@ -5,7 +5,7 @@
 //! Latency is fixed. With the default per-packet latency, QUIC would treat reordered packets as
 //! lost and retransmit them.
 //!
-//! `cargo run --release -p ifrit-sim --example broadcast_cost`
+//! `cargo bench --bench broadcast_cost`
 
 use ifrit_node::{Broadcast, NodeEvent};
 use ifrit_sim::{Setup, World, world::Latency};

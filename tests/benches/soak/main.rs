@@ -1,5 +1,5 @@
 //! A soak test with real agents on separate hosts, one fault per minute, and continuous pings,
-//! requests, broadcasts and service lookups. Run as root: `cargo bench -p ifrit --bench soak --
+//! requests, broadcasts and service lookups. Run as root: `cargo bench --bench soak --
 //! --agents 30 --for 3d --seed 1`
 //!
 //! Each agent has a supervisor and a CPU limit, offers a service with an HTTP check, and renews its certificate every
@@ -11,12 +11,12 @@
 //! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
 
 mod cgroup;
-#[path = "../../tests/common/mod.rs"]
+#[path = "../../../cli/tests/common/mod.rs"]
 mod common;
-#[path = "../../tests/namespaces/hosts.rs"]
+#[path = "../../../cli/tests/namespaces/hosts.rs"]
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
-#[path = "../../tests/namespaces/site.rs"]
+#[path = "../../../cli/tests/namespaces/site.rs"]
 #[expect(
     dead_code,
     clippy::unwrap_used,

@@ -1,7 +1,7 @@
 //! Measures published values: the time for a change to reach all members, the traffic per member,
 //! and the memory per set. UDP, IP and QUIC headers are included; idle traffic is not.
 //!
-//! `cargo run --release -p ifrit-sim --example values_cost -- 1000`
+//! `cargo bench --bench values_cost -- 1000`
 
 use ifrit_sim::{Setup, World};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Measures the CPU cost of links and signatures on this machine. The results supply most of the
 //! cost table in `sim/src/world/cpu.rs`.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench cpu`. Two members communicate over QUIC and TLS in a
+//! Run with `cargo bench --bench cpu`. Two members communicate over QUIC and TLS in a
 //! single thread. Operating system overhead is not included.
 
 mod clock;

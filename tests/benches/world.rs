@@ -1,6 +1,6 @@
 //! Measures the cost of a simulation: startup, idling, and a crash of 1 % of the members.
 //!
-//! `cargo bench -p ifrit-sim --bench world -- MEMBERS [IDLE_SECONDS [CRASH_SECONDS]]`
+//! `cargo bench --bench world -- MEMBERS [IDLE_SECONDS [CRASH_SECONDS]]`
 
 use ifrit_sim::{Setup, World};
 use std::time::{Duration, Instant};

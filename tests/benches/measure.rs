@@ -1,5 +1,5 @@
-//! Measurements for `tests/BENCHMARKS.md`, using real processes on this machine: `cargo bench -p
-//! ifrit --bench measure`.
+//! Measurements for `tests/BENCHMARKS.md`, using real processes on this machine: `cargo bench
+//! --bench measure`.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
