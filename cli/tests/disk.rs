@@ -1,7 +1,10 @@
 //! Tests that the agent reports a full or read-only disk and keeps running.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{Agent, Ca, World, wait_with_context};
+use crate::{
+    common::{Agent, Ca, World, wait_with_context},
+    namespaces::site::skipped,
+};
 use std::{
     fs::{self, File},
     io::Write,
@@ -65,8 +68,7 @@ fn ceiling(dir: &Path) -> u64 {
 fn agent_runs_and_restarts_on_full_disk() {
     let world = World::new();
     let Some(disk) = Tmpfs::mount(world.path("node")) else {
-        println!("skipped: no permission to mount a tmpfs");
-        return;
+        return skipped("no permission to mount a tmpfs");
     };
     let ca = Ca::init(&world, "ca");
     for name in ["a", "node", "late"] {
@@ -112,8 +114,7 @@ fn agent_runs_and_restarts_on_full_disk() {
 fn enrolled_agent_runs_on_read_only_disk() {
     let world = World::new();
     let Some(disk) = Tmpfs::mount(world.path("node")) else {
-        println!("skipped: no permission to mount a tmpfs");
-        return;
+        return skipped("no permission to mount a tmpfs");
     };
     let ca = Ca::init(&world, "ca");
     for name in ["a", "node"] {

@@ -182,6 +182,7 @@ fn sizing_table_matches_plan_output() {
 #[test]
 fn systemd_units_are_valid() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
+        assert!(std::env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(), "systemd is not installed");
         let _ = writeln!(
             std::io::stderr(),
             "SKIPPED: systemd-analyze not found; the units were NOT VERIFIED"

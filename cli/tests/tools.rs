@@ -110,7 +110,8 @@ fn ping_command_reports_round_trip_times() {
     let mut agents = network(&world, 3);
     // The agent monitors at least one of its two peers.
     let rows = wait_for("all monitored members have replied", || {
-        let rows = agents[0].query(&world, "ping", &[]);
+        let response = agents[0].api("GET /v1/agent/round-trips", "");
+        let rows: Vec<serde_json::Value> = serde_json::from_str(&response.body).unwrap();
         (!rows.is_empty() && rows.iter().all(|row| row["pongs"].as_u64() > Some(2))).then_some(rows)
     });
     for row in &rows {
@@ -121,11 +122,6 @@ fn ping_command_reports_round_trip_times() {
         );
         assert!(!row["rings"].as_array().unwrap().is_empty());
     }
-    assert!(
-        world
-            .ok(&["ping", "--dir", agents[0].dir()])
-            .contains(&format!("monitoring {} member", rows.len()))
-    );
     let ping = ["--count", "3", "--interval", "10ms"];
     let pongs = agents[0].query(&world, "ping", &[&[agents[1].id.as_str()], &ping[..]].concat());
     assert_eq!(pongs.len(), 3);
@@ -163,7 +159,7 @@ fn completions_and_man_pages_cover_subcommands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = world.ok(&["completions", shell]);
         assert!(
-            ["bundle", "ping", "invite"].iter().all(|command| script.contains(command)),
+            ["explain", "ping", "invite"].iter().all(|command| script.contains(command)),
             "{shell}"
         );
     }

@@ -95,7 +95,7 @@
 //! │ values         published key-value pairs        │ messages      app messages    │
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
 //! │ rings, merkle  ring ordering, view digest                                       │
-//! │ records, wire  signed statements, frames        │ params, limits                │
+//! │ records, wire  signed statements, frames        │ params, limits, host, types   │
 //! └─────────────────────────────────────────────────────────────────────────────────┘
 //!   no lower layer: no sockets, clocks or threads; all randomness comes from the seed; no_std + alloc
 //! ```

@@ -58,7 +58,7 @@ pub(crate) const BULK: usize = 16;
 /// Maximum number of requests in a `Want` frame.
 pub const WANT_MAX: usize = 256;
 /// Number of notes in excess of one per [`FLOOD_NOTE_EVERY`] at which a member is reported for a
-/// note flood (R12). This is more than two rebuttals on each of the default 23 rings.
+/// note flood (R12). This is about two rebuttals on each ring of a default network.
 pub(crate) const FLOOD_NOTES: u64 = 64;
 /// Sustained note interval allowed by [`FLOOD_NOTES`]. One note per 10 s adds about a tenth to each
 /// member's idle traffic.

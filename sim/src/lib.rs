@@ -126,6 +126,6 @@ pub use self::{
         Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
-    testing::{Transcript, letter},
+    testing::{MessageFormat, Transcript, letter, letters},
     world::{Setup, World},
 };

@@ -57,7 +57,6 @@ fn address(index: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, index as u8], 7000))
 }
 
-#[expect(clippy::disallowed_methods, reason = "quinn requires an Instant")]
 fn node(pki: &Pki, index: usize) -> Node {
     let Credentials { certificate, scalar, .. } = pki.enrol(index);
     let signer = P256Signer::from_scalar(&scalar).expect("valid scalar");

@@ -17,9 +17,9 @@
 //! | walk request, 32 nodes | 492 | 10 | 16 | 0.020 |
 
 mod clock;
-#[path = "../../tests/tests/attacks/frames.rs"]
+#[path = "../tests/attacks/frames.rs"]
 mod frames;
-#[path = "../../tests/tests/attacks/victim.rs"]
+#[path = "../tests/attacks/victim.rs"]
 #[expect(dead_code, reason = "the rest is used by the attack tests")]
 mod victim;
 

@@ -24,7 +24,6 @@ fn report(label: &str, begun: Instant) {
     );
 }
 
-#[expect(clippy::disallowed_methods, reason = "reports wall-clock time")]
 fn main() {
     let (flags, numbers): (Vec<_>, Vec<_>) =
         env::args().skip(1).filter(|arg| arg != "--bench").partition(|arg| arg == "--no-sharing");

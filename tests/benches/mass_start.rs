@@ -1,7 +1,7 @@
 //! Starts all agents of a `lan` network at once, with one seed: `cargo bench --bench
 //! mass_start -- [MEMBERS]`. Fails if the views stay incomplete or a member is reported down.
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../../cli/tests/common/mod.rs"]
 mod common;
 
 use common::{Agent, Ca, World, pause};

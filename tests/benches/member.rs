@@ -5,7 +5,6 @@
 //! skips the join, which is useful for large N.
 
 mod clock;
-#[path = "../../core/benches/counting/mod.rs"]
 mod counting;
 mod known;
 

@@ -36,7 +36,8 @@ fn resident() -> Option<u64> {
 
 fn main() {
     let members = std::env::args()
-        .nth(1)
+        .skip(1)
+        .find(|arg| arg != "--bench")
         .map_or(100, |count| count.parse().expect("member count must be a number"));
     // Measure memory first, before the allocator has freed pages from an earlier simulation to
     // reuse.

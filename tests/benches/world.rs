@@ -23,7 +23,6 @@ fn cpu() -> f64 {
 }
 
 /// Runs one phase and prints a line with its cost.
-#[expect(clippy::disallowed_methods, reason = "the benchmark measures wall-clock time")]
 fn measured<T>(
     label: &str,
     world: impl FnOnce() -> T,

@@ -7,10 +7,6 @@
 //!   docs          documentation checks: the README example, links, tests named in the rule table
 //!   supply        licences, banned crates, sources, and allowed dependencies per crate (deny.toml)
 //!   tidy          project conventions that no other tool checks (CONTRIBUTING.md)
-//!        │ all of them
-//! ┌──────▼──────────────────────────────────────────────────────────────┐
-//! │ ifrit-tokio, ifrit-smol ──► ifrit-node ──► ifrit-core ◄── ifrit-sim │
-//! └─────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
 //! `nostd/` is a separate workspace that links ifrit-core without std, and verifies that this check

@@ -77,8 +77,7 @@ fn items_referenced_by_flaws_exist() {
 #[test]
 fn every_invariant_is_documented() {
     let text = read("sim/src/invariant/checks.md");
-    for invariant in ifrit_sim::invariant::all() {
-        let name = invariant.name();
+    for (name, _) in ifrit_sim::invariant::all() {
         assert!(
             text.contains(&format!("| `{name}` |")),
             "{name} is not in sim/src/invariant/checks.md"

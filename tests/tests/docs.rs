@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::ErrorKind,
+    io::{ErrorKind, Write},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -156,7 +156,13 @@ fn independent_decoder_reads_wire_format() {
         .output()
     {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return eprintln!("skipped: python3 not found");
+            assert!(
+                std::env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(),
+                "python3 is not installed"
+            );
+            // Unlike `eprintln!`, a direct write is not captured by the test harness.
+            _ = writeln!(std::io::stderr(), "SKIPPED, NOT TESTED: python3 is not installed");
+            return;
         }
         output => output.expect("python3 starts"),
     };

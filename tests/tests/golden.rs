@@ -7,6 +7,7 @@
 //! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff
 //! before committing.
 
+use crate::golden_messages::Messages;
 use ifrit_core::{Command, MemberId, Mono, internals::FRAME_ANNOUNCE, view::State};
 use ifrit_sim::{
     Setup, Transcript, World, letter,
@@ -194,9 +195,10 @@ fn r5_missed_pings_lead_to_accusation() {
          once there are more consecutive misses than normal packet loss can plausibly explain.",
     );
     transcript.annotate(&world, "steady state");
-    transcript.include_messages(&mut world, |message, words| {
-        message.to == 2 && words.starts_with("ping")
-    });
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|message, words| message.to == 2 && words.starts_with("ping")),
+    );
     world.run_for(s(2));
     transcript.annotate(&world, "C crashes");
     world.crash(2);
@@ -281,9 +283,10 @@ fn r7_order() {
         "An accusation is pushed in full, after the records it depends on unless all members have had time to receive them.
          Everything else is announced, and requested by the members that lack it.",
     );
-    transcript.include_messages(&mut world, |_, words| {
-        words.contains("accuses") && !words.starts_with("requests")
-    });
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|_, words| words.contains("accuses") && !words.starts_with("requests")),
+    );
     transcript.annotate(&world, &format!("{x} crashes"));
     world.crash(first);
     assert!(world.run_until_condition(s(10), |world| world.all_see(1, State::Down)).is_some());
@@ -293,9 +296,10 @@ fn r7_order() {
     assert!(world.run_until_condition(s(10), |world| world.all_see(second, State::Down)).is_some());
     world.run_for(s(5));
     transcript.annotate(&world, "A changes its tags");
-    transcript.include_messages(&mut world, |_, words| {
-        !words.contains("ping") && !words.contains("pong")
-    });
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|_, words| !words.contains("ping") && !words.contains("pong")),
+    );
     world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(1) / 4);
     golden("r7-order", &transcript.finish(&world));
@@ -382,9 +386,14 @@ fn r13_walk() {
         "E misses all announcements. Pings and pongs carry the view digest, and the first mismatching pong starts a walk down the
          hash trie. The walk ends at the one member whose records differ, and only those records are requested.",
     );
-    transcript.include_messages(&mut world, |message, words| {
-        message.frame && (message.from == 4 || message.to == 4) && !words.starts_with("announces")
-    });
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|message, words| {
+            message.frame
+                && (message.from == 4 || message.to == 4)
+                && !words.starts_with("announces")
+        }),
+    );
     transcript.annotate(&world, "A changes its tags; the update is announced to all other members");
     world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(3));
@@ -402,9 +411,10 @@ fn r14_certificate() {
          different key means a different member, whatever the certificate claims.",
     );
     let old = Bundle::of(world.id(0)).certificate(world.certificate(0));
-    transcript.include_messages(&mut world, |_, words| {
-        words.contains("certificate") || words.contains("announces")
-    });
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|_, words| words.contains("certificate") || words.contains("announces")),
+    );
     transcript.annotate(&world, "A renews its certificate");
     world.renew_certificate(0, s(30 * 24 * 3600));
     world.run_for(s(3));
@@ -434,7 +444,10 @@ fn r14_revoked() {
          request it. E is on the list: it is removed everywhere immediately, its links are closed, and its messages are ignored.
          D was offline, and receives the list from the first member it dials.",
     );
-    transcript.include_messages(&mut world, |_, words| words.contains("revocation list"));
+    transcript.include_messages(
+        &mut world,
+        Messages::matching(|_, words| words.contains("revocation list")),
+    );
     transcript.annotate(&world, "an operator gives A the list");
     let list = world.pki().revoke(7, &[world.id(4)]);
     world

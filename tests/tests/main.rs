@@ -6,6 +6,7 @@ mod checks;
 mod compatibility;
 mod docs;
 mod golden;
+mod golden_messages;
 mod regressions;
 mod supply;
 mod tidy;

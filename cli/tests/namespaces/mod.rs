@@ -9,7 +9,7 @@ mod hosts;
 mod limits;
 mod relay;
 mod restarts;
-mod site;
+pub(crate) mod site;
 mod story;
 
 #[test]

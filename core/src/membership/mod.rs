@@ -38,15 +38,9 @@ use crate::{
     codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
     limits::NEWCOMER_TIME,
-    merkle::{
-        Trie,
-        walk::{self, Differences, WalkRequest, WalkResponse},
-    },
+    merkle::walk::{self, Differences, WalkRequest, WalkResponse},
     params::{NetworkParams, Params},
-    records::{
-        accusation::Accusation, mask::Mask, note::Note, revocation::Revocations,
-        revocation_set::RevocationSet,
-    },
+    records::{mask::Mask, note::Note, revocation::Revocations, revocation_set::RevocationSet},
     rings::Rings,
     types::id::IdPrefix,
 };

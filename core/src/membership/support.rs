@@ -13,7 +13,6 @@
 use super::{Ix, Membership, Suspicion};
 use crate::{MemberId, Mono};
 use alloc::{collections::BTreeSet, vec::Vec};
-use core::time::Duration;
 
 /// Rank of quarantined members. It is higher than any other rank, so they provide no support.
 pub(super) const UNSUPPORTED: u64 = u64::MAX;

@@ -8,10 +8,8 @@ use crate::{
         config::canonicalise,
         input::{Command, Input, Lane, Refused},
     },
-    certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
     liveness::packet::Packet,
-    records::revocation::Revocations,
 };
 use alloc::sync::Arc;
 

@@ -8,12 +8,8 @@ use crate::{
         input::Lane,
     },
     codes::DATAGRAM_PACKET,
-    dissemination::{
-        Busy, Reconcile, Requester, SyncStep, Uploads, answers,
-        frames::{summaries, summary, want_newer},
-    },
-    limits::ANNOUNCE_MAX,
-    links::{Purpose, frame_cost},
+    dissemination::{Busy, Reconcile, Uploads, answers},
+    links::frame_cost,
     liveness::{Path, packet::Packet},
     merkle::{
         Prefix,

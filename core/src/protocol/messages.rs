@@ -5,10 +5,9 @@ use crate::{
     MemberId, Mono,
     api::{
         action::{DisconnectReason, Notification, SendError},
-        input::{Inbox, Lane, Refused},
+        input::{Inbox, Refused},
     },
-    limits::{LANE_QUEUE_MAX, MESSAGE_MAX, MESSAGE_WINDOW},
-    messages::MessageFrame,
+    limits::MESSAGE_MAX,
 };
 use alloc::vec::Vec;
 

@@ -28,7 +28,7 @@ use crate::{
     },
     bootstrap::{Bootstrap, Heal},
     certificate::Certificate,
-    crypto::{Hash, Signature, Signer},
+    crypto::{Signature, Signer},
     detector::{Detector, Step, join_burst::JoinBurst},
     dissemination::{
         Announcements, ListExchange, Push, Reconciler, Referrals, handshake::Handshakes,
@@ -51,7 +51,7 @@ use crate::{
     values::Values,
     wire::{DATAGRAM_LEN, Datagram, Kind},
 };
-use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::time::Duration;
 use readiness::Validity;
 use revocations::root_notification;

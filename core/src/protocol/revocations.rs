@@ -2,12 +2,7 @@
 
 use super::Protocol;
 use crate::{
-    MemberId, Mono, Now,
-    api::action::{Action, DisconnectReason, Notification},
-    certificate::Root,
-    dissemination::ListExchange,
-    intake,
-    limits::{CLOSING_DELTAS, CLOSING_MAX},
+    MemberId, Now, api::action::Notification, certificate::Root, intake,
     records::revocation::Revocations,
 };
 use alloc::{sync::Arc, vec::Vec};

@@ -3,17 +3,12 @@
 use super::Protocol;
 use crate::{
     MemberId, Mono, Now,
-    api::{
-        action::{Misbehaviour, Notification},
-        input::SetValue,
-    },
+    api::action::{Misbehaviour, Notification},
     limits::VALUES_PUSH_MAX,
-    merkle::walk::{WalkRequest, WalkResponse},
     records::values::Change,
     values::{Values, ValuesContext},
     wire::{AdvertisedSet, Datagram},
 };
-use alloc::vec::Vec;
 
 impl Protocol {
     /// Returns the values component together with the context it needs from other components.

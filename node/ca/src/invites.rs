@@ -306,6 +306,7 @@ pub(super) fn consume_invite(
     let mut stored = stored.transpose()?.ok_or(Refusal::UnknownInvite)?;
     stored.check(now)?;
     stored.left -= 1;
+    ifrit_core::planted!(EndlessInvite => stored.left += 1);
     invites.insert(&invite[..], &stored.encode()[..]).map_err(CaError::from)?;
     Ok(stored.grant)
 }

@@ -42,6 +42,7 @@ impl Ca {
             return Err(Refusal::RevokedRule(workload.rule.clone()));
         }
         let bound = binding(write, &workload.tag)?.map(|(id, ..)| MemberId(id));
+        ifrit_core::planted!(TokenReused => let bound = None);
         let id = match known.or(bound) {
             Some(id) => id,
             None => {

@@ -9,10 +9,6 @@ use ifrit_core::Notification;
 pub(super) struct Blame;
 
 impl Invariant for Blame {
-    fn name(&self) -> &'static str {
-        "blame"
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

@@ -10,10 +10,6 @@ const MEMBERS_PER_SECOND: usize = 64;
 pub(super) struct Bounds;
 
 impl Invariant for Bounds {
-    fn name(&self) -> &'static str {
-        "bounds"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for member in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(member) else { continue };

@@ -7,7 +7,7 @@ use super::{
 use crate::world::snapshot::Snapshot;
 use ifrit_core::certificate::Certificate;
 
-pub(super) const CERTIFIED: NoteRule = NoteRule { name: "certified", check };
+pub(super) const CERTIFIED: NoteRule = NoteRule { check };
 
 fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let StoredRecords { observer, view, member, .. } = stored;

@@ -9,10 +9,6 @@ use ifrit_core::Notification;
 pub(super) struct Confirmed;
 
 impl Invariant for Confirmed {
-    fn name(&self) -> &'static str {
-        "confirmed"
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

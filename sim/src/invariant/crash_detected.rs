@@ -20,10 +20,6 @@ pub(super) struct CrashDetected {
 }
 
 impl Invariant for CrashDetected {
-    fn name(&self) -> &'static str {
-        "crash-detected"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();

@@ -15,10 +15,6 @@ pub(super) struct Dials {
 }
 
 impl Invariant for Dials {
-    fn name(&self) -> &'static str {
-        "dials"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let span = snapshot.now().since(self.at);
         if span.as_secs() < INTERVAL_SECS {

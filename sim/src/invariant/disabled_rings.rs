@@ -42,10 +42,6 @@ pub(super) struct DisabledRings {
 }
 
 impl Invariant for DisabledRings {
-    fn name(&self) -> &'static str {
-        "disabled-rings"
-    }
-
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         match &observation.notice {
             Notification::AccusedMyself { accusation }

@@ -26,10 +26,6 @@ pub(super) struct Duty {
 }
 
 impl Invariant for Duty {
-    fn name(&self) -> &'static str {
-        "duty"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.ready.resize(snapshot.world.len(), None);
         for (member, since) in self.ready.iter_mut().enumerate() {

@@ -19,10 +19,6 @@ pub(super) struct Epochs {
 }
 
 impl Invariant for Epochs {
-    fn name(&self) -> &'static str {
-        "epochs"
-    }
-
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         if let Notification::Expired { member } | Notification::Revoked { member } =
             &observation.notice

@@ -12,10 +12,6 @@ const PAIRS_PER_SECOND: usize = 2;
 pub(super) struct EqualRoots;
 
 impl Invariant for EqualRoots {
-    fn name(&self) -> &'static str {
-        "equal-roots"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for a in snapshot.round_robin(PAIRS_PER_SECOND) {
             let b = (a + 1) % snapshot.world.len();

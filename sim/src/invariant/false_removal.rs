@@ -24,10 +24,6 @@ pub(super) struct FalseRemoval {
 }
 
 impl Invariant for FalseRemoval {
-    fn name(&self) -> &'static str {
-        "false-removal"
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

@@ -8,7 +8,7 @@ use super::{
 use crate::world::snapshot::Snapshot;
 use ifrit_core::records::Note;
 
-pub(super) const IN_LEASE: NoteRule = NoteRule { name: "in-lease", check };
+pub(super) const IN_LEASE: NoteRule = NoteRule { check };
 
 fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let (observer, max_clock_skew) = (stored.observer, snapshot.params.max_clock_skew);

@@ -41,10 +41,6 @@ struct Synced {
 }
 
 impl Invariant for Join {
-    fn name(&self) -> &'static str {
-        "join"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let (now, truth) = (snapshot.now(), snapshot.truth);
         for (member, fact) in truth.facts.iter().enumerate() {

@@ -20,10 +20,6 @@ pub(super) struct LeastFixpoint {
 }
 
 impl Invariant for LeastFixpoint {
-    fn name(&self) -> &'static str {
-        "least-fixpoint"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.ring_order.fill(snapshot);
         for observer in snapshot.round_robin(MEMBERS_PER_SECOND) {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::world::snapshot::Snapshot;
 
-pub(super) const LEGAL_MASKS: NoteRule = NoteRule { name: "legal-masks", check };
+pub(super) const LEGAL_MASKS: NoteRule = NoteRule { check };
 
 fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let note = stored.view.member(&stored.member)?;

@@ -52,9 +52,6 @@ pub const UNDETECTED: &str = "undetected";
 
 /// A rule that must hold in every run.
 pub trait Invariant: std::fmt::Debug {
-    /// Returns the name used in the `violations` field of the JSON output, such as `stays-listed`.
-    fn name(&self) -> &'static str;
-
     /// Called when an application receives a notification. The snapshot is taken immediately or
     /// shortly afterwards.
     fn on_notice(
@@ -73,35 +70,36 @@ pub trait Invariant: std::fmt::Debug {
     fn on_end(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
 }
 
-/// Returns a new instance of every invariant.
-pub fn all() -> Vec<Box<dyn Invariant>> {
+/// Returns a new instance of every invariant, with its name in the `violations` field of the JSON
+/// output.
+pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
     vec![
-        Box::<false_removal::FalseRemoval>::default(),
-        Box::<stays_listed::StaysListed>::default(),
-        Box::<crash_detected::CrashDetected>::default(),
-        Box::<join::Join>::default(),
-        Box::<spread::Spread>::default(),
-        Box::<stays_dead::StaysDead>::default(),
-        Box::<valid_accusations::ValidAccusations>::default(),
-        Box::<epochs::Epochs>::default(),
-        Box::new(certified::CERTIFIED),
-        Box::new(legal_masks::LEGAL_MASKS),
-        Box::<least_fixpoint::LeastFixpoint>::default(),
-        Box::<equal_roots::EqualRoots>::default(),
-        Box::<bounds::Bounds>::default(),
-        Box::<note_rate::NoteRate>::default(),
-        Box::<provoked::Provoked>::default(),
-        Box::<equal_views::EqualViews>::default(),
-        Box::new(in_lease::IN_LEASE),
-        Box::<blame::Blame>::default(),
-        Box::<disabled_rings::DisabledRings>::default(),
-        Box::<duty::Duty>::default(),
-        Box::<dials::Dials>::default(),
-        Box::<confirmed::Confirmed>::default(),
-        Box::<notifications::Notifications>::default(),
-        Box::<spin::Spin>::default(),
-        Box::<slow::Slow>::default(),
-        Box::<values_equal::ValuesEqual>::default(),
+        ("false-removal", Box::<false_removal::FalseRemoval>::default()),
+        ("stays-listed", Box::<stays_listed::StaysListed>::default()),
+        ("crash-detected", Box::<crash_detected::CrashDetected>::default()),
+        ("join", Box::<join::Join>::default()),
+        ("spread", Box::<spread::Spread>::default()),
+        ("stays-dead", Box::<stays_dead::StaysDead>::default()),
+        ("valid-accusations", Box::<valid_accusations::ValidAccusations>::default()),
+        ("epochs", Box::<epochs::Epochs>::default()),
+        ("certified", Box::new(certified::CERTIFIED)),
+        ("legal-masks", Box::new(legal_masks::LEGAL_MASKS)),
+        ("least-fixpoint", Box::<least_fixpoint::LeastFixpoint>::default()),
+        ("equal-roots", Box::<equal_roots::EqualRoots>::default()),
+        ("bounds", Box::<bounds::Bounds>::default()),
+        ("note-rate", Box::<note_rate::NoteRate>::default()),
+        ("provoked", Box::<provoked::Provoked>::default()),
+        ("equal-views", Box::<equal_views::EqualViews>::default()),
+        ("in-lease", Box::new(in_lease::IN_LEASE)),
+        ("blame", Box::<blame::Blame>::default()),
+        ("disabled-rings", Box::<disabled_rings::DisabledRings>::default()),
+        ("duty", Box::<duty::Duty>::default()),
+        ("dials", Box::<dials::Dials>::default()),
+        ("confirmed", Box::<confirmed::Confirmed>::default()),
+        ("notifications", Box::<notifications::Notifications>::default()),
+        ("spin", Box::<spin::Spin>::default()),
+        ("slow", Box::<slow::Slow>::default()),
+        ("values-equal", Box::<values_equal::ValuesEqual>::default()),
     ]
 }
 

@@ -22,10 +22,6 @@ pub(super) struct NoteRate {
 }
 
 impl Invariant for NoteRate {
-    fn name(&self) -> &'static str {
-        "note-rate"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.current.resize(snapshot.world.len(), (None, 0));
         for member in 0..snapshot.world.len() {

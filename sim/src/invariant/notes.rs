@@ -23,7 +23,6 @@ pub(super) struct StoredRecords<'a> {
 /// A rule that is checked for each member's stored records.
 #[derive(Debug)]
 pub(super) struct NoteRule {
-    pub(super) name: &'static str,
     /// Returns the violation, if any.
     pub(super) check: fn(&Snapshot<'_>, &StoredRecords<'_>) -> Option<Finding>,
 }
@@ -35,10 +34,6 @@ impl NoteRule {
 }
 
 impl Invariant for NoteRule {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

@@ -9,10 +9,6 @@ use ifrit_core::view::State;
 pub(super) struct Notifications;
 
 impl Invariant for Notifications {
-    fn name(&self) -> &'static str {
-        "notifications"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };

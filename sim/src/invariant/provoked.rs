@@ -31,10 +31,6 @@ pub(super) struct Provoked {
 }
 
 impl Invariant for Provoked {
-    fn name(&self) -> &'static str {
-        "provoked"
-    }
-
     fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         self.has_newcomers |= matches!(observation.notice, Notification::Joined { .. });
     }

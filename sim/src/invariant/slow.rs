@@ -15,10 +15,6 @@ pub(super) struct Slow {
 }
 
 impl Invariant for Slow {
-    fn name(&self) -> &'static str {
-        "slow"
-    }
-
     fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         if let Notification::Slow { .. } = observation.notice {
             self.reported.insert(observation.observer, observation.at);

@@ -13,10 +13,6 @@ const SPIN_THRESHOLD: u32 = 20;
 pub(super) struct Spin(BTreeSet<usize>);
 
 impl Invariant for Spin {
-    fn name(&self) -> &'static str {
-        "spin"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
             let wakeups = snapshot.world.idle_wakeups(member);

@@ -39,10 +39,6 @@ struct Sample {
 }
 
 impl Invariant for Spread {
-    fn name(&self) -> &'static str {
-        "spread"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let (world, facts, now) = (snapshot.world, &snapshot.truth.facts, snapshot.now());
         let is_due = |sample: &mut Sample| now.since(sample.taken) >= sample.limit(snapshot);

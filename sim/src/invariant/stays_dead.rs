@@ -13,10 +13,6 @@ pub(super) struct StaysDead {
 }
 
 impl Invariant for StaysDead {
-    fn name(&self) -> &'static str {
-        "stays-dead"
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

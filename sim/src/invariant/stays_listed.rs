@@ -31,10 +31,6 @@ pub(super) struct StaysListed {
 }
 
 impl Invariant for StaysListed {
-    fn name(&self) -> &'static str {
-        "stays-listed"
-    }
-
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, _: &mut Findings) {
         let Some(subject) = seen.notice.subject().and_then(|id| snapshot.world.find(&id)) else {
             return;

@@ -15,10 +15,6 @@ pub(super) struct ValidAccusations {
 }
 
 impl Invariant for ValidAccusations {
-    fn name(&self) -> &'static str {
-        "valid-accusations"
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &Snapshot<'_>,

@@ -111,10 +111,6 @@ fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32
 }
 
 impl Invariant for ValuesEqual {
-    fn name(&self) -> &'static str {
-        "values-equal"
-    }
-
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for owner in snapshot.round_robin(OWNERS) {
             self.check_delay(snapshot, owner, findings);

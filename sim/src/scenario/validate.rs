@@ -204,7 +204,7 @@ impl Validator<'_> {
     fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
         let all = invariant::all();
         let known: Vec<_> =
-            all.iter().map(|invariant| invariant.name()).chain([invariant::UNDETECTED]).collect();
+            all.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
         match names.iter().position(|name| !known.contains(&name.as_str())) {
             Some(i) => Err(self.document.unknown_value(&format!("{key}[{i}]"), &names[i], &known)),
             None => Ok(()),

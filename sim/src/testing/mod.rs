@@ -3,4 +3,4 @@
 mod records;
 mod transcript;
 
-pub use transcript::{Transcript, letter};
+pub use transcript::{MessageFormat, Transcript, letter, letters};

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -40,7 +41,12 @@ impl Browser {
         let mut all = std::env::split_paths(&path).flat_map(|dir| names.map(|name| dir.join(name)));
         let found = all.find(|file| file.is_file());
         if found.is_none() {
-            eprintln!("SKIPPED: Chromium not found in PATH, so the report was not rendered");
+            assert!(
+                std::env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(),
+                "Chromium is not installed"
+            );
+            // Unlike `eprintln!`, a direct write is not captured by the test harness.
+            _ = writeln!(std::io::stderr(), "SKIPPED, NOT TESTED: Chromium is not installed");
         }
         found.map(Self)
     }

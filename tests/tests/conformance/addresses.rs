@@ -11,6 +11,7 @@ use std::{
 fn has_ipv6() -> bool {
     let found = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     if !found {
+        assert!(std::env::var_os("IFRIT_REQUIRE_NAMESPACES").is_none(), "IPv6 is not available");
         // Unlike `eprintln!`, a direct write is not captured by the test harness.
         let _ = writeln!(std::io::stderr(), "SKIPPED: IPv6 is not available on this machine");
     }

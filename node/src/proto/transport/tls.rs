@@ -256,6 +256,7 @@ impl CertificateChecker {
             return Err(invalid_certificate(OWN_CERTIFICATE));
         }
         let time = self.verification_time(certificate)?;
+        ifrit_core::planted!(UnsignedLeaf => return Ok(certificate.id));
         let leaf = EndEntityCert::try_from(leaf)
             .map_err(|error| invalid_certificate(&error.to_string()))?;
         leaf.verify_for_usage(
@@ -334,6 +335,7 @@ impl ServerCertVerifier for CertificateChecker {
     ) -> Result<ServerCertVerified, Error> {
         let id = self.check(leaf, chain, KeyUsage::server_auth())?;
         let name = name.to_str();
+        ifrit_core::planted!(AnyServer => return Ok(ServerCertVerified::assertion()));
         if name != ANY_MEMBER && MemberId::from_base32(&name) != Ok(id) {
             return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
         }

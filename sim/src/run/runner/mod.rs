@@ -63,6 +63,7 @@ impl RunState {
 
 #[derive(Debug)]
 struct ActiveInvariant {
+    name: &'static str,
     invariant: Box<dyn Invariant>,
     kept: usize,
 }
@@ -145,7 +146,7 @@ impl<'a> Runner<'a> {
             held_out: HeldOutCounter::new(origin),
             invariants: invariant::all()
                 .into_iter()
-                .map(|invariant| ActiveInvariant { invariant, kept: 0 })
+                .map(|(name, invariant)| ActiveInvariant { name, invariant, kept: 0 })
                 .collect(),
             violations: Vec::new(),
             excused: Vec::new(),
@@ -346,7 +347,7 @@ impl<'a> Runner<'a> {
         for active in &mut self.invariants {
             let mut findings = Findings::default();
             check(&mut *active.invariant, &snapshot, &mut findings);
-            let name = active.invariant.name();
+            let name = active.name;
             let violation = |finding: Finding| Violation {
                 invariant: name.into(),
                 at_s,

@@ -255,9 +255,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let mut reader = FrameReader { bytes, consumed: 0 };
-            while let Ok(Some(_)) = reader.next() {}
+        fn arbitrary_bytes_do_not_panic(tag in 0..=TAG_AGE + 1, body in proptest::collection::vec(any::<u8>(), 0..300)) {
+            // A random length would almost never fit the input, so nothing would be parsed.
+            let mut reader = FrameReader { bytes: join(tag, &[&body]), consumed: 0 };
+            let is_rejected = reader.next().is_err();
+            prop_assert!(is_rejected || reader.consumed > 0 || reader.bytes.is_empty());
         }
     }
 }

@@ -142,6 +142,7 @@ impl IncomingRequests {
         io: &mut Io<'_>,
     ) -> Option<Owner> {
         let open = self.usage.get(&from).map_or(0, |usage| usage.requests);
+        ifrit_core::planted!(UnlimitedRequests => let open = 0);
         if open >= REQUESTS_FROM_PEER || !io.view.admits(&from) {
             io.counters.requests_refused += 1;
             return None;
@@ -175,6 +176,7 @@ impl IncomingRequests {
         let capacity = self.capacity(&from);
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
         let max = request.purpose.max();
+        ifrit_core::planted!(OversizedRequest => let max = usize::MAX);
         let State::Receiving(body) = &mut request.state else { return 0 };
         match io.transport.stream(stream).read(budget.min(capacity + 1), body) {
             Read::Bytes(read) if body.len() <= max && read <= capacity => {

@@ -1,28 +1,53 @@
 //! Formats the messages between members for transcripts.
 
-use super::{Transcript, letter};
-use crate::{
-    wire::{Bundle, read_announced, read_records, read_up_to_date, read_wanted},
-    world::{SentMessage, World},
-};
 use ifrit_core::{
+    Mono,
     internals::{
         DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_LIST_VERSIONS,
         FRAME_REVOCATIONS, FRAME_WALK_REQUEST, FRAME_WALK_RESPONSE,
     },
     records::{Accusation, Note},
 };
+use ifrit_sim::{
+    MessageFormat, Transcript, letter, letters,
+    wire::{Bundle, read_announced, read_records, read_up_to_date, read_wanted},
+    world::{SentMessage, World},
+};
+use std::collections::BTreeMap;
 
-impl Transcript {
+/// Describes the messages that a filter selects.
+#[derive(Debug)]
+pub(crate) struct Messages {
+    filter: fn(&SentMessage, &str) -> bool,
+    /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before
+    /// it.
+    pings: BTreeMap<(usize, usize), (Mono, u32)>,
+}
+
+impl MessageFormat for Messages {
+    fn describe(&mut self, to: &mut Transcript, world: &World, it: &SentMessage) -> Option<String> {
+        self.message(to, world, it).filter(|what| (self.filter)(it, what))
+    }
+}
+
+impl Messages {
+    pub(crate) fn matching(filter: fn(&SentMessage, &str) -> bool) -> Self {
+        Self { filter, pings: BTreeMap::new() }
+    }
     /// Describes a message, or returns `None` if no protocol rule concerns it.
-    pub(super) fn message(&mut self, world: &World, message: &SentMessage) -> Option<String> {
+    fn message(
+        &mut self,
+        to: &mut Transcript,
+        world: &World,
+        message: &SentMessage,
+    ) -> Option<String> {
         let tag = *message.bytes.first()?;
         if !message.frame {
             return self.datagram(world, message, tag);
         }
         if let Some(bundles) = read_records(&message.bytes) {
             let bundles: Vec<String> =
-                bundles.iter().map(|bundle| self.bundle(world, bundle)).collect();
+                bundles.iter().map(|bundle| Self::bundle(to, world, bundle)).collect();
             return Some(bundles.join(", then "));
         }
         if let Some(ids) = read_announced(&message.bytes) {
@@ -67,15 +92,15 @@ impl Transcript {
         }
     }
 
-    fn bundle(&mut self, world: &World, bundle: &Bundle) -> String {
+    fn bundle(to: &mut Transcript, world: &World, bundle: &Bundle) -> String {
         let name = letter(world.index(&bundle.id));
         let network = world.pki().params();
         let mut words = Vec::new();
         if let Some(der) = &bundle.certificate {
-            words.push(format!("certificate {}", self.certificate(&bundle.id, der)));
+            words.push(format!("certificate {}", to.certificate(&bundle.id, der)));
         }
         if let Some(note) = bundle.note.as_ref().and_then(|note| Note::parse(note, network).ok()) {
-            words.push(self.note(&bundle.id, note.epoch()));
+            words.push(to.note(&bundle.id, note.epoch()));
         }
         let own = if words.is_empty() {
             None
@@ -86,7 +111,7 @@ impl Transcript {
             bundle.accusations.iter().filter_map(|bytes| Accusation::parse(bytes, network).ok());
         let accusations: Vec<Accusation> = accusations.collect();
         let accusations =
-            accusations.iter().map(|accusation| self.describe_accusation(world, accusation));
+            accusations.iter().map(|accusation| to.describe_accusation(world, accusation));
         own.into_iter().chain(accusations).collect::<Vec<_>>().join(" with ")
     }
 }
@@ -95,5 +120,5 @@ impl Transcript {
 fn letters_for_prefixes(world: &World, ids: &[[u8; 8]]) -> String {
     let members =
         (0..world.len()).filter(|member| ids.iter().any(|id| world.id(*member).0[..8] == id[..]));
-    super::letters(members)
+    letters(members)
 }

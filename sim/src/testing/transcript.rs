@@ -6,8 +6,6 @@
 //! in seconds since the transcript began. Use [`include_messages`](Transcript::include_messages) to
 //! also list the messages between members.
 
-mod messages;
-
 use crate::world::{Observation, SentMessage, World};
 use ifrit_core::{MemberId, Mono, Notification, records::Accusation};
 use std::{
@@ -25,11 +23,13 @@ pub struct Transcript {
     epochs: BTreeMap<MemberId, BTreeSet<u64>>,
     /// Per member, the certificates seen so far.
     certificates: BTreeMap<MemberId, Vec<Vec<u8>>>,
-    /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before
-    /// it.
-    pings: BTreeMap<(usize, usize), (Mono, u32)>,
-    /// Predicate that selects the messages to include.
-    message_filter: fn(&SentMessage, &str) -> bool,
+    format: Option<Box<dyn MessageFormat>>,
+}
+
+/// Describes the messages in a [`Transcript`].
+pub trait MessageFormat: std::fmt::Debug {
+    /// Returns `None` to omit the message.
+    fn describe(&mut self, to: &mut Transcript, world: &World, it: &SentMessage) -> Option<String>;
 }
 
 /// A transcript line, with its observers and time range.
@@ -61,7 +61,8 @@ pub fn letter(index: usize) -> char {
     char::from(b'A' + u8::try_from(index).expect("member index fits in u8"))
 }
 
-fn letters(members: impl IntoIterator<Item = usize>) -> String {
+/// Returns the [`letter`] of each member.
+pub fn letters(members: impl IntoIterator<Item = usize>) -> String {
     members.into_iter().map(|member| letter(member).to_string()).collect::<Vec<_>>().join(" ")
 }
 
@@ -93,8 +94,7 @@ impl Transcript {
             reported: world.now(),
             epochs: BTreeMap::new(),
             certificates: BTreeMap::new(),
-            pings: BTreeMap::new(),
-            message_filter: |_, _| false,
+            format: None,
         };
         for node in world.running() {
             let view = world.member(node).view();
@@ -106,15 +106,11 @@ impl Transcript {
         transcript
     }
 
-    /// Includes subsequent messages between members if `message_filter` accepts them.
-    pub fn include_messages(
-        &mut self,
-        world: &mut World,
-        message_filter: fn(&SentMessage, &str) -> bool,
-    ) {
+    /// Includes subsequent messages between members .
+    pub fn include_messages(&mut self, world: &mut World, format: impl MessageFormat + 'static) {
         self.update(world);
         world.record_messages();
-        self.message_filter = message_filter;
+        self.format = Some(Box::new(format));
     }
 
     /// Adds a line that describes the test's next step.
@@ -132,13 +128,13 @@ impl Transcript {
                 add_line(&mut lines, what, seen.at, seen.observer, None);
             }
         }
+        let mut format = self.format.take();
         for message in world.journal().messages_since(self.reported) {
-            if let Some(what) =
-                self.message(world, message).filter(|what| (self.message_filter)(message, what))
-            {
+            if let Some(what) = format.as_mut().and_then(|it| it.describe(self, world, message)) {
                 add_line(&mut lines, what, message.at, message.from, Some(message.to));
             }
         }
+        self.format = format;
         lines.sort_by_key(|line| line.first);
         for line in lines {
             self.write(&line);
@@ -223,7 +219,7 @@ impl Transcript {
     }
 
     /// Returns the ordinal of a certificate among its member's certificates.
-    fn certificate(&mut self, member: &MemberId, der: &[u8]) -> usize {
+    pub fn certificate(&mut self, member: &MemberId, der: &[u8]) -> usize {
         let seen = self.certificates.entry(*member).or_default();
         let at = seen.iter().position(|known| known == der).unwrap_or_else(|| {
             seen.push(der.to_vec());
@@ -233,7 +229,7 @@ impl Transcript {
     }
 
     /// Returns a label with the ordinal of a note among its member's notes.
-    fn note(&mut self, member: &MemberId, epoch: u64) -> String {
+    pub fn note(&mut self, member: &MemberId, epoch: u64) -> String {
         let epochs = self.epochs.entry(*member).or_default();
         epochs.insert(epoch);
         format!("note {}", epochs.range(..=epoch).count())
@@ -289,7 +285,8 @@ impl Transcript {
         })
     }
 
-    fn describe_accusation(&mut self, world: &World, accusation: &Accusation) -> String {
+    /// Describes an accusation.
+    pub fn describe_accusation(&mut self, world: &World, accusation: &Accusation) -> String {
         let name = |id: &MemberId| letter(world.index(id));
         let note = self.note(&accusation.accused, accusation.epoch);
         format!(
