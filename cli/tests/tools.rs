@@ -110,7 +110,7 @@ fn ping_command_reports_round_trip_times() {
     let mut agents = network(&world, 3);
     // The agent monitors at least one of its two peers.
     let rows = wait_for("all monitored members have replied", || {
-        let response = agents[0].api("GET /v1/agent/round-trips", "");
+        let response = agents[0].api("GET agent/round-trips", "");
         let rows: Vec<serde_json::Value> = serde_json::from_str(&response.body).unwrap();
         (!rows.is_empty() && rows.iter().all(|row| row["pongs"].as_u64() > Some(2))).then_some(rows)
     });
@@ -167,7 +167,7 @@ fn completions_and_man_pages_cover_subcommands() {
     let files = json_lines(&world.ok(&["man", "--json", &dir])).remove(0);
     let names: Vec<_> =
         files["files"].as_array().unwrap().iter().map(|file| text(file).to_owned()).collect();
-    for page in ["ifrit.1", "ifrit-agent.1", "ifrit-debug-bundle.1", "ifrit-ca-invite.1"] {
+    for page in ["ifrit.1", "ifrit-agent.1", "ifrit-config-show.1", "ifrit-ca-invite.1"] {
         let file = names.iter().find(|name| name.ends_with(&format!("/{page}")));
         let text =
             fs::read_to_string(file.unwrap_or_else(|| panic!("{page} not found in {names:?}")))

@@ -57,7 +57,7 @@ const RING_BYTES: f64 = 8.4;
 /// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
-/// Memory per link, as assumed by [`LINKS_MAX`](ifrit_node::internals::LINKS_MAX).
+/// Memory per link, as assumed by `LINKS_MAX`.
 const LINK_BYTES: u64 = 20_000;
 
 /// Returns the memory per known member, in bytes.

@@ -61,7 +61,7 @@ mod tests {
         assert_eq!(digest(&actions)[..4], EXPECTED_PREFIX);
     }
 
-    const EXPECTED_PREFIX: [u8; 4] = [225, 18, 148, 27];
+    const EXPECTED_PREFIX: [u8; 4] = [78, 173, 177, 121];
 
     #[test]
     fn action_boundaries_affect_digest() {

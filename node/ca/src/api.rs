@@ -110,7 +110,7 @@ impl HttpApi {
     /// Handles one request. Blocks on disk I/O for a few milliseconds.
     ///
     /// Every authenticated request is charged to its key before it takes the database's write lock.
-    /// Each key may send [`BURST`] requests, and then one per [`REFILL`]. All other requests are
+    /// Each key may send 20 requests, and then one per second. All other requests are
     /// charged to their source in the same way, so they cannot lock out members behind the same
     /// address.
     pub fn handle(

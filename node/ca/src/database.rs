@@ -192,7 +192,7 @@ impl Ca {
         Ok(write.commit()?)
     }
 
-    /// Sets the lifetime of certificates issued from now on. The default is [`MEMBER_VALIDITY`].
+    /// Sets the lifetime of certificates issued from now on. The default is 365 days.
     ///
     /// # Errors
     /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock
@@ -205,7 +205,7 @@ impl Ca {
     }
 
     /// Sets the time after its expiry during which a certificate can still be renewed. The default
-    /// is [`RENEWAL_GRACE`]. Ephemeral certificates have no grace period.
+    /// is 30 days. Ephemeral certificates have no grace period.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the write fails, leaving the database unchanged.

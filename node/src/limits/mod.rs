@@ -22,15 +22,15 @@ pub const REQUESTS_PER_PEER: usize = 1024;
 /// because cancellations may arrive late.
 pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
 /// Maximum number of outgoing message streams per peer. Further streams are refused. If left
-/// unread, this many streams buffer 80 MiB (1.25 × [`STREAM_INITIAL_WINDOW`] each), plus 20 MiB for
-/// [`STREAM_EXTRA_WINDOW_PER_PEER`].
+/// unread, this many streams buffer 80 MiB (1.25 × `STREAM_INITIAL_WINDOW` each), plus 20 MiB for
+/// `STREAM_EXTRA_WINDOW_PER_PEER`.
 pub const STREAMS_PER_PEER: usize = 1024;
-/// Maximum number of open incoming message streams per peer (see [`REQUESTS_FROM_PEER`]). A peer is
+/// Maximum number of open incoming message streams per peer (see `REQUESTS_FROM_PEER`). A peer is
 /// also limited to half of what remains of [`STREAMS_TOTAL`], so that four peers cannot lock out
 /// all others.
 pub const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
 /// Maximum total number of message streams in each direction. If left unread, this many streams
-/// buffer 320 MiB, plus 80 MiB for [`STREAM_EXTRA_WINDOW_TOTAL`].
+/// buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
 pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
@@ -265,8 +265,8 @@ pub(crate) const STREAM_EXTRA_WINDOW_TOTAL: u64 = 64 * STREAM_WINDOW_MAX;
 /// Maximum number of lanes that get a dedicated [`STREAM_WINDOW`] while the core is not reading
 /// them (80 MiB in total). Without it, a blocked lane would stall the other lanes of its link.
 pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = 64;
-/// Base receive window of a link, excluding [`LANE_EXTRA_WINDOWS_MAX`] and the credit granted to
-/// message streams. It exceeds [`SEND_WINDOW`] plus three times [`LANE_RESERVE`], so that
+/// Base receive window of a link, excluding `LANE_EXTRA_WINDOWS_MAX` and the credit granted to
+/// message streams. It exceeds [`SEND_WINDOW`] plus three times `LANE_RESERVE`, so that
 /// lower-priority lanes cannot fill it.
 pub const LINK_WINDOW: u32 = 512 * 1024;
 /// Maximum unacknowledged bytes across the streams of a link.
@@ -369,14 +369,14 @@ pub fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
 #[non_exhaustive]
 pub struct Limits {
     /// Maximum number of outstanding outgoing requests. Further requests fail with
-    /// [`Busy`](crate::RequestError::Busy). Defaults to [`REQUESTS_OUT_MAX`].
+    /// [`Busy`](crate::RequestError::Busy). Defaults to 16,384.
     pub requests: usize,
-    /// Maximum number of transitions in the history. Defaults to [`HISTORY_MAX`].
+    /// Maximum number of transitions in the history. Defaults to 4096.
     pub history: usize,
-    /// Maximum bytes of broadcasts stored for relaying. Defaults to [`BROADCAST_STORED_BYTES`].
+    /// Maximum bytes of broadcasts stored for relaying. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
     /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to
-    /// [`HANDLERS_MAX`].
+    /// 8192.
     pub handlers: usize,
     /// Maximum number of requests from one member handled concurrently. Defaults to
     /// [`HANDLERS_PER_MEMBER`].
@@ -388,7 +388,7 @@ pub struct Limits {
     pub events: usize,
     /// Maximum bytes of broadcasts buffered per subscriber. Defaults to [`EVENT_BYTES_MAX`].
     pub event_bytes: usize,
-    /// Maximum disk space for recordings, in bytes. Defaults to [`RECORD_BYTES`].
+    /// Maximum disk space for recordings, in bytes. Defaults to 1 GiB.
     pub record_bytes: u64,
 }
 

@@ -12,7 +12,7 @@ use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, SEEDS_MAX
 use std::{net::SocketAddr, time::Duration};
 
 /// Configuration for creating a [`Node`](crate::Node). Start from
-/// [`Store::node_config`](crate::store::Store::node_config) or [`NodeConfig::new`].
+/// `Store::node_config` or [`NodeConfig::new`].
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// The member's identity.
@@ -40,7 +40,7 @@ pub struct NodeConfig {
     /// Whether to also receive the retained broadcasts from before the member's first start.
     pub broadcast_history: bool,
     /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
-    /// [`GOSSIP_INTERVAL_MIN`](crate::limits::GOSSIP_INTERVAL_MIN).
+    /// 10 ms.
     pub gossip_interval: Option<Duration>,
     /// Fresh random seed for this run. Not used for secrets.
     pub seed: RngSeed,

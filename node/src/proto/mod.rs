@@ -161,7 +161,7 @@ impl Node {
 
     /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay).
     /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
-    /// [`RECORD_WAITING_MAX`] bytes accumulate, the recording ends with a gap.
+    /// 4 MiB accumulate, the recording ends with a gap.
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.

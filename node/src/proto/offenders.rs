@@ -33,7 +33,7 @@ impl Offence {
     }
 }
 
-/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, the peer with the
+/// Violation counts for up to 32 peers. When the table is full, the peer with the
 /// fewest violations is evicted and its count is added to [`others`](Self::others). A persistent
 /// offender therefore stays listed, however many new offenders appear.
 #[derive(Clone, Debug, Default)]

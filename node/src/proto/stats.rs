@@ -40,7 +40,7 @@ pub struct TransportCounters {
     /// Handshakes answered with a QUIC Retry packet.
     pub retries: u64,
     /// Handshakes refused because of the capacity limit or the rate limit
-    /// ([`ACCEPTS_BURST`](crate::limits::ACCEPTS_BURST)).
+    /// (512 at once).
     pub refusals: u64,
     /// Incoming handshakes evicted in favour of other handshakes.
     pub accepts_displaced: u64,

@@ -7,7 +7,7 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// The wills that supersede a member's current note. [`Store::save`](crate::store::Store::save)
+/// The wills that supersede a member's current note. `Store::save`
 /// signs and saves them.
 #[derive(Clone, Debug)]
 pub struct Wills {

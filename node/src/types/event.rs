@@ -100,7 +100,7 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member, possibly the local one, has published new [values](crate::client::Values).
+    /// A member, possibly the local one, has published new values.
     ValuesChanged {
         /// The member.
         member: Member,
@@ -129,7 +129,7 @@ pub enum Event {
         /// The epoch of both notes.
         epoch: u64,
     },
-    /// A member has signed two different sets of [values](crate::client::Values) with the same
+    /// A member has signed two different sets of values with the same
     /// sequence number. It is Byzantine, and some members may briefly see the other set.
     ValuesEquivocation {
         /// The member.
@@ -206,7 +206,7 @@ pub enum DownReason {
     /// The member did not answer the probes that followed this signed accusation.
     Evidence(Evidence),
     /// The member's host reported that its process exited (see
-    /// [`publish_will`](crate::store::publish_will)).
+    /// `publish_will`).
     Cause(Cause),
 }
 

@@ -15,8 +15,8 @@ const NAME: &str = "name";
 /// prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use
 /// the same characters, except for upper-case letters, and each value is a single word. The total
 /// size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned
-/// by [`Builder::start`](crate::client::Builder::start) and
-/// [`Client::set_tags`](crate::client::Client::set_tags).
+/// by `Builder::start` and
+/// `Client::set_tags`.
 ///
 /// ```
 /// use ifrit_node::Tags;

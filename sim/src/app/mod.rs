@@ -6,7 +6,7 @@
 //! let a [`Network`] supply the builder in tests:
 //!
 //! ```
-//! use ifrit_node::{client::{Builder, Client, StartError}, driver::Runtime};
+//! use ifrit_client::{Builder, Client, StartError, driver::Runtime};
 //! use ifrit_sim::app::Network;
 //! use std::time::Duration;
 //!

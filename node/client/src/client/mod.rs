@@ -144,7 +144,7 @@ pub struct MemberReport {
     /// The member's current state, or `None` if its note has expired or is unknown.
     pub now: Option<Explanation>,
     /// Events concerning the member, oldest first, taken from the last
-    /// [`HISTORY_MAX`](ifrit_node::internals::HISTORY_MAX) events across all members.
+    /// 4096 events across all members.
     pub history: Vec<PastEvent>,
 }
 
@@ -203,7 +203,7 @@ impl Client {
         &self.shared.member.warnings
     }
 
-    /// Waits up to [`JOIN_TIMEOUT`] for the member to join the network (R16). Once it has joined,
+    /// Waits up to 30 s for the member to join the network (R16). Once it has joined,
     /// its view matches the network's, and members that crashed earlier are not mistaken for live
     /// members.
     ///
@@ -310,7 +310,7 @@ impl Client {
         Ok(Some(explained).filter(|known| known.now.is_some() || !known.history.is_empty()))
     }
 
-    /// Returns up to [`HISTORY_MAX`](ifrit_node::internals::HISTORY_MAX) of the most recent events across
+    /// Returns up to 4096 of the most recent events across
     /// all members, oldest first.
     ///
     /// # Cancel safety
@@ -417,7 +417,7 @@ impl Client {
         self.default_name().request_with(to, body, timeout).await
     }
 
-    /// Sends the same request to several members, up to [`REQUEST_EACH_CONCURRENCY`] at a time, and
+    /// Sends the same request to several members, up to 64 at a time, and
     /// yields the responses as they arrive.
     ///
     /// The stream yields exactly one response or error per member. It keeps this member running
@@ -558,7 +558,7 @@ impl Client {
     /// clock, is older than the retention time plus the network's max clock skew.
     ///
     /// Waits if this member would exceed the rate that peers accept
-    /// ([`BROADCAST_RATE`](ifrit_node::internals::BROADCAST_RATE)), or outrun its fastest neighbour. A member whose
+    /// (1 MiB/s), or outrun its fastest neighbour. A member whose
     /// links cannot carry that rate gets [`Broadcast::Missed`], and delays nobody.
     ///
     /// # Errors
@@ -624,7 +624,7 @@ impl Client {
         self.verify(id, bytes, signature).await
     }
 
-    /// Opens a message stream to a member, possibly this one, waiting up to [`STREAM_OPEN_TIMEOUT`]
+    /// Opens a message stream to a member, possibly this one, waiting up to 10 s
     /// for a link. If the member does not accept streams, the first send or receive fails.
     ///
     /// # Cancel safety

@@ -22,7 +22,7 @@ impl Client {
     /// else does. If not all members serve the keys, use [`Client::among`].
     ///
     /// ```
-    /// # use ifrit_node::{RequestError, client::{Client, Context}};
+    /// # use ifrit_client::{Client, Context, RequestError};
     /// # use bytes::Bytes;
     /// # use ifrit_node::Failure;
     /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {

@@ -13,7 +13,7 @@ impl Client {
     /// Leaves the network gracefully: drains the member like [`Client::stop`], also waits until
     /// neighbours have its last [values](Client::values), notifies all members
     /// so that no accusation is needed, and then stops. Notifying them takes at most the network's
-    /// Δ plus [`LEAVE_MARGIN`](super::LEAVE_MARGIN).
+    /// Δ plus 1 s.
     ///
     /// # Errors
     /// Same as [`Client::stop`], and [`ShutdownError::NotLeft`] if another task stops the member
@@ -38,7 +38,7 @@ impl Client {
 
     /// Stops the member without leaving the network, for example before a restart.
     ///
-    /// First the member is *drained* for up to [`DRAIN_TIMEOUT`]. It refuses new requests, streams
+    /// First the member is *drained* for up to 5 s. It refuses new requests, streams
     /// and messages, and waits until its handlers have returned, their responses are delivered, and
     /// its own broadcasts and messages are confirmed. A stream handler that waits for its peer
     /// counts as running. Only connected neighbours confirm broadcasts: a member that is unreachable gets them
@@ -48,7 +48,7 @@ impl Client {
     /// handler and its response. `Ok` then says nothing about the outcome; spawn a task to await that.
     ///
     /// The member then closes its links, completes pending saves, and releases the socket and the
-    /// data directory, which takes at most [`STOP_TIMEOUT`](super::STOP_TIMEOUT).
+    /// data directory, which takes at most 5 s.
     ///
     /// # Errors
     /// Returns [`ShutdownError::Unfinished`] with the work that was cut off, if any. The member has

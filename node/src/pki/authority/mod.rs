@@ -36,8 +36,8 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// same key, id, dates and serial number produce the same bytes on every machine. The simulator
 /// relies on this.
 ///
-/// The `ca` module (behind the feature of the same name) adds a database and a service. In an [open
-/// network](crate::enrol), each member uses this module to issue its own certificate.
+/// The `ca` module (behind the feature of the same name) adds a database and a service. In an open
+/// network, each member uses this module to issue its own certificate.
 #[derive(Debug)]
 pub struct Authority {
     key: P256Signer,

@@ -103,7 +103,7 @@ impl From<StreamError> for io::Error {
 pub struct Failure {
     /// Application-defined error code.
     pub code: u32,
-    /// Human-readable message, truncated to [`FAILURE_TEXT_MAX`](crate::limits::FAILURE_TEXT_MAX)
+    /// Human-readable message, truncated to 1024
     /// bytes.
     pub text: String,
 }
@@ -288,11 +288,11 @@ pub enum BroadcastError {
     /// This member has broadcast to too many different names since it started.
     #[error("cannot broadcast to more than {limit} names: put the topic in the body instead")]
     TooManyNames {
-        /// [`BROADCAST_NAMES_MAX`](crate::limits::BROADCAST_NAMES_MAX).
+        /// 64.
         limit: usize,
     },
     /// The broadcast would exceed the per-author rate limit that other members enforce
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)), or outrun the fastest neighbour.
+    /// (1 MiB/s), or outrun the fastest neighbour.
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
         /// Time to wait before retrying.

@@ -53,7 +53,7 @@ pub enum NodeEvent {
         result: Result<(), SendError>,
     },
     /// The result of an output has not been reported within
-    /// [`RESULT_TIMEOUT`](crate::limits::RESULT_TIMEOUT). The text names the output and the
+    /// 45 s. The text names the output and the
     /// consequence, and is also logged as a warning. Emitted once per kind of output.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
@@ -118,7 +118,7 @@ pub enum StreamEvent {
         result: Result<(), StreamError>,
     },
     /// A partially received message was evicted to stay within
-    /// [`STREAM_BYTES_TOTAL`](crate::limits::STREAM_BYTES_TOTAL). The receiving half is closed.
+    /// 128 messages of the maximum size. The receiving half is closed.
     Evicted {
         /// The stream.
         id: StreamId,

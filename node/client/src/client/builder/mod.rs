@@ -241,7 +241,7 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets the interval between rounds of [gossip](Client::set_gossip). Defaults to the network's
     /// Δ (0.9 s on a LAN), and is at least
-    /// [`GOSSIP_INTERVAL_MIN`](ifrit_node::internals::GOSSIP_INTERVAL_MIN). It does not affect the
+    /// 10 ms. It does not affect the
     /// membership protocol.
     pub fn gossip_interval(mut self, interval: Duration) -> Self {
         self.gossip_interval = Some(interval);

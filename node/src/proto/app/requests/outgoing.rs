@@ -69,7 +69,7 @@ impl Requests<'_> {
     /// [`NodeEvent::Reply`] follows, within `timeout`.
     ///
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
-    /// [`ECHO_MAX`] for [`Target::Echo`].
+    /// 64 bytes for [`Target::Echo`].
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_named(to, Name::default(), body, timeout)
     }

@@ -74,7 +74,7 @@ impl Stream<'_> {
     }
 
     /// Receives the next message. Reads no more than the remaining
-    /// [`TURN_WORK`](crate::limits::TURN_WORK) budget of this turn.
+    /// 256 KiB budget of this turn.
     ///
     /// # Errors
     /// Fails if the peer has reset the stream, finished it in the middle of a message or exceeded
