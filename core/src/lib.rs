@@ -28,7 +28,7 @@
 //! from [`params`].
 //!
 //! # Writing a transport
-//! `ifrit-node` supplies QUIC, storage, enrolment and renewal in the same sans-IO style; embed this
+//! `ifrit-node` supplies QUIC in the same sans-IO style, and `ifrit-client` storage and enrolment; embed this
 //! crate directly only if you need your own transport. Start with the example `memory`, which
 //! runs three members with identities from `TestNetwork` (feature `testing`). The example `tls` is a
 //! complete transport over TCP.
@@ -83,7 +83,7 @@
 //!
 //! # Components
 //! ```text
-//!   ifrit-node (QUIC links, requests, disk), the simulator, or your own event loop
+//!   ifrit-node (QUIC links, requests), the simulator, or your own event loop
 //!        │ Input: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
 //! │ protocol       handle(now, event)                              poll_action()    │  connects the components

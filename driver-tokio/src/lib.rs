@@ -5,7 +5,9 @@
 //!  ┌──────────▼─────────────────────────────────────────────────┐
 //!  │ ifrit-tokio   tokio sockets, timers and tasks              │  you are here
 //!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-node    Client; QUIC links, requests, files          │  any runtime
+//!  │ ifrit-client  Client, event loop, files, renewal           │  any runtime
+//!  ├────────────────────────────────────────────────────────────┤
+//!  │ ifrit-node    QUIC links, requests, streams                │  no I/O
 //!  ├────────────────────────────────────────────────────────────┤
 //!  │ ifrit-core    the protocol: rings, notes, accusations      │  no I/O, no clock
 //!  └────────────────────────────────────────────────────────────┘

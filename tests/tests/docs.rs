@@ -63,6 +63,8 @@ fn documentation_links_resolve() {
         "driver-smol/README.md",
         "driver-tokio/README.md",
         "node/README.md",
+        "node/ca/README.md",
+        "node/client/README.md",
         "sim/README.md",
         "tests/BENCHMARKS.md",
     ] {

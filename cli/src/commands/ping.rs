@@ -20,7 +20,9 @@ use std::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit ping --dir node1 m-kq5hzg3x       The exit code is 1 if no reply is received.")]
+  ifrit ping --dir node1 m-kq5hzg3x
+
+The exit code is 1 if no reply is received.")]
 pub(crate) struct PingArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,

@@ -26,7 +26,7 @@ impl Lane {
     pub const ALL: [Self; 4] = [Self::Urgent, Self::Records, Self::Sync, Self::App];
 }
 
-/// An input to a member, and the only way to change its state. Events are serialisable so that a
+/// An input to a member, and the only way to change its state. Inputs are serialisable so that a
 /// run can be recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input<'a> {

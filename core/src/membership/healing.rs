@@ -36,3 +36,17 @@ impl Healing {
         self.reconnected.is_some_and(|at| now.since(at) <= span)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn r6_earliest_recent_return_counts() {
+        let (mut healing, span) = (Healing::default(), Duration::from_nanos(10));
+        healing.on_returned(Mono(1), span, Mono(20));
+        healing.on_returned(Mono(5), span, Mono(30));
+        assert_eq!(healing.recently_returned(span, Mono(40)), Some(Mono(1)));
+        assert_eq!(healing.recently_returned(span, Mono(41)), None);
+    }
+}

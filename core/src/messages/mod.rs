@@ -176,3 +176,19 @@ impl<'a> MessageFrame<'a> {
         [&[tag], &sequence.to_be_bytes()[..], bytes].concat()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn r26_paused_inbox_keeps_message_pending() {
+        let me = MemberId([1; 32]);
+        let (mut messages, mut out) = (Messages::new(me), Outbox::default());
+        messages.set_inbox(Inbox::Paused);
+        messages.send_to_self(7, b"hello").unwrap();
+        assert!(messages.deliver(me, true, &mut out) && messages.has_pending(&me));
+        assert_eq!(messages.set_inbox(Inbox::Open), [me]);
+        assert!(messages.deliver(me, true, &mut out) && !messages.has_pending(&me));
+    }
+}

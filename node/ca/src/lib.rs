@@ -9,6 +9,7 @@
 //! the file functions.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
+#![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
 
 mod api;
 mod caller;

@@ -1,6 +1,8 @@
 // A complete member on mio. `embed DIR IP:PORT [SEED]...` listens on IP:PORT, and keeps its state
 // in DIR. On its first start, it enrols with the invite in `IFRIT_JOIN`. It sends a request to each
 // member that comes up, and responds to theirs. It can be killed and restarted at any time.
+#![allow(clippy::disallowed_types, reason = "this program owns the socket")]
+
 use ifrit_client::{
     Clock,
     enrol::{self, obtain_identity},

@@ -17,6 +17,7 @@
 //! ```
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
+#![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
 
 #[cfg(feature = "driver")]
 mod client;

@@ -289,3 +289,24 @@ fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
     let is_down = |world: &World| world.all_see(victim, State::Down);
     assert!(world.run_until_condition(world.params().detection, is_down).is_some());
 }
+
+#[test]
+fn r29_one_bad_link_changes_no_other_view() {
+    for is_two_way in [false, true] {
+        let mut world = converged(12, 7, 1);
+        let (a, b) = (0, world.along(0, 0, 1));
+        for _ in 0..5 {
+            world.net.conditions.cut(b, a);
+            if is_two_way {
+                world.net.conditions.cut(a, b);
+            }
+            world.run_for(s(30));
+            world.heal();
+            world.run_for(s(10));
+        }
+        assert!(world.member(a).counters().accusations > 0);
+        for seen in world.observations().iter().filter(|seen| ![a, b].contains(&seen.observer)) {
+            assert!(seen.notice.liveness().is_none_or(|(_, is_live)| is_live), "{seen:?}");
+        }
+    }
+}

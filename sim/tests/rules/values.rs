@@ -7,7 +7,7 @@ use ifrit_core::{
         FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_WALK_RESPONSE, VALUES_BURST,
         VALUES_CHANGE, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE, VALUES_WITHDRAWABLE_MAX,
     },
-    records::Note,
+    records::{Note, NoteFields},
     view::State,
 };
 use ifrit_sim::{
@@ -513,5 +513,38 @@ fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
         if second % 20 == 0 {
             assert!(world.values(reader, owner) == world.values(owner, owner), "after {second} s");
         }
+    }
+}
+
+#[test]
+fn r18_only_the_owner_can_write_its_tags_and_values() {
+    for is_owner in [true, false] {
+        let start = || {
+            let world = converged(8, 3, 1);
+            let (relay, owner) = (world.along(0, 0, 1), world.along(0, 0, 2));
+            let key = world.scalar(if is_owner { owner } else { relay });
+            (world, relay, owner, key)
+        };
+        let (mut world, relay, owner, key) = start();
+        world.crash(owner);
+        let mut forged = None;
+        world.note(owner, 1, |fields| {
+            forged = Some(NoteFields { tags: b"new".to_vec(), ..fields.clone() })
+        });
+        let note = world.pki().note(&key, forged.unwrap());
+        world.send_records(relay, 0, &[wire::Bundle::of(world.id(owner)).note(&note)]);
+        world.run_for(s(1));
+        assert_eq!(world.sees(0, owner).unwrap().tags == b"new", is_owner);
+
+        let (mut world, relay, owner, key) = start();
+        world.crash(owner);
+        let (network, number) = (*world.pki().params(), world.wall().0);
+        let mut signer = world.pki().signer(&key);
+        let [announcement, set] =
+            wire::values(&network, world.id(owner), number, &[("a", b"new")], &mut *signer);
+        world.inject_frame(relay, 0, Lane::Sync, &announcement);
+        world.inject_frame(relay, 0, Lane::Sync, &set);
+        world.run_for(s(1));
+        assert_eq!(world.values(0, owner).len(), usize::from(is_owner));
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 /// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
-/// Buffers at most [`EVENTS_MAX`](ifrit_node::internals::EVENTS_MAX) events, unless configured otherwise in
+/// Buffers at most 4096 events, unless configured otherwise in
 /// [`Limits`](ifrit_node::Limits). The subscription implements
 /// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
@@ -19,8 +19,8 @@ pub struct Events(pub(super) Subscription<Event>);
 /// A subscription to the broadcasts received after the call to
 /// [`Client::broadcasts`](super::Client::broadcasts).
 ///
-/// Buffers at most [`EVENTS_MAX`](ifrit_node::internals::EVENTS_MAX) broadcasts and
-/// [`EVENT_BYTES_MAX`](ifrit_node::internals::EVENT_BYTES_MAX) bytes, unless configured otherwise in
+/// Buffers at most 4096 broadcasts and
+/// 16 MiB, unless configured otherwise in
 /// [`Limits`](ifrit_node::Limits). Authors take turns, and the one with the most buffered loses its
 /// oldest. The subscription implements
 /// [`Stream`](futures_util::stream::Stream) and does not keep the member running.

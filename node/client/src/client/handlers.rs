@@ -47,7 +47,7 @@ impl Handlers {
     /// [`Limits::handlers`](super::Limits::handlers) handlers are running. If the caller cancels
     /// the request, times out or goes down, the handler's future is dropped; spawn a task for work
     /// that must run to completion. Responses wait for a slow caller, up to
-    /// 320 responses of the maximum size in total. [`CODE_BUSY`] and
+    /// 320 MiB in total. [`CODE_BUSY`] and
     /// [`CODE_NO_HANDLER`] mean that no handler ran, so a handler that returns them yields
     /// [`CODE_ERROR`].
     ///

@@ -370,7 +370,7 @@ impl Client {
     /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
     ///
     /// The first subscription receives all events since startup if it is created within
-    /// [`STARTUP_EVENTS_RETENTION`](ifrit_node::internals::STARTUP_EVENTS_RETENTION). Any other
+    /// 60 s. Any other
     /// subscription receives only subsequent events.
     pub fn events(&self) -> Events {
         Events(self.shared.member.events.subscribe_with_backlog(Name::default()))
@@ -574,7 +574,7 @@ impl Client {
     /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
     ///
     /// The first subscription or handler for a name receives all broadcasts since startup if it is
-    /// created within [`STARTUP_EVENTS_RETENTION`](ifrit_node::internals::STARTUP_EVENTS_RETENTION).
+    /// created within 60 s.
     /// Any other subscription receives
     /// only subsequent broadcasts.
     pub fn broadcasts(&self) -> Broadcasts {

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// Maximum number of chunks queued for the writer thread. Each chunk holds at most
-/// [`RECORD_WAITING_MAX`](ifrit_node::internals::RECORD_WAITING_MAX) bytes. Further data stays in the
+/// 4 MiB. Further data stays in the
 /// recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
 /// Maximum number of traces of earlier runs, so that a crash loop does not fill the directory.

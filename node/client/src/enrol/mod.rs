@@ -41,7 +41,7 @@ use serde::de::IgnoredAny;
 use std::{net::SocketAddr, time::Duration};
 
 /// Sends a [`CaRequest`] to the CA. Blocks on DNS and for up to
-/// [`CA_REQUEST_TIMEOUT`](ifrit_node::internals::CA_REQUEST_TIMEOUT) on the CA, so **call it on another
+/// 20 s on the CA, so **call it on another
 /// thread**: a member whose event loop is blocked is reported down.
 pub fn perform(request: CaRequest) -> CaResponse {
     let CaRequest { ca, identity, admission, kind, now } = request;

@@ -288,7 +288,7 @@ pub enum BroadcastError {
     /// This member has broadcast to too many different names since it started.
     #[error("cannot broadcast to more than {limit} names: put the topic in the body instead")]
     TooManyNames {
-        /// 64.
+        /// Maximum number of names.
         limit: usize,
     },
     /// The broadcast would exceed the per-author rate limit that other members enforce

@@ -118,7 +118,7 @@ pub enum StreamEvent {
         result: Result<(), StreamError>,
     },
     /// A partially received message was evicted to stay within
-    /// 128 messages of the maximum size. The receiving half is closed.
+    /// 128 MiB. The receiving half is closed.
     Evicted {
         /// The stream.
         id: StreamId,

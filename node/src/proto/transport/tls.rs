@@ -412,3 +412,27 @@ impl ClientCertVerifier for CertificateChecker {
         vec![SignatureScheme::ECDSA_NISTP256_SHA256]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::transport::tests::world::{START, authority, id, identity};
+
+    /// The transport and the core repeat these checks, so only a direct call can test them.
+    #[test]
+    fn server_needs_the_dialled_id_and_the_signature_of_the_ca() {
+        let server = identity(&authority(0), 2);
+        let (clock, provider) = (Arc::new(WallClock::default()), Arc::new(provider()));
+        clock.set(START);
+        let checker = CertificateChecker::new(server.root, id(1), clock, provider).unwrap();
+        let accepts = |der: &[u8], dialled: MemberId| {
+            let name = ServerName::try_from(dialled.base32()).unwrap();
+            checker.verify_server_cert(&owned(der), &[], &name, &[], unix(START)).is_ok()
+        };
+        let mut der = server.certificate.der().to_vec();
+        assert!(accepts(&der, id(2)));
+        assert!(!accepts(&der, id(3)));
+        *der.last_mut().unwrap() ^= 1;
+        assert!(!accepts(&der, id(2)));
+    }
+}

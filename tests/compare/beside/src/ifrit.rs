@@ -3,8 +3,20 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{ifrit_core::{NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields}, pki::{Authority, generate_key}}, store::{load_identity, save_identity}};
-use std::{path::Path, time::{Duration, SystemTime}};
+use ifrit_tokio::{
+    Client, Identity, MemberId, ValueChange, builder,
+    ifrit_node::{
+        ifrit_core::{
+            NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
+        },
+        pki::{Authority, generate_key},
+    },
+    store::{load_identity, save_identity},
+};
+use std::{
+    path::Path,
+    time::{Duration, SystemTime},
+};
 use tokio::select;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -17,7 +29,10 @@ pub fn enrol(count: usize, dir: &Path) -> Result<()> {
     for member in 0..count {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, now, now + DAY, member as u64 + 2);
-        save_identity(&Identity::new(ca.root().der(), &certificate, key)?, &dir.join(member.to_string()))?;
+        save_identity(
+            &Identity::new(ca.root().der(), &certificate, key)?,
+            &dir.join(member.to_string()),
+        )?;
     }
     Ok(())
 }

@@ -3,7 +3,17 @@
 use crate::{Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{Client, Context, Identity, MemberId, MessageStream, builder, ifrit_node::{ifrit_core::{NetworkId, Wall, crypto::Signer, params::{NetworkSpec, Preset}}, pki::{Authority, generate_key}}, Handlers};
+use ifrit_tokio::{
+    Client, Context, Handlers, Identity, MemberId, MessageStream, builder,
+    ifrit_node::{
+        ifrit_core::{
+            NetworkId, Wall,
+            crypto::Signer,
+            params::{NetworkSpec, Preset},
+        },
+        pki::{Authority, generate_key},
+    },
+};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -35,8 +45,7 @@ pub async fn start() -> Result<Ours> {
     };
     let server = builder()
         .identity(identity(2)?)
-        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) })
-        .on_stream(count_bytes));
+        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }).on_stream(count_bytes));
     let server = server.start().await?;
     let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
     client.wait_for(|view| view.joined() && view.live() == 2).await?;

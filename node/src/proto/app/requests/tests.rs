@@ -570,3 +570,33 @@ fn echo_is_handled_without_notifying_application() {
         "only live members should get a response"
     );
 }
+
+#[test]
+fn recipient_refuses_oversized_body() {
+    for (len, refused) in [(ECHO_MAX, 0), (ECHO_MAX + 1, 1)] {
+        let mut world = World::pair();
+        let stream = world.end(1).transport.open_raw(id(2)).expect("stream credit is available");
+        let bytes = vec![stream_type::ECHO; 1 + len];
+        assert_eq!(world.end(1).transport.stream(stream).write(&bytes), Ok(bytes.len()));
+        world.run(Duration::from_secs(1));
+        assert_eq!(world.end(2).app.counters().requests_refused, refused);
+    }
+}
+
+#[test]
+fn recipient_limits_open_requests_per_peer() {
+    let mut world = World::pair();
+    let mut opened = 0;
+    world.until(|world| {
+        let transport = &mut world.end(1).transport;
+        while opened <= REQUESTS_FROM_PEER
+            && let Some(stream) = transport.open_raw(id(2))
+        {
+            assert_eq!(transport.stream(stream).write(&[stream_type::ECHO]), Ok(1));
+            opened += 1;
+        }
+        opened > REQUESTS_FROM_PEER
+    });
+    world.run(Duration::from_secs(1));
+    assert_eq!(world.end(2).app.counters().requests_refused, 1);
+}
