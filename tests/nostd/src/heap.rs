@@ -1,6 +1,10 @@
 //! A bump allocator over a fixed array, as might be used on a bare-metal target.
 
-use core::{alloc::{GlobalAlloc, Layout}, cell::UnsafeCell, sync::atomic::{AtomicUsize, Ordering}};
+use core::{
+    alloc::{GlobalAlloc, Layout},
+    cell::UnsafeCell,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 /// Heap size. Memory is never freed, but a single-member network needs far less than this.
 const SIZE: usize = 4 << 20;

@@ -3,10 +3,22 @@
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
-use ifrit_tokio::ifrit_node::internals::{LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX};
-use quinn::{ClientConfig, Connection, Endpoint, RecvStream, SendStream, ServerConfig, TransportConfig, crypto::rustls::{QuicClientConfig, QuicServerConfig}};
-use rustls::{RootCertStore, pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject}, server::WebPkiClientVerifier};
-use std::{net::{Ipv4Addr, SocketAddr}, sync::Arc};
+use ifrit_tokio::ifrit_node::internals::{
+    LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX,
+};
+use quinn::{
+    ClientConfig, Connection, Endpoint, RecvStream, SendStream, ServerConfig, TransportConfig,
+    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    server::WebPkiClientVerifier,
+};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 use tokio::sync::OnceCell;
 
 /// Maximum request size; far larger than any request in this benchmark.
