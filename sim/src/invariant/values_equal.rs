@@ -128,7 +128,13 @@ impl Invariant for ValuesEqual {
             };
             for owner in snapshot.round_robin(OWNERS).filter(is_third_party) {
                 let id = snapshot.world.id(owner);
-                if a.values_number(&id) == b.values_number(&id) && !are_equal(&a, &b, &id) {
+                // R24: a view hides an outdated set, but keeps its number.
+                let version = |view: &View<'_>| {
+                    let number = view.values_number(&id);
+                    let is_stale = view.member(&id).is_some_and(|member| number < member.run);
+                    (number, is_stale || view.carried_over_values(&id).is_some())
+                };
+                if version(&a) == version(&b) && !are_equal(&a, &b, &id) {
                     let detail = format!(
                         "{one} and {other} have different values for {owner} with the same version"
                     );
