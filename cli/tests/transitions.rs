@@ -189,3 +189,66 @@ fn member_that_stays_down_is_hidden_until_it_returns() {
     reader.wait_for_ports("web", &ports);
     assert_eq!(["GET members", "GET prometheus/targets"].map(count), [3, 1]);
 }
+
+/// Changes a role of `node`, and hands the result to the front agent.
+fn change_role(site: &Site, flag: &str, role: &str) {
+    let list = site.world.path("list.pem").to_str().unwrap().to_owned();
+    site.world.ok(&["ca", "roles", "--dir", &site.ca.dir, "node", flag, role]);
+    site.world.ok(&["ca", "revocations", "--dir", &site.ca.dir, "--out", &list]);
+    site.world.ok(&["revocations", "--dir", site.front.dir(), "--import", &list]);
+}
+
+#[test]
+fn role_of_a_down_member_can_be_withdrawn() {
+    let site = Site::new(0);
+    let mut agent = site.ca.admit(&site.world, "node", &["--name", "node", "--role", "web"]);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    site.front.wait_for_ports("web", &[80]);
+    agent.process.kill();
+    site.front.wait_for_ports("web", &[]);
+    let is_listed = || site.front.api("GET services/web?all=true", "").json() != json!([]);
+    assert!(is_listed());
+    change_role(&site, "--remove", "web");
+    wait_for("the instance is gone", || (!is_listed()).then_some(()));
+}
+
+#[test]
+fn registrations_and_maintenance_survive_a_restart_without_the_role() {
+    let site = Site::new(0);
+    let mut agent =
+        site.ca.admit(&site.world, "node", &["--name", "node", "--role", "web", "--role", "db"]);
+    let settings = "drain_time = '0s'\nservice = [{ name = 'db', port = 81 }]";
+    fs::write(agent.dir.join("ifrit.toml"), settings).unwrap();
+    agent.process.signal("-HUP");
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    site.front.wait_for_ports("db", &[81]);
+    site.world.ok(&["maintenance", "--dir", agent.dir(), "db", "on"]);
+    change_role(&site, "--remove", "db");
+    change_role(&site, "--remove", "web");
+    agent.wait_for_ports("web", &[]);
+    restart(&site.world, &mut agent, "-TERM");
+    change_role(&site, "--add", "db");
+    change_role(&site, "--add", "web");
+    site.front.wait_for_ports("web", &[80]);
+    let health = wait_for("db is offered again", || {
+        agent.api("GET agent/services", "").json()[1]["health"].as_str().map(str::to_owned)
+    });
+    assert_eq!(health, "maintenance");
+}
+
+#[test]
+fn providers_survive_a_restart_before_the_first_lookup() {
+    let mut site = Site::new(1);
+    site.front.process.signal("-USR2");
+    site.front.process.wait();
+    site.backends[0].1.process.kill();
+    // Without its only peer, the agent cannot complete its catalog.
+    let mut front = site.world.agent("front", &[]).started();
+    front.process.signal("-USR2");
+    front.process.wait();
+    let saved = fs::read_to_string(front.dir.join("services.json")).unwrap();
+    assert_eq!(
+        serde_json::from_str::<Value>(&saved).unwrap()["providers"].as_array().unwrap().len(),
+        1
+    );
+}

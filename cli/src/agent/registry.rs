@@ -240,7 +240,8 @@ impl Registry {
             self.remove(&mut state, at).await?;
         }
         let State { maintenance, entries, .. } = &mut *state;
-        maintenance.retain(|name| entries.iter().any(|it| it.own.name == *name));
+        maintenance
+            .retain(|name| names.contains(name) || entries.iter().any(|it| it.own.name == *name));
         self.changed.notify_one();
         result
     }

@@ -305,8 +305,8 @@ pub enum Notification {
     },
     /// No seed is reachable. The member keeps retrying.
     SeedsUnreachable,
-    /// The values of a member, possibly the local one, have changed. See
-    /// [`View::values`](crate::protocol::view::View::values).
+    /// The values of a member, possibly the local one, have changed, or the grant of a member that is
+    /// not live. See [`View::values`](crate::protocol::view::View::values).
     ValuesChanged {
         /// The member.
         member: MemberId,

@@ -221,11 +221,15 @@ impl Liveness {
 
     /// Returns `true` if a member that has not left is unlisted.
     pub(crate) fn is_waiting(&self, members: &Membership) -> bool {
-        self.shared
-            .unlisted
-            .iter()
-            .filter_map(|id| members.by_id(id))
-            .any(|peer| !peer.note.leaving())
+        self.unlisted().iter().filter_map(|id| members.by_id(id)).any(|peer| !peer.note.leaving())
+    }
+
+    /// Returns `true` if a member that may only be pausing has neither passed nor failed its first test.
+    pub(crate) fn has_untested(&self, members: &Membership) -> bool {
+        planted!(PausedOmitted => return false);
+        let is_untested = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
+        let untested = self.unlisted().iter().filter(is_untested);
+        untested.filter_map(|id| members.ix(id)).any(|ix| members.is_live(ix))
     }
 
     /// Returns the notifications that describe the current view to an application that knows nothing.

@@ -3,7 +3,7 @@
 
 use super::Protocol;
 use crate::{
-    MemberId, Mono, Now,
+    Mono, Now,
     api::action::{Notification, Unreported},
     intake::trust::Trust,
     liveness::{
@@ -73,18 +73,19 @@ impl Protocol {
     /// Passes on the changes to the records. While the view is being synced they accumulate, so that
     /// each member is judged together with the accusations against it.
     pub(super) fn review_members(&mut self) {
-        let me = self.me;
         let mut notifications = self.membership.changes().take_notifications();
-        for notification in &notifications {
+        for notification in &mut notifications {
             if let Notification::Expired { member } | Notification::Revoked { member } =
                 notification
             {
                 self.liveness.remove(member);
+            } else if let Notification::Updated { member, .. } = *notification
+                && self.liveness.unlisted().contains(&member)
+            {
+                // `Updated` implies a live member, but the grant still decides what its values may say.
+                *notification = Notification::ValuesChanged { member };
             }
         }
-        let is_listed = |id: &MemberId| *id == me || !self.liveness.unlisted().contains(id);
-        notifications
-            .retain(|it| !matches!(it, Notification::Updated { member, .. } if !is_listed(member)));
         self.publish(notifications);
         if self.bootstrap.is_syncing() && !self.has_view {
             return;

@@ -73,9 +73,9 @@ impl Protocol {
         values.poll(&mut context);
         // A member that is alone has no evidence of what others have published.
         if !self.values.is_complete() && self.view().live() > 1 {
-            for member in
-                self.values.poll_complete(self.membership.params().slow_detection(), now.mono)
-            {
+            let may_grow = self.liveness.has_untested(&self.membership);
+            let timeout = self.membership.params().slow_detection();
+            for member in self.values.poll_complete(may_grow, timeout, now.mono) {
                 self.out.notify(Notification::ValuesMissing { member });
             }
         }

@@ -42,10 +42,12 @@ impl Completeness {
         }
     }
 
-    /// Completes if nothing is missing, or `timeout` after the first call. Returns the owners whose
+    /// Completes if nothing is missing and no further owner may turn out to be live (`may_grow`),
+    /// or `timeout` after the first call. Returns the owners whose
     /// sets are then still missing.
-    pub(super) fn poll(&mut self, timeout: Duration, now: Mono) -> Vec<MemberId> {
-        if !self.missing.is_empty() && now < *self.since.get_or_insert(now) + timeout {
+    pub(super) fn poll(&mut self, may_grow: bool, timeout: Duration, now: Mono) -> Vec<MemberId> {
+        if (may_grow || !self.missing.is_empty()) && now < *self.since.get_or_insert(now) + timeout
+        {
             return Vec::new();
         }
         let missing = core::mem::take(&mut self.missing);

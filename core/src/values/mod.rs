@@ -606,8 +606,13 @@ impl Values {
     }
 
     /// Checks whether this member has all values. Returns the owners that it stops waiting for.
-    pub(crate) fn poll_complete(&mut self, timeout: Duration, now: Mono) -> Vec<MemberId> {
-        self.completeness.poll(timeout, now)
+    pub(crate) fn poll_complete(
+        &mut self,
+        may_grow: bool,
+        timeout: Duration,
+        now: Mono,
+    ) -> Vec<MemberId> {
+        self.completeness.poll(may_grow, timeout, now)
     }
 
     // ---- maintenance and queries ----

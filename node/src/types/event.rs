@@ -100,7 +100,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member, possibly the local one, has published new values.
+    /// A member, possibly the local one, has published new values, or the roles of a member that is
+    /// not live have changed.
     ValuesChanged {
         /// The member.
         member: Member,

@@ -213,6 +213,28 @@ impl ServiceDefinition {
         health: Health,
         view: &View<'_>,
     ) -> Result<Vec<SetValue>, RegistrationError> {
+        self.changes(health, false, view)
+    }
+
+    /// Like [`publish`](Self::publish), for an instance of an earlier run. It succeeds even if a role or
+    /// an address has been withdrawn since. Readers ignore what the member may not publish.
+    ///
+    /// # Errors
+    /// Fails if the definition is invalid, or the member has too many instances.
+    pub fn resume(
+        &self,
+        health: Health,
+        view: &View<'_>,
+    ) -> Result<Vec<SetValue>, RegistrationError> {
+        self.changes(health, true, view)
+    }
+
+    fn changes(
+        &self,
+        health: Health,
+        is_resumed: bool,
+        view: &View<'_>,
+    ) -> Result<Vec<SetValue>, RegistrationError> {
         self.validate()?;
         let me = view.me();
         let (mut others, mut order, mut known) = (0, 0, None);
@@ -228,27 +250,28 @@ impl ServiceDefinition {
         if others >= SERVICES_MAX {
             return Err(RegistrationError::TooMany);
         }
+        let Self { name, port, ips, tags } = self.clone();
+        let otherwise = Some(if health == Health::Passing { Health::Critical } else { health });
+        let order = known.as_ref().map_or(order, |known| known.order);
+        let record = Record { port, ips, tags, order, otherwise };
+        let known = if is_resumed { Some(&record) } else { known.as_ref() };
         // A change of health must succeed even if a role or an address has been withdrawn.
         let roles = view.grant(&me).roles;
         let authority = Authority { roles: &roles, is_open: view.root().is_open() };
         if known.is_none() && !authority.permits_service(&self.name) {
             return Err(RegistrationError::MissingRole(self.name.clone()));
         }
-        let is_new = |tag: &&String| known.as_ref().is_none_or(|known| !known.tags.contains(*tag));
+        let is_new = |tag: &&String| known.is_none_or(|known| !known.tags.contains(*tag));
         if let Some(tag) = self.tags.iter().filter(is_new).find(|tag| !authority.permits_tag(tag)) {
             return Err(RegistrationError::RoutingTag(tag.clone()));
         }
         let is_accepted = |ip: &&IpAddr| {
-            known.as_ref().is_some_and(|known| known.ips.contains(ip))
+            known.is_some_and(|known| known.ips.contains(ip))
                 || own_addrs(view).iter().any(|addr| addr.ip() == **ip)
         };
         if let Some(ip) = self.ips.iter().find(|ip| !is_accepted(ip)) {
             return Err(RegistrationError::Address(*ip));
         }
-        let Self { name, port, ips, tags } = self.clone();
-        let otherwise = Some(if health == Health::Passing { Health::Critical } else { health });
-        let record =
-            Record { port, ips, tags, order: known.map_or(order, |known| known.order), otherwise };
         let record = serde_json::to_vec(&record).expect("a record is plain data");
         Ok(changes(&name, port, Some(record), health == Health::Passing))
     }

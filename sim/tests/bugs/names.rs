@@ -83,6 +83,7 @@ names! {
         NoHeal: "heal: members that are skippable are never dialled",
         MixedValues: "R18: changed values are accepted without verifying the signed hash",
         OldRunKept: "R23: values from an earlier run are not replaced",
+        PausedOmitted: "R33: a newcomer is complete before it has tested every member",
         StrangersRefused: "unknown peers: a member ignores accusations against itself sent by an unknown peer",
     }
 }

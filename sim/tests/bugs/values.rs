@@ -7,11 +7,12 @@ use crate::{
 };
 use ifrit_core::{MemberId, internals::FRAME_VALUES};
 use ifrit_sim::{
-    World,
+    Setup, World,
     world::{AdversaryCtx, Interceptor, Message},
 };
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
+    (Bug::PausedOmitted, "paused_owner", paused_owner),
     (Bug::MixedValues, "tampering_relay", tampering_relay),
     (Bug::OldRunKept, "restart_clears_values", restart_clears_values),
 ];
@@ -62,4 +63,18 @@ fn restart_clears_values() -> Result<(), String> {
     check(all_have(&world, 3, None), "values from the previous run were not discarded")?;
     // R24 hides the previous run's set even if it is never replaced.
     check(number(&world) > before, "the set of the previous run was not replaced")
+}
+
+/// A newcomer must not call its values complete while their owner pauses for the patience.
+fn paused_owner() -> Result<(), String> {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
+    world.publish(29, "name", Some(b"web"));
+    world.run_for(s(120));
+    world.set_seeds(30, (0..9).collect());
+    world.pause(29, world.params().patience);
+    world.start(30);
+    let is_complete = |world: &World| world.member(30).view().has_all_values();
+    world.run_until_condition(s(10), is_complete).ok_or("never complete")?;
+    let has_owner = world.sees_live(30, 29) && !world.values(30, 29).is_empty();
+    if has_owner { Ok(()) } else { Err("complete without the paused owner".into()) }
 }

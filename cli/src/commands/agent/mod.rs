@@ -154,7 +154,7 @@ async fn run_agent(
     if grant.scope.is_some() && settings.token_file.is_none() {
         tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
     }
-    let providers = std::mem::take(&mut saved.providers);
+    let mut providers = std::mem::take(&mut saved.providers);
     let registry =
         match Registry::start(client.clone(), settings.dir(), saved, &settings.service).await {
             Ok(registry) => registry,
@@ -182,7 +182,7 @@ async fn run_agent(
         scan: Default::default(),
         hide_after: settings.hide_after.0,
     };
-    servers.member_started(running, &settings, providers);
+    servers.member_started(running, &settings, providers.clone());
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
     tokio::spawn(systemd::report_status(client.clone(), servers.catalog().subscribe()));
@@ -220,10 +220,12 @@ async fn run_agent(
     // Remove the socket while the directory is still locked, before another agent can create its
     // own.
     drop(servers);
-    let providers =
-        catalog.all().filter(|it| it.is_passing() && it.member != client.id()).map(|it| it.member);
+    if catalog.completeness() != ifrit_tokio::Completeness::Incomplete {
+        let others = catalog.all().filter(|it| it.is_passing() && it.member != client.id());
+        providers = others.map(|it| it.member).collect();
+    }
     if !matches!(end, StopReason::SupervisorKilled | StopReason::Died) {
-        registry.close(matches!(end, StopReason::Restart).then(|| providers.collect())).await;
+        registry.close(matches!(end, StopReason::Restart).then_some(providers)).await;
     }
     match end {
         StopReason::Signal => leave_network(&client, &mut signals, out).await,

@@ -211,8 +211,8 @@ impl<R: Runtime> Builder<R> {
     /// Offers a service instance with the member's first values. If the member restarts within the patience, the
     /// instance then stays listed throughout.
     ///
-    /// An instance that [`Services::register`](super::Services::register) would reject is skipped with a
-    /// warning. Call that method after the start to get the error.
+    /// An instance that [`Services::register`](super::Services::register) would reject causes a warning. If
+    /// it only lacks a role or an address, it is published anyway, and listed once the member has that.
     pub fn offer(mut self, service: ServiceDefinition, health: Health) -> Self {
         self.instances.push((service, health));
         self

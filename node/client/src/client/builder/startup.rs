@@ -140,13 +140,11 @@ impl<R: Runtime> Builder<R> {
                 .map_err(StartError::Values)?;
         }
         for (service, health) in self.instances {
-            match service.publish(health, &node.view()).map(Command::SetValues) {
-                Ok(set) => {
-                    node.handle(clock.now(), Input::Command(set)).map_err(StartError::Values)?
-                }
-                Err(error) => {
-                    tracing::warn!(service = service.name, %error, "not offering a service")
-                }
+            if let Err(error) = service.publish(health, &node.view()) {
+                tracing::warn!(service = service.name, %error, "not listed as defined");
+            }
+            if let Ok(set) = service.resume(health, &node.view()).map(Command::SetValues) {
+                node.handle(clock.now(), Input::Command(set)).map_err(StartError::Values)?;
             }
         }
 
