@@ -63,7 +63,10 @@ impl Protocol {
         let Some((paths, challenges)) = self.responder.poll(now) else { return };
         self.counters.signed += 1;
         self.counters.answer_batches += 1;
-        let (values, network) = (self.values.number(&self.me), self.trust.network());
+        // R33: the first set is signed only after the join, with a number of at least the run's.
+        let first = if self.values.has_local() { self.own.run() } else { 0 };
+        planted!(UnsignedOmitted => let first = 0);
+        let (values, network) = (self.values.number(&self.me).max(first), self.trust.network());
         let answers = packet::answers(&self.me, values, &challenges, network, &mut *self.signer);
         for (path, answer) in paths.into_iter().zip(answers) {
             path.send(answer, &mut self.out);

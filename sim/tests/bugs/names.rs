@@ -84,6 +84,7 @@ names! {
         MixedValues: "R18: changed values are accepted without verifying the signed hash",
         OldRunKept: "R23: values from an earlier run are not replaced",
         PausedOmitted: "R33: a newcomer is complete before it has tested every member",
+        UnsignedOmitted: "R33: an answer omits values that are not signed yet",
         StrangersRefused: "unknown peers: a member ignores accusations against itself sent by an unknown peer",
     }
 }

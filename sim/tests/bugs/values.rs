@@ -13,6 +13,7 @@ use ifrit_sim::{
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::PausedOmitted, "paused_owner", paused_owner),
+    (Bug::UnsignedOmitted, "rejoining_owner", rejoining_owner),
     (Bug::MixedValues, "tampering_relay", tampering_relay),
     (Bug::OldRunKept, "restart_clears_values", restart_clears_values),
 ];
@@ -70,11 +71,27 @@ fn paused_owner() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
     world.publish(29, "name", Some(b"web"));
     world.run_for(s(120));
-    world.set_seeds(30, (0..9).collect());
     world.pause(29, world.params().patience);
+    complete_with_owner(&mut world)
+}
+
+fn complete_with_owner(world: &mut World) -> Result<(), String> {
+    world.set_seeds(30, (0..9).collect());
     world.start(30);
     let is_complete = |world: &World| world.member(30).view().has_all_values();
     world.run_until_condition(s(10), is_complete).ok_or("never complete")?;
     let has_owner = world.sees_live(30, 29) && !world.values(30, 29).is_empty();
-    if has_owner { Ok(()) } else { Err("complete without the paused owner".into()) }
+    if has_owner { Ok(()) } else { Err("complete without the owner's values".into()) }
+}
+
+/// The same, while the owner has restarted and cannot sign its first set yet.
+fn rejoining_owner() -> Result<(), String> {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
+    world.run_for(s(120));
+    // Its join waits for the answers of a member that it cannot hear.
+    world.net.conditions.cut(15, 29);
+    world.restart(29);
+    world.publish(29, "name", Some(b"web"));
+    world.run_for(s(1) / 100);
+    complete_with_owner(&mut world)
 }

@@ -526,11 +526,11 @@ fn r18_only_the_owner_can_write_its_tags_and_values() {
             (world, relay, owner, key)
         };
         let (mut world, relay, owner, key) = start();
-        world.crash(owner);
         let mut forged = None;
         world.note(owner, 1, |fields| {
             forged = Some(NoteFields { tags: b"new".to_vec(), ..fields.clone() })
         });
+        world.crash(owner);
         let note = world.pki().note(&key, forged.unwrap());
         world.send_records(relay, 0, &[wire::Bundle::of(world.id(owner)).note(&note)]);
         world.run_for(s(1));
