@@ -2,7 +2,8 @@
 
 use crate::types::tags::escaped;
 use ifrit_core::{DisconnectReason, Lane, MemberId};
-use quinn_proto::{ConnectionError, StreamId, VarInt};
+use quinn_proto::{ConnectionError, StreamId, TransportErrorCode, VarInt};
+use rustls::AlertDescription;
 use std::{
     net::{IpAddr, SocketAddr},
     ops::RangeInclusive,
@@ -156,6 +157,10 @@ impl CloseReason {
 
 /// Formats the reason why a connection ended, for logging.
 pub(super) fn describe_close(reason: &ConnectionError) -> String {
+    let mismatch = TransportErrorCode::crypto(AlertDescription::NoApplicationProtocol.into());
+    if matches!(reason, ConnectionError::ConnectionClosed(it) if it.error_code == mismatch) {
+        return "the peer runs an incompatible version: upgrade all members".into();
+    }
     // Other errors may contain text supplied by the peer, which may be unauthenticated.
     let ConnectionError::ApplicationClosed(closed) = reason else {
         return escaped(&reason.to_string());
