@@ -29,7 +29,7 @@ pub use ifrit_node::CheckInOutcome;
 
 use self::{
     protocol::{Bytes, CHECK_IN_PATH, CheckInRequest, CheckInResponse, RETURN_PATH, ReturnRequest},
-    requests::{post_json, request_enrolment, request_renewal, request_with_token},
+    requests::{post_json, read_token, request_enrolment, request_renewal, request_with_token},
 };
 use crate::store::Store;
 use ifrit_core::{Wall, crypto::P256Signer};
@@ -79,7 +79,10 @@ fn renew_or_enrol(
         // The configured root may have been rotated out because its key leaked.
         let token = PlatformToken { fingerprint: identity.root.fingerprint, ..token.clone() };
         let previous = Some(identity.certificate.der());
-        return Ok(request_with_token(&token, &identity.signer, previous, None, now)?.identity);
+        let jwt = read_token(&token)?;
+        return Ok(
+            request_with_token(&token, &jwt, &identity.signer, previous, None, now)?.identity
+        );
     }
     let enrolment = match (renew(ca, identity, now), admission) {
         (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {

@@ -51,18 +51,24 @@ pub(super) fn request_enrolment(
     )
 }
 
-/// Enrols or renews with the token that is in the file now.
+/// Returns the token that is in the file now.
+pub(super) fn read_token(
+    PlatformToken { file, .. }: &PlatformToken,
+) -> Result<Vec<u8>, EnrolError> {
+    read_trusted(file).map_err(|source| EnrolError::TokenFile { path: file.clone(), source })
+}
+
+/// Enrols or renews with a token.
 pub(super) fn request_with_token(
-    PlatformToken { ca, fingerprint, file }: &PlatformToken,
+    PlatformToken { ca, fingerprint, .. }: &PlatformToken,
+    token: &[u8],
     key: &P256Signer,
     previous: Option<&[u8]>,
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let token = read_trusted(file)
-        .map_err(|source| EnrolError::TokenFile { path: file.clone(), source })?;
     let (secret, previous) =
-        (String::from_utf8_lossy(&token).trim().into(), previous.map(|der| Bytes(der.to_vec())));
+        (String::from_utf8_lossy(token).trim().into(), previous.map(|der| Bytes(der.to_vec())));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
     request_certificate(ca, (None, fingerprint), TOKEN_PATH, &body, key, now)
 }

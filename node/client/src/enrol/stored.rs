@@ -2,11 +2,11 @@
 
 use super::{
     error::EnrolError,
-    requests::{Enrolment, request_enrolment, request_renewal, request_with_token},
+    requests::{Enrolment, read_token, request_enrolment, request_renewal, request_with_token},
 };
 use crate::store::{
     CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, Store, StoreError, file, load_certificate,
-    load_existing_key, load_identity, load_root, read_trusted, save_identity, save_key,
+    load_existing_key, load_identity, load_root, save_identity, save_key,
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_core::{
@@ -19,7 +19,7 @@ use ifrit_node::{
     pki::{Admission, Identity, IdentityError, Invite, PlatformToken, RingVerifier, generate_key},
 };
 use serde_json::Value;
-use std::{collections::BTreeMap, net::SocketAddr, path::Path};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Returns a usable identity for the store's directory, and saves it there.
 ///
@@ -124,10 +124,12 @@ pub fn obtain_identity_with_token(
     // The configured root may have been rotated out because its key leaked.
     let fingerprint = stored.as_ref().map_or(token.fingerprint, |it| it.root.fingerprint);
     let token = &PlatformToken { fingerprint, ..token.clone() };
-    let (claims, claims_file) = (stable_claims(&token.file), store.dir().join("workload"));
+    // Read once, so that the saved claims are those that the CA has verified.
+    let jwt = read_token(token)?;
+    let (claims, claims_file) = (stable_claims(&jwt), store.dir().join("workload"));
     let request = || {
         let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
-        request_with_token(token, &key, files.certificate.as_deref(), addr, now)
+        request_with_token(token, &jwt, &key, files.certificate.as_deref(), addr, now)
     };
     let enrolment = request().or_else(|error| {
         let EnrolError::OtherWorkload = error else { return Err(error) };
@@ -166,9 +168,8 @@ pub fn obtain_identity_with_token(
     Ok(identity)
 }
 
-/// Returns the claims that all tokens of a workload share, or nothing if the token is unreadable.
-fn stable_claims(file: &Path) -> Vec<u8> {
-    let token = read_trusted(file).unwrap_or_default();
+/// Returns the claims that all tokens of a workload share, or nothing if the token is malformed.
+fn stable_claims(token: &[u8]) -> Vec<u8> {
     let json =
         token.split(|byte| *byte == b'.').nth(1).and_then(|it| BASE64URL_NOPAD.decode(it).ok());
     let mut claims: BTreeMap<String, Value> =
