@@ -223,7 +223,8 @@ proptest! {
         nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..4), at in any::<Index>(), flip in any::<u8>(),
     ) {
         if small {
-            bytes = WalkResponse { nodes }.encode();
+            let request = WalkRequest { nodes: nodes.iter().map(|(prefix, _)| (*prefix, [flip; 32].into())).collect() };
+            bytes = if bytes.len() % 2 == 0 { request.encode() } else { WalkResponse { nodes }.encode() };
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
         }
