@@ -394,14 +394,17 @@ impl Membership {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
-    /// Returns `true` if peers may consider the member skippable (R3): it is close to expiry, or it has
-    /// been in doubt or not live in the local view at some point in the last two rebuttal timeouts.
-    pub(crate) fn may_be_skippable_elsewhere(&self, ix: Ix, now: Mono) -> bool {
-        !self.is_live(ix)
-            || self.is_in_doubt(ix, now)
-            || now.since(self.last_doubt(ix))
-                <= (self.params.rebuttal_timeout * 2).max(self.params.note_spread)
-            || self.expires_soon(ix, now)
+    /// Returns `true` if peers may consider all members that an accusation skips skippable (R3): each is not
+    /// live or close to expiry, except for one that was in doubt or not live in the last two rebuttal timeouts.
+    ///
+    /// An attacker can put every member in doubt at once. If it could then skip them all, it could
+    /// make the accused disable the rings of any monitors that it chooses.
+    pub(crate) fn may_be_valid_elsewhere(&self, accusation: &Accusation, now: Mono) -> bool {
+        let span = (self.params.rebuttal_timeout * 2).max(self.params.note_spread);
+        let is_doubted = |ix| self.is_in_doubt(ix, now) || now.since(self.last_doubt(ix)) <= span;
+        let is_live = |ix: &Ix| self.is_live(*ix) && !self.expires_soon(*ix, now);
+        let mut live = self.between(accusation).filter(is_live);
+        live.next().is_none_or(|ix| is_doubted(ix) && live.next().is_none())
     }
 }
 

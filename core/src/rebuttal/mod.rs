@@ -1,6 +1,6 @@
 //! The local member's note, and its rebuttals of accusations (R3).
 //!
-//! A rebuttal is a new note with a higher epoch. The member rebuts every correctly signed
+//! A rebuttal is a new note with a higher epoch. The member also rebuts a correctly signed
 //! accusation that may be valid in another view, even if it is not valid locally; see
 //! [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`]
 //! ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of
@@ -30,7 +30,7 @@
 //!   period of doubt that follows. The first point bounds the number of such accusations.
 //!
 //! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member
-//! every 10 min, or 2·k·N in total: 0.09·N kB/s per member at k = 23. The simulator checks this
+//! every 10 min, or 2·k·N in total: 0.14·N kB/s per member at k = 35. The simulator checks this
 //! bound in every run without other faults. A victim that is directly preceded by more than t
 //! attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
 
@@ -302,13 +302,12 @@ impl LocalNote {
     // ---- note scheduling ----
 
     /// Returns `true` if an accusation may be valid in another view (R3): it is for the current
-    /// epoch, its ring is enabled, and all members between accuser and accused may be skippable in that
-    /// view.
+    /// epoch, its ring is enabled, and the members that it skips may be skippable in that view.
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
         planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
-            && members.between(accusation).all(|ix| members.may_be_skippable_elsewhere(ix, now))
+            && members.may_be_valid_elsewhere(accusation, now)
     }
 
     /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid

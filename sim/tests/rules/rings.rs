@@ -4,7 +4,7 @@
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, records::Mask};
 use ifrit_sim::{
-    World,
+    World, adversary,
     wire::{Bundle, read_records},
     world::{AdversaryCtx, Interceptor, Message},
 };
@@ -153,4 +153,53 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
     }
     assert!(notes(&world, victim) - before <= 5, "{} notes", notes(&world, victim) - before);
     assert_eq!(world.removals(Mono(0)), []);
+}
+
+/// The attacker puts all members in doubt, and then accuses those of one rack on the rings of their
+/// monitors outside the rack. If they disabled those rings, they would hide each other's crash.
+#[test]
+fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
+    let (attacker, survivors, rack) = (0, [1, 2], 3..10);
+    for seed in 1..=6 {
+        let mut world = converged(rack.end, 35, seed);
+        world.run_for(s(20));
+        let mute = adversary::strategy("mute-monitor").unwrap();
+        world.corrupt_all(mute, &[attacker], &Default::default()).unwrap();
+        let accusations = |world: &mut World, accused: usize, monitors: &[usize], count: usize| {
+            let mask = world.sees(attacker, accused).unwrap().mask;
+            let is_target = |ring: &u8| {
+                let mut before = (1..).map(|steps| world.along(*ring, accused, -steps));
+                before
+                    .find(|it| *it != attacker || monitors == [attacker])
+                    .is_some_and(|it| monitors.contains(&it))
+            };
+            let rings = Vec::from_iter(mask.rings().filter(is_target).take(count)).into_iter();
+            [rings.fold(Bundle::of(world.id(accused)), |bundle, ring| {
+                bundle.accusation(&world.accuse(attacker, accused, ring))
+            })]
+        };
+        for _ in 0..6 {
+            for accused in 1..rack.end {
+                let valid = accusations(&mut world, accused, &[attacker], 1);
+                (1..rack.end)
+                    .filter(|to| *to != accused)
+                    .for_each(|to| world.send_records(attacker, to, &valid));
+            }
+            for _ in 0..3 {
+                world.run_for(s(11) / 10);
+                for accused in rack.clone() {
+                    let invalid = accusations(&mut world, accused, &survivors, usize::MAX);
+                    world.send_records(attacker, accused, &invalid);
+                }
+            }
+            world.run_for(s(2));
+        }
+        assert!(rack.clone().any(|member| world.own_mask(member).unwrap().count() < 35));
+        world.run_for(s(30));
+        rack.clone().for_each(|member| world.crash(member));
+        world.run_for(world.params().detection * 2);
+        for observer in survivors {
+            assert_eq!(rack.clone().find(|it| world.sees_live(observer, *it)), None, "seed {seed}");
+        }
+    }
 }
