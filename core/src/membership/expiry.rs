@@ -32,7 +32,10 @@ impl Membership {
     /// monotonic clock is used from then on.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
         let end = self.lease_end(note).min(certificate.not_after + self.params.max_clock_skew);
-        now.mono + end.since(now.wall)
+        // A later record ends no sooner. If it seems to, the clock has jumped, which must expire nothing.
+        let known = self.by_id(&certificate.id);
+        let known = known.filter(|peer| peer.certificate.not_after <= certificate.not_after);
+        known.map_or(now.mono, |peer| peer.until).max(now.mono + end.since(now.wall))
     }
 
     pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono, now: Mono) {

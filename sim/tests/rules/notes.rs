@@ -314,3 +314,18 @@ fn r14_replayed_older_certificate_is_ignored() {
         );
     }
 }
+
+#[test]
+fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
+    let mut world = converged(10, 7, 1);
+    let (accuser, victim) = (world.along(0, 2, -1), 2);
+    let observer = world.along(0, victim, 1);
+    world.renew_certificate(victim, s(3000));
+    world.run_for(s(20));
+    world.skew(observer, 3_600_000);
+    world.accuse_to_all(accuser, victim, 0);
+    world.run_for(s(20));
+    assert!(world.own_mask(victim).is_some_and(|mask| !mask.enabled(0)));
+    let is_expiry = |it: &&Observation| matches!(it.notice, Notification::Expired { .. });
+    assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
+}
