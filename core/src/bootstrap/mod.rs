@@ -251,8 +251,11 @@ impl Bootstrap {
         }
     }
 
+    /// Announcements are unsigned, so they must not delay a restart, which has a view already.
     pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
-        self.burst.on_new_member(now, members.slow_delta());
+        if !self.is_confirmed {
+            self.burst.on_new_member(now, members.slow_delta());
+        }
     }
 
     // ---- seeds ----

@@ -588,3 +588,25 @@ fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
         assert!(world.member(all).view().joined(), "seed {seed}");
     }
 }
+
+#[test]
+fn r16_made_up_announcements_do_not_delay_a_restart() {
+    let (mut world, member) = (converged(6, 35, 1), 5);
+    world.run_for(s(20));
+    world.restart(member);
+    let (began, mut attacker, mut announced) = (world.now(), None, 0);
+    while !world.member(member).view().joined() {
+        attacker = attacker.or_else(|| world.linked(member).into_iter().next());
+        if let Some(attacker) = attacker {
+            announced += 1;
+            world.inject_frame(
+                attacker,
+                member,
+                Lane::Records,
+                &announce(&[MemberId([(announced % 200) as u8; 32])], 0),
+            );
+        }
+        world.run_for(s(1) / 500);
+    }
+    assert!(announced > 0 && world.now().since(began) < world.params().delta, "{announced}");
+}
