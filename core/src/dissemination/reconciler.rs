@@ -212,3 +212,34 @@ impl Reconcile<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        RngSeed,
+        membership::fixture::{RINGS, id, ix, network, world},
+    };
+
+    #[test]
+    fn r7_only_differing_records_of_other_members_are_requested() {
+        let (mut members, mut out) = (world(&network(RINGS)), Outbox::default());
+        out.link_up(id(1));
+        members.digest();
+        let [mine, same, other] = [0, 2, 3].map(|member| summary(&members, ix(&members, member)));
+        let [mine, other] = [mine, other].map(|it| Summary { leaf: [0; 8], ..it });
+        let mut reconcile = Reconcile {
+            state: &mut Reconciler::default(),
+            me: id(0),
+            members: &mut members,
+            detector: None,
+            lists: &mut ListExchange::default(),
+            out: &mut out,
+            rng: &mut RngSeed([0; 32]).rng(),
+            now: Mono(0),
+        };
+        reconcile.request_differing(id(1), &[mine, same, other]);
+        reconcile.flush();
+        assert_eq!(reconcile.state.requests().pending(), 1);
+    }
+}

@@ -51,3 +51,24 @@ impl RecordTree {
         self.trie.set(roster, ix, None);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::{
+        fixture::{RINGS, ix, network, world},
+        shared::NoInterning,
+    };
+    use alloc::vec;
+
+    #[test]
+    fn r13_stale_leaf_is_withheld_until_it_is_replaced() {
+        let (members, mut tree) = (world(&network(RINGS)), RecordTree::default());
+        let (roster, member) = (&members.roster, ix(&members, 1));
+        let before = tree.update(vec![(member, [1; 32])], roster, &NoInterning);
+        tree.invalidate(member);
+        assert_eq!((tree.leaf(member, roster), tree.stale().count()), (None, 1));
+        assert_ne!(tree.update(vec![(member, [2; 32])], roster, &NoInterning), before);
+        assert_eq!((tree.leaf(member, roster), tree.stale().count()), (Some([2; 32]), 0));
+    }
+}

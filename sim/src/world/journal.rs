@@ -84,3 +84,19 @@ impl Journal {
         self.digest = mix(state ^ u64::from_le_bytes(last) ^ (bytes.len() as u64) << 56);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digest_depends_on_order_and_length() {
+        let digest = |actions: &[&[u8]]| {
+            let mut journal = Journal::default();
+            actions.iter().for_each(|bytes| journal.on_action(&[], bytes));
+            journal.digest()
+        };
+        assert_ne!(digest(&[b"a", b"b"]), digest(&[b"b", b"a"]));
+        assert_ne!(digest(&[b"a"]), digest(&[b"a\0"]));
+    }
+}
