@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         while let Some((n, event)) = queue.pop_front() {
             let (from, running, mut dials) = (id(n), members.len() as u8, Vec::new());
             let Some(me) = members.get_mut(n as usize) else { continue };
-            me.handle(clock(ms), event.as_event())?; // a real loop retries after `Backpressure`
+            me.handle(clock(ms), event.as_input())?; // a real loop retries after `Backpressure`
             let mut post = |to, event: Input<'_>| queue.push_back((to, event.into_owned()));
             loop {
                 match me.poll_action() {

@@ -175,7 +175,7 @@ pub struct OwnedInput(Vec<u8>);
 
 impl OwnedInput {
     /// Returns the event, for [`Protocol::handle`](crate::Protocol::handle).
-    pub fn as_event(&self) -> Input<'_> {
+    pub fn as_input(&self) -> Input<'_> {
         postcard::from_bytes(&self.0).expect("the bytes are a serialised event")
     }
 }
