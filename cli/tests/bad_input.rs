@@ -268,13 +268,13 @@ fn directory_from_newer_version_is_not_modified() {
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "node");
     let version = world.path("node").join("version");
-    assert_eq!(fs::read_to_string(&version).unwrap(), "1\n");
-    fs::write(&version, "2\n").unwrap();
+    assert_eq!(fs::read_to_string(&version).unwrap(), "2\n");
+    fs::write(&version, "3\n").unwrap();
     world
         .agent("node", &[])
         .process
-        .expect_failure(2, &["written by a newer version of Ifrit", "format 2", "expected 1"]);
-    assert_eq!(fs::read_to_string(&version).unwrap(), "2\n");
-    fs::write(&version, "1\n").unwrap();
+        .expect_failure(2, &["written by a newer version of Ifrit", "format 3", "expected 2"]);
+    assert_eq!(fs::read_to_string(&version).unwrap(), "3\n");
+    fs::write(&version, "2\n").unwrap();
     world.agent("node", &[]).started();
 }

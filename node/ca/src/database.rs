@@ -45,7 +45,7 @@ const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
 pub(crate) const AUDIT_MAX: u64 = 100_000;
 
 /// Database format. Incremented when older versions could no longer use the database safely.
-const FORMAT: u8 = 1;
+pub(super) const FORMAT: u8 = 2;
 
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";

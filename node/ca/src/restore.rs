@@ -2,7 +2,7 @@
 //! its members have checked in.
 
 use super::{
-    database::{Ca, META, file_identity, read_meta},
+    database::{Ca, FORMAT, META, file_identity, read_meta},
     error::CaError,
 };
 use ifrit_core::Wall;
@@ -43,6 +43,8 @@ impl Ca {
         let write = self.begin()?;
         {
             let mut meta = write.open_table(META)?;
+            // An older version would ignore what this one adds, such as withdrawn roles.
+            meta.insert("format", &[FORMAT][..])?;
             meta.insert("file", file.as_bytes())?;
             meta.insert(GENERATION, &next.to_be_bytes()[..])?;
             if is_restored {

@@ -112,7 +112,7 @@ fn database_of_newer_version_is_refused() {
     drop(meta);
     write.commit().expect("transaction commits");
     drop(ca);
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Newer { format: 2, .. })));
+    assert!(matches!(Ca::open(dir.path()), Err(CaError::Newer { format: 3, .. })));
 }
 
 #[cfg(unix)]

@@ -53,7 +53,7 @@ use std::{
 
 /// Directory format version, stored in the `version` file. Incremented when files are renamed or
 /// change meaning, or when older versions could no longer parse them. State files are versioned separately.
-const DIRECTORY_VERSION: u32 = 1;
+const DIRECTORY_VERSION: u32 = 2;
 const VERSION_FILE: &str = "version";
 
 /// A member's data directory, locked by this process until dropped.
