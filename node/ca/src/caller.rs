@@ -40,7 +40,7 @@ pub(super) struct Applicant {
 #[derive(Debug)]
 pub(super) struct Holder {
     pub(super) key: PublicKey,
-    /// Whether the key has a certificate in the database.
+    /// Whether this CA has certified the key.
     pub(super) is_known: bool,
     /// An earlier certificate for the same key.
     pub(super) previous: Option<Certificate>,
@@ -129,7 +129,7 @@ impl Ca {
         let previous = previous
             .and_then(|der| self.verify(der, &key))
             .filter(|it| !it.is_issued_by_former() || may_be_lost && it.is_current(now, skew));
-        Ok(Holder { key, is_known, previous })
+        Ok(Holder { key, is_known: is_known || previous.is_some(), previous })
     }
 
     /// Returns `true` if a certificate is valid or within its grace period.

@@ -154,11 +154,12 @@ impl Ca {
             write.commit().map_err(CaError::from)?; // the time of the token
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
-        // The rule decides the roles, unless the operator has changed them for this member.
+        // The rule decides the roles, unless the operator has changed them for this member under that rule.
         let held =
             last.iter().map(|it| it.grant.clone()).chain(previous.iter().map(Certificate::grant));
         let mut grant = workload.grant.clone();
-        if let Some(changed) = held.max_by_key(|it| it.revision).filter(|it| it.revision > 0) {
+        let changed = held.filter(|it| it.revision > 0 && it.scope == grant.scope);
+        if let Some(changed) = changed.max_by_key(|it| it.revision) {
             (grant.roles, grant.revision) = (changed.roles, changed.revision);
             grant.regranted = changed.regranted;
         }
@@ -167,15 +168,11 @@ impl Ca {
             .is_none_or(|last| last.grant.name != grant.name || last.not_after().ok() < Some(now))
         {
             // A workload that returns after a pause must not supersede its own replacement.
-            if is_new {
-                self.supersede(&write, &id, &grant, workload.issued, now)?;
+            let is_holder = |it: &Certificate| now < it.not_after && it.grant().name == grant.name;
+            if is_new || previous.as_ref().is_some_and(is_holder) {
+                self.supersede(&write, &id, &grant, is_new.then_some(workload.issued), now)?;
             }
-            self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
-                CaError::NameOfMember { name, .. } | CaError::NameOfInvite { name, .. } => {
-                    Refusal::NameTaken(name)
-                }
-                error => error.into(),
-            })?;
+            self.check_name(&write, &grant, id, now)?;
         }
         let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
         let action = if known.is_some() { "renew" } else { "enrol" };
@@ -247,6 +244,10 @@ impl Ca {
         let (last, is_recovered) = self.recognise(&write, caller, now)?;
         if last.grant.scope.is_some() {
             return Err(Refusal::NeedsToken);
+        }
+        if last.not_after()? < now {
+            // The name may have been free under a shorter grace period.
+            self.check_name(&write, &last.grant, caller.id, now)?;
         }
         let is_duplicate = self.is_recent(&last, now)?;
         let certificate = if is_duplicate {
@@ -330,9 +331,9 @@ impl Ca {
         if grant.scope.is_some() && !bind(write, id, key, issued)? {
             return Err(Refusal::OtherKey);
         }
-        if grant.scope.is_none() && grant.name.is_some() {
+        if grant.name.is_some() {
             // A workload may have taken the name since the restore.
-            self.supersede(write, id, &grant, Wall(u64::MAX), now)?;
+            self.supersede(write, id, &grant, None, now)?;
         }
         if let Some(last) = last {
             // The operator may have changed the roles since the restore.
@@ -342,6 +343,21 @@ impl Ca {
         let row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
         self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;
         Ok((row, true))
+    }
+
+    fn check_name(
+        &self,
+        write: &WriteTransaction,
+        grant: &Grant,
+        id: MemberId,
+        now: Wall,
+    ) -> Result<(), Refusal> {
+        self.check_grant(write, grant, Some(id), now).map_err(|error| match error {
+            CaError::NameOfMember { name, .. } | CaError::NameOfInvite { name, .. } => {
+                Refusal::NameTaken(name)
+            }
+            error => error.into(),
+        })
     }
 
     /// Returns `true` if a renewal should return this certificate again.

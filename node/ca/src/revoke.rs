@@ -103,7 +103,7 @@ impl Ca {
         for (_, row) in records(write, |row| row.id().is_ok_and(|id| members.contains(&id)))? {
             if !is_revoked(write, &row.id()?)? {
                 let end = ends.entry(row.id()?).or_insert(now);
-                *end = self.end_of(&row, now)?.max(*end);
+                *end = self.end_of(&row, audit.1 == OPERATOR, now)?.max(*end);
             }
         }
         ends.iter().try_for_each(|(id, until)| record_revocation(write, id, *until, audit, now))?;
@@ -250,19 +250,21 @@ impl Ca {
         id: &MemberId,
         now: Wall,
     ) -> Result<Option<Wall>, CaError> {
-        records(write, |row| row.is_of(id))?.iter().try_fold(
-            None,
-            |latest: Option<Wall>, (_, issued)| {
-                // A workload needs no certificate to enrol with a restored CA.
-                let extra = MEMBER_VALIDITY * issued.grant.scope.is_some().into();
-                Ok(latest.max(Some(self.end_of(issued, now)? + extra)))
-            },
-        )
+        let rows = records(write, |row| row.is_of(id))?;
+        rows.iter().try_fold(None, |end, (_, row)| Ok(Some(self.end_of(row, true, now)?).max(end)))
     }
 
-    fn end_of(&self, issued: &CertificateRecord, now: Wall) -> Result<Wall, CaError> {
-        Ok(issued.not_after()?.max(now + self.lifetime(&issued.grant)?)
-            + self.grace(&issued.grant)?)
+    /// Returns the time until which an entry against the holder of a certificate must be listed.
+    fn end_of(
+        &self,
+        row: &CertificateRecord,
+        is_by_operator: bool,
+        now: Wall,
+    ) -> Result<Wall, CaError> {
+        // After a restore, the lifetime may be outdated, and a workload needs no certificate to enrol.
+        let is_lasting = is_by_operator && (row.grant.scope.is_some() || !row.grant.ephemeral);
+        let lifetime = self.lifetime(&row.grant)?.max(MEMBER_VALIDITY * is_lasting.into());
+        Ok(row.not_after()?.max(now + lifetime) + self.grace(&row.grant)?)
     }
 
     /// Signs and stores a new revocation list, or several if the entries do not fit. Full lists are

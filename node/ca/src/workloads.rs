@@ -57,25 +57,22 @@ impl Ca {
             .ok_or(Refusal::OtherKey)
     }
 
-    /// Revokes the workloads that have the grant's name and scope, and only earlier tokens. A member that is not
-    /// a workload supersedes all of them.
+    /// Revokes workloads that have the grant's name. A new workload whose token was `issued` then supersedes the earlier
+    /// ones of its scope. A member that a restored CA recovers supersedes those of all other scopes.
     pub(super) fn supersede(
         &self,
         write: &WriteTransaction,
         id: &MemberId,
         grant: &Grant,
-        issued: Wall,
+        issued: Option<Wall>,
         now: Wall,
     ) -> Result<(), CaError> {
         let is_holder = |row: &CertificateRecord| {
-            row.grant
-                .name
-                .as_ref()
-                .zip(grant.name.as_ref())
-                .is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
-                && grant.scope.is_none_or(|scope| row.grant.scope == Some(scope))
+            let names = row.grant.name.as_ref().zip(grant.name.as_ref());
+            names.is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
+                && (row.grant.scope == grant.scope) == issued.is_some()
         };
-        let mut earlier = BTreeSet::new();
+        let (mut earlier, issued) = (BTreeSet::new(), issued.unwrap_or(Wall(u64::MAX)));
         for (_, row) in records(write, is_holder)? {
             let holder = row.id()?;
             let is_earlier = binding(write, tag(&holder))?.is_some_and(|(.., at)| at < issued.0);

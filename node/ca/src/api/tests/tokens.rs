@@ -82,7 +82,17 @@ impl Site {
     }
 
     fn enrol(&self, token: &str, key: &P256Signer) -> Result<Certificate, String> {
-        let body = json!({ "secret": token, "csr": BASE64.encode(&generate_csr(key)) }).to_string();
+        self.renew(token, key, None)
+    }
+
+    fn renew(
+        &self,
+        token: &str,
+        key: &P256Signer,
+        old: Option<&Certificate>,
+    ) -> Result<Certificate, String> {
+        let (csr, old) = (BASE64.encode(&generate_csr(key)), old.map(|it| BASE64.encode(it.der())));
+        let body = json!({ "secret": token, "csr": csr, "previous": old }).to_string();
         let body = self.service.handle(self.now, SOURCE, "POST", TOKEN_PATH, body.as_bytes()).body;
         let response: CertificateResponse =
             serde_json::from_slice(&body).map_err(|_| String::from_utf8_lossy(&body))?;
@@ -273,5 +283,67 @@ fn revoked_rule_admits_no_replacement() -> TestResult {
     let id = site.enrol(&site.token("a"), &generate_key())?.id;
     assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
     site.assert_refused(&site.token("b"), &generate_key(), "rule:web has been revoked");
+    Ok(())
+}
+
+#[test]
+fn changed_roles_do_not_follow_a_workload_into_another_rule() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    let id = site.enrol(&site.token("a"), &key)?.id;
+    site.service.ca().change_roles(&id, &["admin".into()], &[], NOW.wall)?;
+    let old = site.enrol(&site.token("a"), &key)?;
+    assert!(old.grant().has_role("admin"));
+    site.wait(6000);
+    site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+    assert!(
+        !site
+            .renew(&site.token_with("a", "/sub", "db"), &key, Some(&old))?
+            .grant()
+            .has_role("admin")
+    );
+    Ok(())
+}
+
+#[test]
+fn stolen_token_does_not_starve_a_workload_whose_certificate_is_forgotten() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    let old = site.enrol(&site.token("a"), &key)?;
+    site.wait(6000);
+    site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+    (0..BURST).for_each(|_| _ = site.enrol(&site.token("a"), &generate_key()));
+    site.assert_refused(&site.token("a"), &generate_key(), "too-many");
+    Ok(site.renew(&site.token("a"), &key, Some(&old)).map(drop)?)
+}
+
+#[test]
+fn recovered_workload_gets_its_name_back_from_another_rule_but_not_from_its_replacement()
+-> TestResult {
+    for (rule, is_renewal) in [("db", false), ("db", true), ("web", false), ("web", true)] {
+        let (site, key) = (Site::new(), generate_key());
+        let (mut restored, old) = (site.backup(), site.enrol(&site.token("a"), &key)?);
+        restored.service.ca().started_at.get_or_init(|| NOW.wall);
+        restored.wait(1);
+        let other = restored.enrol(&restored.token_with("b", "/sub", rule), &generate_key())?;
+        let (ca, now) = (restored.service.ca(), restored.now.wall);
+        if is_renewal {
+            assert_eq!(
+                restored.renew(&restored.token("a"), &key, Some(&old)).is_ok(),
+                rule == "db"
+            );
+        } else {
+            ca.check_in(old.der(), &generate_csr(&key), None, Duration::ZERO, now)?;
+        }
+        assert_eq!(ca.revocations()?.contains(&other.id), rule == "db");
+    }
+    Ok(())
+}
+
+#[test]
+fn revoked_rule_lists_its_workloads_for_a_year() -> TestResult {
+    let site = Site::new();
+    let id = site.enrol(&site.token("a"), &generate_key())?.id;
+    site.service.ca().revoke_invite("rule:web", "", NOW.wall)?;
+    let until = site.service.ca().revocations()?.lists().find_map(|list| list.until(&id));
+    assert!(until >= Some(NOW.wall + Duration::from_secs(365 * 86_400)));
     Ok(())
 }

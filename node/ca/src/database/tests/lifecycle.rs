@@ -312,3 +312,27 @@ fn unrelated_change_by_a_restored_ca_does_not_undo_a_withdrawal() -> Result<(), 
     assert!(ca.revocations()?.grant(&renew(&restored, &thief, later)?).roles.iter().eq(["web"]));
     Ok(())
 }
+
+#[test]
+fn r14_repeated_revocation_outlasts_a_lifetime_that_was_raised_after_the_backup()
+-> Result<(), Refusal> {
+    let (dir, ca) = temp_ca();
+    ca.set_lifetime(DAY)?;
+    let (holder, (_copy, restored)) = (member(&ca, &Grant::default(), NOW), backup(&dir));
+    ca.set_lifetime(DAY * 365)?;
+    let renewed = renew(&ca, &holder, NOW + DAY)?;
+    assert!(
+        restored.revoke(&renewed.id, "", NOW + DAY)?.until(&renewed.id) >= Some(renewed.not_after)
+    );
+    Ok(())
+}
+
+#[test]
+fn longer_grace_period_does_not_duplicate_a_name() -> Result<(), Refusal> {
+    let ((_dir, ca), grant) = (temp_ca(), Grant::default().with_name("db-1"));
+    let (old, later) = (member(&ca, &grant, NOW), NOW + DAY * 400);
+    member(&ca, &grant, later);
+    ca.set_grace(DAY * 100)?;
+    assert!(matches!(renew(&ca, &old, later), Err(Refusal::NameTaken(_))));
+    Ok(())
+}
