@@ -168,7 +168,7 @@ fn sizing_table_matches_plan_output() {
         let seconds = |key: &str| format!("{:.1} s", plan[key].as_f64().unwrap() / 1000.0);
         let expected = [
             plan["rings"].to_string(),
-            plan["liars"].to_string(),
+            plan["attackers"].to_string(),
             seconds("patience_ms"),
             seconds("expected_detection_ms"),
             seconds("detection_bound_ms"),

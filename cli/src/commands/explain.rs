@@ -89,7 +89,7 @@ fn describe(row: &ExplainRow) -> String {
     section(
         &mut lines,
         "monitored by",
-        watchers(&row.watchers),
+        monitors(&row.monitors),
         "none: the member is not live or has no peers",
     );
     section(
@@ -136,10 +136,10 @@ fn rings(row: &ExplainRow) -> String {
     format!("{enabled} of {} enabled; disabled: {}", row.rings, ring_list(disabled))
 }
 
-fn watchers(watchers: &[MonitorRow]) -> Vec<String> {
+fn monitors(monitors: &[MonitorRow]) -> Vec<String> {
     let mut by_id = BTreeMap::<&str, Vec<u8>>::new();
-    for watcher in watchers {
-        by_id.entry(&watcher.id).or_default().push(watcher.ring);
+    for monitor in monitors {
+        by_id.entry(&monitor.id).or_default().push(monitor.ring);
     }
     let line = |(id, on): (&&str, &Vec<u8>)| {
         format!("{} on ring{} {}", short(id), if on.len() == 1 { "" } else { "s" }, ring_list(on))
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn explanation_includes_monitors_rings_and_timers() {
-        let watcher = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned() };
+        let monitor = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned() };
         let row = ExplainRow {
             member: MemberRow {
                 state: "live".to_owned(),
@@ -185,7 +185,7 @@ mod tests {
             },
             rings: 5,
             down_in_ms: Some(400),
-            watchers: vec![watcher(0), watcher(2)],
+            monitors: vec![monitor(0), monitor(2)],
             protocol_minor: Some(7),
             ..ExplainRow::default()
         };

@@ -166,7 +166,7 @@ impl Plan {
             "epsilon": f64::from(self.network.epsilon_ppm) / 1e6,
             "preset": parameters::preset(self.network.preset),
             "loss": f64::from(self.loss_ppm) / 1e6,
-            "liars": self.network.byzantine_max(),
+            "attackers": self.network.byzantine_max(),
             "rings": self.params.rings,
             "risk": self.network.risk(0),
             "risk_until_all_are_replaced": self.network.risk(self.members),
@@ -174,12 +174,12 @@ impl Plan {
             "lease_ms": self.params.lease.as_millis() as u64,
             "monitors": round(self.monitors()),
             "links": round(self.links()),
-            "accused_by_mistake": self.false_positive_rate(),
+            "false_accusation_rate": self.false_positive_rate(),
             "idle_bytes_per_s": self.idle_bytes().round() as u64,
             "bytes_per_member": member_bytes(self.params.rings),
             "memory_bytes": self.memory(),
             "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected_detection().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
-            "tolerance_at_smaller_sizes": self.tolerance_at_smaller_sizes().iter().map(|(members, liars)| json!({ "members": members, "liars": liars, "risk": self.network.risk_with(*members, *liars) })).collect::<Vec<_>>(),
+            "tolerance_at_smaller_sizes": self.tolerance_at_smaller_sizes().iter().map(|(members, attackers)| json!({ "members": members, "attackers": attackers, "risk": self.network.risk_with(*members, *attackers) })).collect::<Vec<_>>(),
         });
         for parameter in parameters::all(&self.network) {
             plan[parameter.key] = parameter.value;
@@ -274,14 +274,14 @@ impl Plan {
                 ),
             ),
         ];
-        let fewer = self.tolerance_at_smaller_sizes().into_iter().map(|(members, liars)| {
-            let share = f64::from(liars) * 100.0 / f64::from(members);
+        let fewer = self.tolerance_at_smaller_sizes().into_iter().map(|(members, attackers)| {
+            let share = f64::from(attackers) * 100.0 / f64::from(members);
             [
                 members.to_string(),
                 "members tolerate".to_owned(),
-                liars.to_string(),
+                attackers.to_string(),
                 format!("Byzantine ({share:.1} %)"),
-                format!("risk {}", parameters::odds(self.network.risk_with(members, liars))),
+                format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
             ]
         });
         let patience = self.with_other_patience().into_iter().map(|other| {
@@ -352,9 +352,9 @@ mod tests {
         let plan = plan(1000, 100_000, None, Preset::Lan).expect("valid plan");
         let json = plan.json();
         assert_eq!((&json["rings"], &json["tolerance"]), (&json!(23), &json!(11)));
-        assert_eq!(json["liars"], json!(100));
+        assert_eq!(json["attackers"], json!(100));
         let half = &json["tolerance_at_smaller_sizes"][0];
-        assert_eq!((&half["members"], &half["liars"]), (&json!(500), &json!(57)));
+        assert_eq!((&half["members"], &half["attackers"]), (&json!(500), &json!(57)));
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
         // The estimate must match the measurement in `tests/BENCHMARKS.md`.
@@ -389,11 +389,11 @@ mod tests {
 
     #[test]
     fn small_network_tolerates_requested_byzantine_members() {
-        for (members, byzantine, liars) in
+        for (members, byzantine, attackers) in
             [(10, 100_000, 2), (20, 200_000, 4), (5, 100_000, 2), (4, 10_000, 1), (3, 100_000, 1)]
         {
             let plan = plan(members, byzantine, None, Preset::Lan).expect("valid plan");
-            assert_eq!(plan.json()["liars"], json!(liars), "{members}");
+            assert_eq!(plan.json()["attackers"], json!(attackers), "{members}");
         }
         let text = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").text();
         assert!(text(5).contains("members tolerate") && !text(3).contains("With fewer"));

@@ -149,7 +149,11 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "worst-case crash detection time, with enough CPU time",
         ),
         time("slow_ms", params.slow_rtt(), "round-trip time that triggers a warning (Delta / 2)"),
-        time("gather_ms", params.batch_window, "time for which updates are batched before sending"),
+        time(
+            "batch_window_ms",
+            params.batch_window,
+            "time for which updates are batched before sending",
+        ),
         number("fan_out", params.fan_out, "number of peers to which each member forwards updates"),
         time("note_spacing_ms", params.delta / 2, "minimum interval between a member's notes"),
         time("renewal_after_ms", params.lease / 2, "earliest renewal of an unchanged note"),

@@ -154,8 +154,8 @@ impl Story {
                 "explain",
                 &[&self.site.agents[of].id],
             )[0];
-            let watchers = why["watchers"].as_array().unwrap().iter();
-            watchers.filter(|watcher| watcher["id"] == self.site.agents[by].id).count()
+            let monitors = why["monitors"].as_array().unwrap().iter();
+            monitors.filter(|monitor| monitor["id"] == self.site.agents[by].id).count()
         };
         let rings: Vec<Vec<usize>> =
             (0..HOSTS).map(|by| (0..HOSTS).map(|of| watched(by, of)).collect()).collect();

@@ -102,7 +102,7 @@ pub(crate) struct ExplainRow {
     pub(crate) stays_down_ms: Option<u64>,
     /// Time until the member goes down, unless it answers a probe or sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
-    pub(crate) watchers: Vec<MonitorRow>,
+    pub(crate) monitors: Vec<MonitorRow>,
     /// All accusations against the member's current epoch.
     pub(crate) accusations: Vec<AccusationRow>,
     /// Recent events about the member, oldest first.
@@ -125,13 +125,13 @@ impl ExplainRow {
             let member = MemberRow::forgotten(id);
             return Self { member, rings, history, ..Self::default() };
         };
-        let watcher = |(ring, id): &(u8, MemberId)| MonitorRow { ring: *ring, id: id.to_string() };
+        let monitor = |(ring, id): &(u8, MemberId)| MonitorRow { ring: *ring, id: id.to_string() };
         Self {
             member: MemberRow::new(&explanation.suspicion.member, view, now),
             rings,
             stays_down_ms: explanation.probation_until.map(|until| ms(until, now)),
             down_in_ms: explanation.down_at.map(|at| ms(at, now)),
-            watchers: explanation.monitors.iter().map(watcher).collect(),
+            monitors: explanation.monitors.iter().map(monitor).collect(),
             accusations: explanation
                 .suspicion
                 .accusations

@@ -35,7 +35,7 @@ These parameters apply to all members. Later, `ifrit ca serve` can change --cert
 and `ifrit ca rotate` --patience and --preset. The defaults are a good starting point: they tolerate one Byzantine member out of 3, and \
 two out of 5.
 
-Each member has one monitor per ring, and is safe as long as fewer than half of its monitors are \
+Each member has one monitor per ring. Its crash cannot be hidden as long as fewer than half of them are \
 Byzantine. `ca init` picks the smallest number of rings for which the probability of violating this at any \
 given time is at most --epsilon. The risk accumulates as members are replaced: with the defaults it is \
 1 in 1300000 at any given time, and 1 in 16000 over a full turnover of all 1000 members. `ifrit plan` prints both \
@@ -115,7 +115,7 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
             "rings": root.params.rings,
             "tolerance": root.params.tolerance(),
             "members": root.params.members,
-            "liars": root.params.byzantine_max(),
+            "attackers": root.params.byzantine_max(),
             "byzantine": f64::from(root.params.byzantine_ppm) / 1e6,
             "epsilon": f64::from(root.params.epsilon_ppm) / 1e6,
             "preset": format!("{:?}", root.params.preset).to_lowercase(),
