@@ -2,11 +2,24 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::{
-    common::{Agent, Ca, World, free_port, http::App, wait_for},
+    common::{
+        Agent, Ca, TIMEOUT, World, free_port,
+        http::{App, connect, get},
+        wait_for,
+    },
     services::Site,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use std::{fs, net::TcpListener};
+use std::{fs, net::TcpListener, time::Instant};
+
+/// Returns a site whose patience outlasts a restart on a busy machine.
+fn patient_site(backends: usize) -> Site {
+    let world = World::new();
+    let dir = world.path("ca").to_str().unwrap().to_owned();
+    world.ok(&["ca", "init", "--dir", &dir, "--members", "8", "--patience", "30s"]);
+    Site::with_ca(Ca { dir, port: free_port(), process: None }.serve(&world), world, backends)
+}
 
 fn own_health(agent: &Agent) -> Value {
     agent.api("GET agent/services", "").json()[0]["health"].clone()
@@ -25,10 +38,7 @@ fn restart(world: &World, agent: &mut Agent, signal: &str) {
 
 #[test]
 fn restart_and_reload_keep_an_instance_listed_until_there_is_a_result() {
-    let world = World::new();
-    let dir = world.path("ca").to_str().unwrap().to_owned();
-    world.ok(&["ca", "init", "--dir", &dir, "--members", "8", "--patience", "30s"]);
-    let site = Site::with_ca(Ca { dir, port: free_port(), process: None }.serve(&world), world, 0);
+    let site = patient_site(0);
     let mut agent = site.ca.admit_with(&site.world, "node", &["--role", "*"], &["--supervisor"]);
     // A check of this listener has no result.
     let (app, mute) = (App::start(), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -251,4 +261,74 @@ fn providers_survive_a_restart_before_the_first_lookup() {
         serde_json::from_str::<Value>(&saved).unwrap()["providers"].as_array().unwrap().len(),
         1
     );
+}
+
+#[test]
+fn readyz_fails_until_lookups_work() {
+    let mut site = patient_site(1);
+    site.front.process.signal("-USR2");
+    site.front.process.wait();
+    let peer = site.ca.admit(&site.world, "peer", &[]);
+    peer.wait_for_ports("web", &site.ports());
+    site.world.ok(&["leave", "--dir", site.backends[0].1.dir()]);
+    site.backends[0].1.process.wait();
+    // The agent joins through the peer, and then waits for the provider.
+    let port = free_port();
+    let front = site.world.agent("front", &["--metrics", &port.to_string()]).started();
+    let readyz = || get(port, "/readyz").unwrap();
+    wait_for("the agent has joined", || readyz().body.contains("complete view").then_some(()));
+    assert_eq!([readyz().status, front.api("GET services/web", "").status], [503, 503]);
+    let _provider = site.world.agent("web-0", &[]).started();
+    wait_for("the agent is ready", || (readyz().status == 200).then_some(()));
+    front.api("GET services/web", "").expect(200);
+}
+
+#[test]
+fn sigterm_during_a_restart_withdraws_instances_and_leaves() {
+    let mut site = patient_site(1);
+    let (_app, mut agent) = site.backends.remove(0);
+    agent.process.signal("-USR2");
+    agent.process.wait();
+    // The agent opens its listeners after it has installed its signal handlers, and before it starts the member.
+    let port = free_port();
+    let args = ["--listen", &agent.addr, "--drain-time=0s", "--metrics", &port.to_string()];
+    let mut next = site.world.agent("web-0", &args);
+    let deadline = Instant::now() + TIMEOUT;
+    while connect(port).is_none() {
+        assert!(Instant::now() < deadline, "{:?}", next.process.output());
+    }
+    kill_process(Pid::from_child(&next.process.child), Signal::TERM).unwrap();
+    assert_eq!(next.process.wait(), Some(0));
+    site.front.wait_for_state(&site.world, &agent.id, "left");
+    site.front.wait_for_ports("web", &[]);
+}
+
+#[test]
+fn dead_host_stays_a_prometheus_target_when_the_reader_restarts() {
+    let mut site = Site::new(3);
+    let id = site.backends[0].1.id.clone();
+    site.backends[0].1.process.kill();
+    site.front.wait_for_ports("web", &site.ports()[1..]);
+    restart(&site.world, &mut site.front, "-USR2");
+    site.front.wait_for_state(&site.world, &id, "down");
+    wait_for("the dead host is a target", || {
+        site.front.api("GET prometheus/targets", "").body.contains(&id).then_some(())
+    });
+}
+
+#[test]
+fn report_by_name_reaches_the_new_port_after_a_reload() {
+    let site = Site::new(0);
+    let agent = site.ca.admit(&site.world, "node", &["--role", "web"]);
+    for port in [80, 81] {
+        let text =
+            format!("service = [{{ name = 'web', port = {port}, check = {{ ttl = '1h' }} }}]");
+        fs::write(agent.dir.join("ifrit.toml"), text).unwrap();
+        agent.process.signal("-HUP");
+        wait_for("the port is registered", || {
+            agent.api("GET agent/services", "").body.contains("pending").then_some(())
+        });
+        agent.api("PUT agent/services/web/check", r#"{"passing":true}"#).expect(204);
+        site.front.wait_for_ports("web", &[port]);
+    }
 }

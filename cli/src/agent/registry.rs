@@ -115,14 +115,15 @@ impl State {
         self.entries.iter().position(|entry| is_match(&entry.own))
     }
 
-    /// Finds the instance `NAME:PORT`, or the only one of `NAME`.
+    /// Finds the instance `NAME:PORT`, or the only one of `NAME` that is not being replaced.
     fn find(&self, id: &str) -> Result<usize, ApiError> {
         let full_id = |at: usize| {
             let (name, port) = self.entries[at].own.key();
             format!("{name}:{port}")
         };
+        let is_current = |entry: &Entry| entry.own.name == id && !entry.is_obsolete;
         let found = (0..self.entries.len())
-            .filter(|at| self.entries[*at].own.name == id || full_id(*at) == id);
+            .filter(|at| is_current(&self.entries[*at]) || full_id(*at) == id);
         match found.collect::<Vec<_>>()[..] {
             [] => Err(unknown(id)),
             [at] => Ok(at),

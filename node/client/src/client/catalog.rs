@@ -26,7 +26,7 @@ pub enum Completeness {
     #[default]
     Incomplete,
     /// At least two peers, and four fifths of all, went silent together, so this member may be isolated.
-    /// Accused peers count once one is down, and ephemeral ones only if no peer is left. A service without a passing instance lists those that
+    /// Peers that have not rebutted an accusation count once one is down, and ephemeral ones only if no peer is left. A service without a passing instance lists those that
     /// last passed as [`Health::Stale`]. This ends after 15 minutes, unless no peer is left.
     CutOff,
     /// The catalog is the network's, apart from changes that are still propagating.
@@ -111,8 +111,10 @@ impl Catalog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Live,
-    /// Live, but under test.
-    Accused,
+    /// Live, but under test. If it is correct and reachable, it rebuts before `overdue_at`.
+    Accused {
+        overdue_at: Mono,
+    },
     /// Down by accusation, which a partition also causes.
     Silent {
         is_ephemeral: bool,
@@ -136,8 +138,8 @@ pub(super) struct Indexer {
     /// The services whose entries must be rebuilt.
     changed: BTreeSet<String>,
     live: BTreeSet<MemberId>,
-    /// The live peers that are accused.
-    accused: BTreeSet<MemberId>,
+    /// The live peers that are accused, with the time at which each rebuttal is overdue.
+    accused: BTreeMap<MemberId, Mono>,
     /// Peers that were live and went silent.
     lost: BTreeMap<MemberId, Lost>,
     is_cut_off: bool,
@@ -235,19 +237,20 @@ impl Indexer {
 
     fn set_presence(&mut self, id: MemberId, presence: Presence, now: Mono) {
         let was_live = self.live.remove(&id);
-        _ = if presence == Presence::Accused {
-            self.accused.insert(id)
-        } else {
-            self.accused.remove(&id)
+        _ = match presence {
+            Presence::Accused { overdue_at } => self.accused.insert(id, overdue_at),
+            _ => self.accused.remove(&id),
         };
         match presence {
             Presence::Silent { is_ephemeral } if was_live => {
                 _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
             }
             Presence::Silent { .. } | Presence::Forgotten => {}
-            Presence::Live | Presence::Accused | Presence::Absent => _ = self.lost.remove(&id),
+            Presence::Live | Presence::Accused { .. } | Presence::Absent => {
+                _ = self.lost.remove(&id)
+            }
         }
-        if matches!(presence, Presence::Live | Presence::Accused) {
+        if matches!(presence, Presence::Live | Presence::Accused { .. }) {
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
                 self.lost.values_mut().for_each(|lost| lost.since = now);
@@ -267,10 +270,11 @@ impl Indexer {
         let before = (self.is_cut_off, self.lost.len());
         self.lost.retain(|_, lost| now.mono.since(lost.since) < retention);
         // Peers go down one by one. Counting the accused keeps the first one's services from being empty.
-        let healthy = self.live.len() - self.accused.len();
+        // An accusation alone proves nothing, because an attacker can repeat it after each rebuttal.
+        let silent = self.accused.values().filter(|overdue_at| **overdue_at <= now.mono).count();
+        let healthy = self.live.len() - silent;
         let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
-        self.is_cut_off =
-            lost > 0 && lost + self.accused.len() >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        self.is_cut_off = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
         if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
             self.changed.extend(self.claims.keys().cloned());
         }
@@ -337,6 +341,7 @@ mod tests {
     const NOW: Now = Now { mono: Mono(0), wall: Wall(1_000) };
     const LOCAL: Local =
         Local { has_complete_view: true, ip: None, outage_window: Duration::from_secs(40) };
+    const ACCUSED: Presence = Presence::Accused { overdue_at: NOW.mono };
     const SILENT: Presence = Presence::Silent { is_ephemeral: false };
 
     fn id(n: u8) -> MemberId {
@@ -392,7 +397,7 @@ mod tests {
         assert!(!after(10, 9, ephemeral, soon) && after(10, 10, ephemeral, soon));
         assert!(after(10, 8, silent, soon) && after(2, 2, silent, soon));
         assert!(!after(10, 7, silent, soon) && !after(1, 1, silent, soon));
-        assert!(!after(10, 10, Presence::Absent, soon) && !after(10, 10, Presence::Accused, soon));
+        assert!(!after(10, 10, Presence::Absent, soon) && !after(10, 10, ACCUSED, soon));
         assert!(!after(10, 9, silent, LOST_RETENTION) && after(10, 10, silent, LOST_RETENTION));
     }
 
@@ -415,6 +420,21 @@ mod tests {
     }
 
     #[test]
+    fn rebutted_accusations_do_not_cut_a_member_off() {
+        for (overdue_at, expected) in
+            [(Mono(1), Completeness::Complete), (NOW.mono, Completeness::CutOff)]
+        {
+            let mut indexer = Indexer::new(id(0), NOW);
+            (1..=4).for_each(|n| _ = offer(&mut indexer, n, &[]));
+            for (n, presence) in (1..).zip([SILENT, Presence::Accused { overdue_at }].repeat(2)) {
+                indexer.set(id(n), presence, Vec::new(), NOW.mono);
+            }
+            indexer.commit(LOCAL, NOW);
+            assert_eq!(indexer.catalog().completeness(), expected);
+        }
+    }
+
+    #[test]
     fn gradual_churn_does_not_cut_a_member_off() {
         let (mut indexer, mut now) = (Indexer::new(id(0), NOW), NOW);
         (1..20).for_each(|n| _ = offer(&mut indexer, n, &[]));
@@ -434,7 +454,7 @@ mod tests {
             (1, "visible", Presence::Live, Passing, Some(Passing)),
             (2, "visible", SILENT, Passing, Some(Down)),
             (101, "visible", SILENT, Passing, None),
-            (6, "accused", Presence::Accused, Passing, Some(Passing)),
+            (6, "accused", ACCUSED, Passing, Some(Passing)),
             (3, "lost", SILENT, Passing, Some(Stale)),
             (4, "lost", SILENT, Maintenance, Some(Down)),
             (5, "killed", Presence::Absent, Passing, Some(Down)),

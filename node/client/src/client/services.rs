@@ -188,7 +188,9 @@ impl Claims {
         let copy = |id| {
             let Some(mut member) = view.member(&id) else { return (id, Presence::Forgotten, None) };
             let presence = match member.state {
-                State::Accused => Presence::Accused,
+                State::Accused => {
+                    Presence::Accused { overdue_at: member.since + view.params().delta }
+                }
                 state if state.is_live() => Presence::Live,
                 State::Down if member.cause.is_none() => {
                     Presence::Silent { is_ephemeral: member.grant.ephemeral }
@@ -196,8 +198,8 @@ impl Claims {
                 State::Expired => Presence::Forgotten,
                 _ => Presence::Absent,
             };
-            // The indexer needs the health that the member last signed.
-            if member.state == State::Down {
+            // The indexer needs the health that the member last signed. A remembered member goes down without an event.
+            if matches!(member.state, State::Down | State::Remembered) {
                 member.state = State::Live;
             }
             let (until, previous) =
