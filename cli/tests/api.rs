@@ -262,6 +262,8 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     for body in ["one", "two"] {
         a.api("POST broadcast", body).expect(200);
     }
+    b.wait_for_log("failed to deliver");
+    assert!(!b.process.output().concat().contains("k=1"), "the query is a secret");
     let app = App::start_at(port);
     wait_for("both broadcasts arrive", || (app.received().len() == 2).then_some(()));
     let response = a.api(&to_b, "hello").expect(200);
@@ -277,6 +279,9 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
         ] {
             assert!(head.contains(&format!("\nifrit-{header}\n")), "{header} not in {head}");
         }
+    }
+    for header in ["run", "sequence", "timestamp"] {
+        assert!(app.received()[0].0.contains(&format!("\nifrit-{header}: ")), "{header}");
     }
     app.set_status(403);
     let error = a.api(&to_b, "denied").expect_error(502, "denied");
@@ -312,4 +317,62 @@ fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
     assert!(services.output()[1].contains("sh failed"));
     world.run(&["watch", "--dir", agent.dir(), "--service", "Web", "--", "true"]).expect_code(2);
     world.run(&["watch", "--dir", agent.dir(), "--", "no-such-program"]).expect_code(2);
+}
+
+#[test]
+fn application_is_told_how_many_broadcasts_it_missed() {
+    let (world, port) = (World::new(), free_port());
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let b = ca.admit_with(&world, "b", &[], &["--app", &format!("http://127.0.0.1:{port}")]);
+    let a = ca.admit(&world, "a", &[]);
+    a.wait_for_live(&world, 2);
+    let sent = ifrit_tokio::Limits::default().events + 10;
+    (0..sent).for_each(|_| _ = a.api("POST broadcast", "x").expect(200));
+    wait_for("the agent has received them", || {
+        let mut rows = b.query(&world, "metrics", &[]).into_iter();
+        rows.find(|it| {
+            it["name"] == "ifrit_broadcasts_received_total" && it["value"] == sent as f64
+        })
+    });
+    let app = App::start_at(port);
+    let missed = |head: &str| head.split("ifrit-missed: ").nth(1)?.lines().next()?.parse().ok();
+    wait_for("each broadcast is delivered or counted", || {
+        let counts = app.received().into_iter().map(|(head, _)| missed(&head).unwrap_or(1));
+        (counts.sum::<usize>() == sent).then_some(())
+    });
+    assert!(app.received().iter().any(|(head, _)| head.contains("ifrit-kind: missed")));
+}
+
+#[test]
+fn shared_read_token_permits_verification() {
+    let (world, port, token) = (World::new(), free_port(), "s".repeat(43));
+    let file = world.path("shared.token");
+    ifrit_client::store::write_atomic(&file, token.as_bytes()).unwrap();
+    let agent =
+        agent(&world, &["--api", &port.to_string(), "--read-token-file", file.to_str().unwrap()]);
+    let signature = agent.api("POST sign", "data").json()["signature"].as_str().unwrap().to_owned();
+    let path = format!("/v1/verify?member={}&signature={signature}", agent.id);
+    let bearer = format!("Authorization: Bearer {token}");
+    request_with_body(port, "POST", &path, &[&bearer], "data").unwrap().expect(200);
+}
+
+#[test]
+fn agent_opens_no_tcp_port_by_default() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    let links = fs::read_dir(format!("/proc/{}/fd", agent.process.child.id())).unwrap();
+    let links: Vec<_> = links.filter_map(|fd| fs::read_link(fd.ok()?.path()).ok()).collect();
+    let is_own = |line: &&str| {
+        let socket = format!("socket:[{}]", line.split_whitespace().nth(9).unwrap());
+        links.iter().any(|link| link.as_os_str() == &*socket)
+    };
+    let count = |table| {
+        fs::read_to_string(format!("/proc/net/{table}"))
+            .unwrap_or_default()
+            .lines()
+            .filter(is_own)
+            .count()
+    };
+    assert_eq!(["tcp", "tcp6"].map(count), [0, 0]);
+    assert!(count("udp") > 0);
 }

@@ -140,3 +140,20 @@ fn consuls_keys_work_or_get_advice() {
         service(keys).expect_code(2).expect_stderr(&["a.toml:", advice]);
     }
 }
+
+#[test]
+fn one_refused_connection_at_any_address_removes_an_instance() {
+    let (world, listener) = (World::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let port = listener.local_addr().unwrap().port();
+    let second = TcpListener::bind(("::1", port)).unwrap();
+    let (ca, dir) = (Ca::init(&world, "ca"), world.path("node"));
+    world.ok(&["ca", "issue", "--dir", &ca.dir, "--role", "*", "--out", dir.to_str().unwrap()]);
+    let agent = world.agent("node", &["--advertise", "127.0.0.1:0,[::1]:0"]).started();
+    // That many failures would outlast the test's timeout.
+    let check = json!({ "tcp": port, "interval": "1s", "failures": 200 });
+    let registration = json!({ "port": port, "address": ["127.0.0.1", "::1"], "check": check });
+    agent.api("PUT agent/services/web", &registration.to_string()).expect(200);
+    agent.wait_for_ports("web", &[port]);
+    drop(second);
+    agent.wait_for_ports("web", &[]);
+}

@@ -133,3 +133,12 @@ fn file_arrives_intact() {
         vec![7; 300_000]
     );
 }
+
+#[test]
+fn readme_example_greets_its_peer_and_prints_changes() {
+    let network = Network::new();
+    let [a, mut b] = ["a", "b"].map(|name| network.start("first", name, &[]));
+    wait_for_line(&a, "says b\"hello m-");
+    b.kill();
+    wait_for_line(&a, "is down");
+}

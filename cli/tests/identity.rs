@@ -102,6 +102,7 @@ fn r14_members_that_expired_during_an_outage_rejoin() {
     for agent in &agents {
         agent.wait_for_state(&world, &agent.id, "expired");
         assert!(!is_ready(&world, agent));
+        wait_for("lookups fail", || (agent.api("GET services", "").status == 503).then_some(()));
     }
     ca.start(&world, &[]);
     for agent in &agents {
@@ -197,5 +198,35 @@ fn identity_from_another_directory_starts_without_warnings() {
     assert!(
         ca.list(&world)[0]["id"] == *agent.id && !log.contains("WARN") && !log.contains("ERROR"),
         "{log}"
+    );
+}
+
+#[test]
+fn private_key_appears_in_no_log_and_no_other_file() {
+    let world = World::new();
+    let mut ca = Ca::init(&world, "ca");
+    ca.start(&world, &["--log", "trace"]);
+    let agents = ["a", "b"].map(|name| ca.admit_with(&world, name, &[], &["--log", "trace"]));
+    agents[0].wait_for_live(&world, 2);
+    let key = ifrit_client::store::load_identity(&agents[0].dir).unwrap().signer.scalar();
+    let pem = fs::read_to_string(agents[0].dir.join("key.pem")).unwrap();
+    let (hex, list) = (data_encoding::HEXLOWER.encode(&key[..]), format!("{:?}", &key[..]));
+    let forms = [
+        &key[..],
+        hex.as_bytes(),
+        list.trim_matches(['[', ']']).as_bytes(),
+        pem.lines().nth(2).unwrap().as_bytes(),
+    ];
+    // The logs are files in the test's directory.
+    let files = [world.path(""), agents[0].dir.clone()]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(dir).unwrap());
+    let has_key = |file: &fs::DirEntry| {
+        let bytes = fs::read(file.path()).unwrap_or_default();
+        forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == *form))
+    };
+    assert_eq!(
+        Vec::from_iter(files.flatten().filter(has_key).map(|it| it.file_name())),
+        ["key.pem"]
     );
 }

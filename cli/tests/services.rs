@@ -179,6 +179,7 @@ fn checks_and_maintenance_decide_what_is_listed() {
     for status in [500, 302] {
         app.set_status(status);
         front.wait_for_ports("web", &ports[1..]);
+        assert_eq!(front.api("GET prometheus/targets", "").json().as_array().unwrap().len(), 2);
         assert!(
             world.ok(&["services", "--dir", agent.dir()]).contains(&format!("/health: {status}"))
         );
@@ -361,8 +362,12 @@ fn dns_lists_passing_instances_over_udp_and_tcp() {
     for name in ["web.service.ifrit", "v4.service.ifrit"] {
         assert!(dns::udp(site.dns, name, Rtype::AAAA).records.is_empty(), "{name}");
     }
-    v6.api("DELETE agent/services/web", "").expect(200);
+    // The reader's own family wins a tie.
     site.backends[0].0.set_status(500);
+    site.front.wait_for_ports("web", &[80, site.ports()[1]]);
+    let count = |rtype| dns::udp(site.dns, "web.service.ifrit", rtype).records.len();
+    assert_eq!([Rtype::A, Rtype::AAAA].map(count), [1, 0]);
+    v6.api("DELETE agent/services/web", "").expect(200);
     site.front.wait_for_ports("web", &site.ports()[1..]);
     let garbage = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let query = dns::query("web.service.ifrit", Rtype::A);
@@ -384,7 +389,7 @@ fn dns_lists_passing_instances_over_udp_and_tcp() {
         for ask in [dns::udp, dns::tcp] {
             let answer = ask(site.dns, name, rtype);
             assert!(
-                answer.rcode == rcode && answer.records == records,
+                answer.rcode == rcode && answer.records == records && answer.ttl_max == 0,
                 "{name} {rtype}: {answer:?}"
             );
         }
@@ -545,5 +550,21 @@ fn blocking_queries_and_a_dns_flood_cause_no_accusation() {
     for agent in site.backends.iter().map(|(_, agent)| agent).chain([&site.front]) {
         let history = agent.api("GET history", "").body;
         assert!(!history.contains("accused"), "{history}");
+    }
+}
+
+#[test]
+fn consul_api_omits_pending_instances_and_puts_the_nearest_first() {
+    let (site, port) = (Site::new(2), free_port());
+    let args = ["--consul-api", &port.to_string()];
+    let agent = site.ca.admit_with(&site.world, "node", &["--role", "*", "--name", "node"], &args);
+    agent.api("PUT agent/services/db", r#"{"port":81,"check":{"ttl":"1h"}}"#).expect(200);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    agent.wait_for_ports("web", &[site.ports(), vec![80]].concat());
+    assert!(agent.api("GET services/db?all=true", "").body.contains("pending"));
+    assert_eq!(get(port, "/v1/health/service/db").unwrap().json(), json!([]));
+    for _ in 0..20 {
+        let rows = get(port, "/v1/health/service/web?near=_agent").unwrap().json();
+        assert_eq!(rows[0]["Node"]["Node"], "node");
     }
 }

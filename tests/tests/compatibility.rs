@@ -1,8 +1,8 @@
-//! Checks the promises of COMPATIBILITY.md against files that version 0.1.0 wrote. The tests pass
+//! Checks the promises of COMPATIBILITY.md against files that each release wrote. The tests pass
 //! the time at which the files were written, so that their certificates never expire.
 //!
 //! The member `web-1` offered the service `web` in a network of three, and was stopped after the
-//! CA had revoked `web-3`.
+//! CA had revoked `web-3`. In 0.2.0, it had also withdrawn the role `db` from the stopped `web-2`.
 
 use ifrit_ca::{Ca, CertificateState};
 use ifrit_client::store::{Store, load_identity};
@@ -20,13 +20,36 @@ use std::{
 };
 use tempfile::TempDir;
 
-const WRITTEN: Wall = Wall(1_798_317_593_000);
-const MEMBER: &str = "m-gbo65sr25ngoq55myghpwnkczxbl53faui3v6rxal6umyl4sxevq";
-const PEER: &str = "m-glqnndr4cyxlpvr7yudp7gaukmjmu4dfnjxtm4thbvjtzkzzg5lq";
-const REVOKED: &str = "m-efttzghprnshyqs2xsyq7gtzcfbgrbyplelqzuig2xw4vdpmgavq";
+struct Release {
+    version: &'static str,
+    written: Wall,
+    /// The ids of `web-1`, `web-2` and `web-3`.
+    ids: [&'static str; 3],
+}
+
+const RELEASES: [Release; 2] = [
+    Release {
+        version: "0.1.0",
+        written: Wall(1_798_317_593_000),
+        ids: [
+            "m-gbo65sr25ngoq55myghpwnkczxbl53faui3v6rxal6umyl4sxevq",
+            "m-glqnndr4cyxlpvr7yudp7gaukmjmu4dfnjxtm4thbvjtzkzzg5lq",
+            "m-efttzghprnshyqs2xsyq7gtzcfbgrbyplelqzuig2xw4vdpmgavq",
+        ],
+    },
+    Release {
+        version: "0.2.0",
+        written: Wall(1_798_575_486_000),
+        ids: [
+            "m-rre4jixihjqjq5kmxf4glxo47uq5pmelkewo6t6s5ekqf4dr2skq",
+            "m-7g6atjspsheebtdomx6qsijstyxga6jv7eua4ldcwvhfi46w5m2a",
+            "m-ffj6xh7aznqsfgts3g7ef5y7hhixrjsqcayhxlnuyryjy4wjwgqa",
+        ],
+    },
+];
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/0.1.0").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
 }
 
 fn read(path: PathBuf) -> String {
@@ -52,50 +75,82 @@ fn id(text: &str) -> MemberId {
 
 #[test]
 fn member_directory_keeps_identity_view_and_revocations() {
-    let dir = copy("member");
-    let saved = Store::open(dir.path()).expect("directory opens").load();
-    assert_eq!(saved.warnings, []);
-    assert_eq!(saved.ca.as_deref(), Some("127.0.0.1:8300"));
-    assert!(saved.stored.epoch_ceiling > WRITTEN.0 - 60_000 && !saved.contacts.addrs.is_empty());
+    for Release { version, written, ids: [member, peer, gone] } in RELEASES {
+        let dir = copy(&format!("{version}/member"));
+        let saved = Store::open(dir.path()).expect("directory opens").load();
+        assert_eq!(saved.warnings, []);
+        assert_eq!(saved.ca.as_deref(), Some("127.0.0.1:8300"));
+        assert!(
+            saved.stored.epoch_ceiling > written.0 - 60_000 && !saved.contacts.addrs.is_empty()
+        );
 
-    let mut store = Store::open(dir.path()).expect("directory opens");
-    let config = store.node_config(WRITTEN).expect("identity loads");
-    let config = NodeConfig { addrs: vec![([127, 0, 0, 1], 8301).into()], ..config };
-    let now = Now { mono: Mono(0), wall: WRITTEN };
-    let node = Node::new(config, Instant::now(), now).expect("member starts");
-    let view = node.view();
-    assert_eq!(view.me(), id(MEMBER));
-    assert_eq!(view.member(&id(PEER)).and_then(|peer| peer.grant.name), Some("web-2".into()));
-    assert!(view.revocations().contains(&id(REVOKED)));
+        let mut store = Store::open(dir.path()).expect("directory opens");
+        let config = store.node_config(written).expect("identity loads");
+        let config = NodeConfig { addrs: vec![([127, 0, 0, 1], 8301).into()], ..config };
+        let now = Now { mono: Mono(0), wall: written };
+        let node = Node::new(config, Instant::now(), now).expect("member starts");
+        let view = node.view();
+        assert_eq!(view.me(), id(member));
+        assert_eq!(view.member(&id(peer)).and_then(|peer| peer.grant.name), Some("web-2".into()));
+        assert!(view.revocations().contains(&id(gone)));
+    }
 }
 
 #[test]
 fn ca_database_keeps_members_revocations_and_invites() {
-    let dir = copy("ca");
-    let ca = Ca::open(dir.path()).expect("database opens");
-    let rows = ca.certificates(0, 10, WRITTEN).expect("certificates are readable");
-    let state = |id| rows.iter().find(|row| row.id == id).map(|row| row.state);
-    let (current, revoked) = (Some(CertificateState::Current), Some(CertificateState::Revoked));
-    assert_eq!([MEMBER, PEER, REVOKED].map(state), [current, current, revoked]);
-    assert!(ca.revocations().expect("revocations are readable").contains(&id(REVOKED)));
-    assert!(ca.log(None, 100).expect("log is readable").iter().any(|row| row.what == "revoke"));
+    for Release { version, written, ids: [member, peer, gone] } in RELEASES {
+        let dir = copy(&format!("{version}/ca"));
+        let ca = Ca::open(dir.path()).expect("database opens");
+        let rows = ca.certificates(0, 10, written).expect("certificates are readable");
+        let state = |id| rows.iter().find(|row| row.id == id).map(|row| row.state);
+        let (current, revoked) = (Some(CertificateState::Current), Some(CertificateState::Revoked));
+        assert_eq!([member, peer, gone].map(state), [current, current, revoked]);
+        assert!(ca.revocations().expect("revocations are readable").contains(&id(gone)));
+        assert!(ca.log(None, 100).expect("log is readable").iter().any(|row| row.what == "revoke"));
 
-    let invite: Invite = read(fixture("invite")).trim().parse().expect("invite parses");
-    let csr = generate_csr(&generate_key());
-    ca.enrol(&invite.secret, &csr, None, "test", WRITTEN).expect("invite admits a member");
+        let invite: Invite =
+            read(fixture(&format!("{version}/invite"))).trim().parse().expect("invite parses");
+        let csr = generate_csr(&generate_key());
+        ca.enrol(&invite.secret, &csr, None, "test", written).expect("invite admits a member");
 
-    let member = load_identity(&fixture("member")).expect("identity loads");
-    let (csr, later) = (generate_csr(&member.signer), WRITTEN + Duration::from_secs(200 * 86_400));
-    let before = ca.issued().expect("count is readable");
-    ca.renew(member.certificate.der(), &csr, "test", later).expect("member renews");
-    assert_eq!(ca.issued().expect("count is readable"), before + 1);
+        let identity =
+            load_identity(&fixture(&format!("{version}/member"))).expect("identity loads");
+        let (csr, later) =
+            (generate_csr(&identity.signer), written + Duration::from_secs(200 * 86_400));
+        let before = ca.issued().expect("count is readable");
+        ca.renew(identity.certificate.der(), &csr, "test", later).expect("member renews");
+        assert_eq!(ca.issued().expect("count is readable"), before + 1);
+    }
 }
 
 #[test]
 fn scenario_loads_and_passes() {
-    let scenario =
-        Scenario::read(&fixture("scenario.toml"), None).unwrap_or_else(|error| panic!("{error}"));
+    let scenario = Scenario::read(&fixture("0.1.0/scenario.toml"), None)
+        .unwrap_or_else(|error| panic!("{error}"));
     let outcome =
         ifrit_sim::run(&scenario, 1, Options::default()).unwrap_or_else(|error| panic!("{error}"));
     assert!(outcome.passed(), "{:#?}", outcome.violations);
+}
+
+#[test]
+fn withdrawn_role_stays_withdrawn() {
+    let (dir, Release { written, ids: [_, peer, _], .. }) = (copy("0.2.0/member"), &RELEASES[1]);
+    let config = Store::open(dir.path()).expect("directory opens").node_config(*written);
+    let now = Now { mono: Mono(0), wall: *written };
+    let node =
+        Node::new(config.expect("identity loads"), Instant::now(), now).expect("member starts");
+    assert_eq!(Vec::from_iter(node.view().grant(&id(peer)).roles), ["web"]);
+}
+
+#[test]
+fn wire_examples_are_unchanged() {
+    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/WIRE.md"));
+    let (frozen, current) = (read(fixture("0.2.0/wire.txt")), crate::docs::examples(&page));
+    let bytes = |lines: &[Vec<&str>]| lines.iter().map(|line| line[0]).collect::<String>();
+    let frozen = crate::docs::examples(&frozen);
+    assert!(frozen.len() > 60);
+    for (name, lines) in frozen {
+        let is_same = |(of, now): &(&str, Vec<_>)| *of == name && bytes(now) == bytes(&lines);
+        assert!(current.iter().any(is_same), "the example {name:?} has changed");
+    }
 }

@@ -67,6 +67,7 @@ fn documentation_links_resolve() {
         "node/client/README.md",
         "sim/README.md",
         "tests/BENCHMARKS.md",
+        "tests/PROMISES.md",
     ] {
         let text = read(page);
         let dir = Path::new(page).parent().expect("file has a parent directory");
@@ -93,7 +94,7 @@ fn documentation_links_resolve() {
 
 /// Parses the examples in core/WIRE.md or in the decoder's output into their names and
 /// whitespace-separated fields.
-fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
+pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks = page
         .split("```vector ")
         .skip(1)
@@ -207,5 +208,47 @@ fn rule_table_references_existing_modules_and_tests() {
         for test in row[4].split('`').skip(1).step_by(2) {
             assert!(tests.contains(&format!("fn {test}(")), "{}: test {test} not found", row[1]);
         }
+    }
+}
+
+#[test]
+fn every_promise_names_an_existing_check() {
+    let page = read("tests/PROMISES.md");
+    for row in page.lines().filter(|line| line.starts_with("| ") && *line != "| promise | check |")
+    {
+        let checks = row.rsplit(" | ").next().expect("row has two cells");
+        assert!(checks.contains("]("), "no check: {row}");
+        for link in checks.split("[`").skip(1) {
+            let (name, rest) = link.split_once("`](").expect("test name is a link");
+            let source = read(Path::new("tests").join(&rest[..rest.find(')').expect("link ends")]));
+            assert!(
+                ["(", "<"].iter().any(|it| source.contains(&format!("fn {name}{it}"))),
+                "{name} not found"
+            );
+        }
+    }
+}
+
+#[test]
+fn readme_comparison_matches_the_benchmarks() {
+    let (readme, benchmarks) = (read("README.md"), read("tests/BENCHMARKS.md"));
+    let row = |page: &str, name: &str| -> Vec<f64> {
+        let row = page.lines().find(|line| line.starts_with(&format!("| {name}"))).expect(name);
+        row.split('|')
+            .skip(2)
+            .filter_map(|cell| cell.split_whitespace().next()?.parse().ok())
+            .collect()
+    };
+    for (summary, source, unit) in [
+        ("crash detection", "kill -9: detection time", 1.0),
+        ("median view", "one-minute attack: view size", 1.0),
+        ("idle traffic", "idle: sent", 1.0),
+        ("idle memory", "idle: memory", 1000.0),
+        ("traffic to join", "start: sent", 1.0),
+    ] {
+        let mut measured = row(&benchmarks, source);
+        measured.remove(3); // Serf without encryption
+        let measured = measured.iter().map(|value| (value / unit * 10.0).round() / 10.0);
+        assert_eq!(row(&readme, summary), Vec::from_iter(measured), "{summary}");
     }
 }

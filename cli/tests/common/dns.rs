@@ -17,6 +17,7 @@ pub(crate) struct Answer {
     pub(crate) is_truncated: bool,
     /// The data of each answer, as in a zone file, sorted.
     pub(crate) records: Vec<String>,
+    pub(crate) ttl_max: u32,
 }
 
 pub(crate) fn query(name: &str, rtype: Rtype) -> Vec<u8> {
@@ -54,9 +55,15 @@ pub(crate) fn tcp(port: u16, name: &str, rtype: Rtype) -> Answer {
 fn parse(bytes: &[u8]) -> Answer {
     let message = Message::from_octets(bytes).unwrap();
     let answers = message.answer().unwrap().limit_to::<AllRecordData<_, ParsedName<_>>>();
-    let mut records: Vec<_> = answers.map(|record| record.unwrap().data().to_string()).collect();
+    let answers: Vec<_> = answers.map(Result::unwrap).collect();
+    let mut records: Vec<_> = answers.iter().map(|record| record.data().to_string()).collect();
     records.sort();
-    Answer { rcode: message.header().rcode(), is_truncated: message.header().tc(), records }
+    Answer {
+        rcode: message.header().rcode(),
+        is_truncated: message.header().tc(),
+        records,
+        ttl_max: answers.iter().map(|record| record.ttl().as_secs()).max().unwrap_or(0),
+    }
 }
 
 /// Keeps `window` SRV queries in flight until `stop` is set. Returns the number of responses that

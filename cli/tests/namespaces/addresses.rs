@@ -172,3 +172,15 @@ fn partially_isolated_host_does_not_affect_peers() {
     out.retain(|(_, event)| event["member"] != *isolated_id);
     assert!(out.is_empty(), "{out:#?}");
 }
+
+/// MySQL bans other addresses after 100 connections without a login.
+#[test]
+fn tcp_check_connects_from_loopback() {
+    let Some(site) = Site::new(1) else { return };
+    site.lab.filter(0, "tcp dport 8390 ip saddr != 127.0.0.1 drop");
+    let invite = site.ca.invite(&site.world, &["--role", "db"]);
+    let args = ["--join", &invite, "--metrics", "0.0.0.0:8390"];
+    let agent = site.launch(site.lab.on(0, &ifrit()), "db", &args).started();
+    agent.api("PUT agent/services/db", r#"{"port":8390,"check":{"tcp":8390}}"#).expect(200);
+    agent.wait_for_ports("db", &[8390]);
+}

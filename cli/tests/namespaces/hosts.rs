@@ -226,6 +226,22 @@ impl Lab {
             .unwrap_or_else(|error| panic!("host {host}: {error}"));
     }
 
+    /// Applies one nftables rule to all of a host's incoming packets, in addition to its [`Faults`].
+    /// Replaces the previous rule.
+    pub(crate) fn filter(&self, host: usize, rule: &str) {
+        let rules = format!(
+            "table inet extra {{ }}
+             delete table inet extra
+             table inet extra {{
+               chain incoming {{
+                 type filter hook input priority 0;
+                 {rule}
+               }}
+             }}\n"
+        );
+        nft(&self.host(host), &rules).unwrap_or_else(|error| panic!("host {host}: {error}"));
+    }
+
     /// Returns the number of packets dropped at `host` since its faults were last set.
     pub(crate) fn dropped(&self, host: usize) -> u64 {
         let listed =
