@@ -1,9 +1,10 @@
-//! A soak test with real agents on separate hosts, one fault per minute, and continuous pings,
-//! requests, broadcasts and service lookups. Run as root: `cargo bench --bench soak --
-//! --agents 30 --for 3d --seed 1`
+//! A soak test with real agents on separate hosts, two overlapping faults per minute, an attacker, and
+//! continuous pings, requests, broadcasts and lookups over HTTP and DNS. Run as root: `cargo bench
+//! --bench soak -- --agents 30 --for 3d --seed 1`
 //!
 //! Each agent has a supervisor and a CPU limit, offers a service with an HTTP check, and renews its certificate every
-//! 20 minutes. Each round of faults has every [`Fault`] once, in random order.
+//! 20 minutes. Each round of faults has every [`Fault`] once, in random order, each while another agent
+//! suffers an [`Overlap`].
 //!
 //! Failures are printed as they occur and again at the end. A broadcast that a running agent misses
 //! counts as a failure. One status line per minute shows the fault and the affected agent, the time
@@ -11,6 +12,7 @@
 //! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
 
 mod cgroup;
+mod child;
 #[path = "../../../cli/tests/common/mod.rs"]
 mod common;
 #[path = "../../../cli/tests/namespaces/hosts.rs"]
@@ -25,11 +27,11 @@ mod hosts;
 mod site;
 
 use cgroup::Cgroup;
+use child::Child;
 use clap::Parser;
 use common::{Agent, Process, ifrit, kill, pause, wait_with_context};
-use hosts::{Faults, addr};
+use hosts::{Faults, addr, ip};
 use ifrit_core::{Rng, RngSeed};
-use ifrit_tokio::{Context, Handlers, builder};
 use serde_json::Value;
 use site::Site;
 use std::{
@@ -38,7 +40,7 @@ use std::{
     fmt::Display,
     fs,
     path::Path,
-    process::{Command, ExitCode},
+    process::ExitCode,
     time::{Duration, Instant},
 };
 
@@ -54,8 +56,8 @@ const CPU_LIMIT: u32 = 100;
 /// The limit during [`Fault::Throttle`]: the lowest that the kernel allows.
 const CPU_THROTTLED: u32 = 10;
 /// Every agent offers its own metrics listener as a service.
-const FLAGS: [&str; 5] =
-    ["--supervisor", "--metrics", "0.0.0.0:8390", "--service", "web:8390/healthz"];
+const FLAGS: [&str; 4] =
+    ["--supervisor", "--metrics=0.0.0.0:8390", "--service=web:8390/healthz", "--dns=8600"];
 
 /// Stats that must not grow in a steady state. A final value may be at most the initial value times
 /// the first number, plus the second.
@@ -71,8 +73,8 @@ type Stats = [f64; STATS.len()];
 
 #[derive(Parser)]
 struct Args {
-    /// Number of agents. One additional member sends broadcasts.
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u8).range(4..=200))]
+    /// Number of agents. One additional member sends broadcasts, and another one attacks.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u8).range(5..=200))]
     agents: u8,
     /// Duration of the test.
     #[arg(long = "for", default_value = "5m", value_parser = humantime::parse_duration)]
@@ -83,9 +85,8 @@ struct Args {
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
-    /// Runs this executable as the [`broadcaster`].
-    #[arg(long, hide = true, num_args = 3)]
-    speaker: Vec<String>,
+    #[command(subcommand)]
+    child: Option<Child>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -135,9 +136,29 @@ impl Fault {
     }
 }
 
+/// A second fault, which begins just before a [`Fault`] and ends after it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Overlap {
+    /// The service stops responding to its check.
+    FailCheck,
+    /// The CA withdraws the role, and grants it again.
+    WithdrawRole,
+    /// The agent and its supervisor are killed.
+    Crash,
+    /// The host loses a tenth of its incoming packets, which must go unnoticed.
+    Loss,
+}
+
+impl Overlap {
+    const ALL: [Self; 4] = [Self::FailCheck, Self::WithdrawRole, Self::Crash, Self::Loss];
+}
+
 struct Soak {
     /// Id and process of the broadcasting member. Dropped before the directory with its log.
     broadcaster: (String, Process),
+    attacker: (String, Process),
+    /// The agent whose instance an [`Overlap`] is withdrawing.
+    withdrawn: Option<usize>,
     site: Site,
     /// One per agent. Dropped after the agents, because only an empty cgroup can be removed.
     cgroups: Vec<Cgroup>,
@@ -156,8 +177,8 @@ struct Soak {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    if let [dir, addr, invite] = &args.speaker[..] {
-        return broadcaster(dir, addr, invite);
+    if let Some(child) = args.child {
+        return child.run();
     }
     let Some(mut soak) = Soak::begin(&args) else { return ExitCode::FAILURE };
     let (began, mut faults) = (Instant::now(), Vec::new());
@@ -166,33 +187,15 @@ fn main() -> ExitCode {
             faults = Fault::ALL.to_vec();
         }
         let fault = faults.swap_remove(soak.below(faults.len()));
-        soak.minute(fault);
+        soak.minute(fault, Overlap::ALL[soak.minutes.len() % Overlap::ALL.len()]);
     }
+    soak.check_attack();
     soak.check_growth();
     println!("minutes: {}, failures: {}", soak.minutes.len(), soak.failures.len());
     for failure in &soak.failures {
         println!("{failure}");
     }
     if soak.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// Runs an embedded member that broadcasts every request it receives.
-#[tokio::main(flavor = "current_thread")]
-async fn broadcaster(dir: &str, addr: &str, invite: &str) -> ExitCode {
-    let handler = |context: Context, body| async move {
-        Ok(context.client()?.broadcast(body).await?.to_string())
-    };
-    let addr = addr.parse().expect("invalid address");
-    let member = builder()
-        .data_dir(dir)
-        .invite(invite)
-        .bind(addr)
-        .handlers(Handlers::new().on_request(handler))
-        .start()
-        .await;
-    let member = member.expect("failed to start the member");
-    println!("{}", member.id());
-    std::future::pending().await
 }
 
 fn median(values: impl Iterator<Item = f64>) -> f64 {
@@ -242,11 +245,20 @@ fn lookup(agent: &Agent) -> Result<BTreeSet<String>, String> {
     Ok(rows.as_array().expect("response is a list").iter().map(member).collect())
 }
 
+/// Starts an embedded member on `host`. Returns its id and its process.
+fn embed(site: &Site, host: usize, name: &str) -> (String, Process) {
+    let (mut command, invite) = (Child::command(name), site.ca.invite(&site.world, &[]));
+    command.arg(site.world.path(name)).args([addr(host, 8301).to_string(), invite]);
+    let process = Process::spawn(&site.world, name, site.lab.on(host, &command));
+    let id = || process.output()[0].lines().next().map(str::to_owned);
+    (wait_with_context("the member starts", id, || process.output().concat()), process)
+}
+
 impl Soak {
     fn begin(args: &Args) -> Option<Self> {
-        let (agents, members) = (usize::from(args.agents), (args.agents + 1).to_string());
+        let (agents, members) = (usize::from(args.agents), (args.agents + 2).to_string());
         let mut site =
-            Site::with_params(agents + 1, &["--members", &members, "--cert-lifetime", "40m"])?;
+            Site::with_params(agents + 2, &["--members", &members, "--cert-lifetime", "40m"])?;
         let cgroups: Vec<_> = (0..agents).map(|agent| Cgroup::new(agent, CPU_LIMIT)).collect();
         for (host, cgroup) in cgroups.iter().enumerate() {
             let agent = launch(&site, cgroup, host);
@@ -254,17 +266,10 @@ impl Soak {
         }
         let plan = site.world.ok(&["plan", "--json", "--members", &members]);
         let plan: Value = serde_json::from_str(&plan).expect("plan is valid JSON");
-        let mut command =
-            Command::new(std::env::current_exe().expect("failed to locate the current executable"));
-        let (dir, invite) = (site.world.path("speaker"), site.ca.invite(&site.world, &[]));
-        command.arg("--speaker").arg(dir).args([addr(agents, 8301).to_string(), invite]);
-        let broadcaster = Process::spawn(&site.world, "speaker", site.lab.on(agents, &command));
-        let id = || broadcaster.output()[0].lines().next().map(str::to_owned);
         let mut soak = Self {
-            broadcaster: (
-                wait_with_context("the broadcaster starts", id, || broadcaster.output().concat()),
-                broadcaster,
-            ),
+            broadcaster: embed(&site, agents, "broadcaster"),
+            attacker: embed(&site, agents + 1, "attacker"),
+            withdrawn: None,
             site,
             cgroups,
             rng: RngSeed([0; 32]).child(&args.seed.to_string()).rng(),
@@ -278,7 +283,7 @@ impl Soak {
             failures: Vec::new(),
         };
         soak.recover();
-        soak.check_reports(None, false);
+        soak.check_reports(&[], None);
         Some(soak)
     }
 
@@ -292,23 +297,27 @@ impl Soak {
         self.failures.push(message);
     }
 
-    /// Injects a fault, then runs fault-free for the rest of the minute.
-    fn minute(&mut self, fault: Fault) {
+    /// Injects two faults, then runs fault-free for the rest of the minute.
+    fn minute(&mut self, fault: Fault, overlap: Overlap) {
         let (began, agents) = (Instant::now(), self.site.agents.len());
-        let one = self.below(agents);
-        let other = (one + 1 + self.below(agents - 1)) % agents;
+        let mut unaffected: Vec<_> = (0..agents).collect();
+        let [one, other, third] = from_fn(|_| unaffected.swap_remove(self.below(unaffected.len())));
         self.sent = 0;
         let received = self.received();
+        self.begin_overlap(overlap, third);
         self.inject(fault, one, other);
+        self.end_overlap(overlap, third);
         let recovery = self.recover().as_secs_f32();
-        self.check_reports(fault.is_reported().then_some(one), fault == Fault::CutOff);
+        let crashed = (overlap == Overlap::Crash).then_some(third);
+        let down = Vec::from_iter(fault.is_reported().then_some(one).into_iter().chain(crashed));
+        self.check_reports(&down, Some((fault, one)));
 
         let (quiet, before) = (Instant::now(), self.stats());
         self.generate_load(QUIET.max(MINUTE.saturating_sub(began.elapsed())), &[]);
         let (quiet, after) = (quiet.elapsed(), self.stats());
-        self.check_reports(None, false);
+        self.check_reports(&[], None);
         for (agent, (now, then)) in self.received().into_iter().zip(received).enumerate() {
-            let is_new = agent == one && fault.ends_process();
+            let is_new = agent == one && fault.ends_process() || Some(agent) == crashed;
             if !is_new && now != then + self.sent {
                 self.report_failure(&format!(
                     "agent {agent} received {} of {} broadcasts",
@@ -335,7 +344,7 @@ impl Soak {
         let (number, failures, sent) = (self.minutes.len(), self.failures.len(), self.sent);
         let summary: String = summary.collect();
         println!(
-            "{number}: {fault:?} {one}, all live after {recovery:.1} s, {failures} failures so far, {sent} rounds{summary}"
+            "{number}: {fault:?} {one} and {overlap:?} {third}, all live after {recovery:.1} s, {failures} failures so far, {sent} rounds{summary}"
         );
     }
 
@@ -345,11 +354,44 @@ impl Soak {
         let agents = agents.iter().map(|agent| stats(pid(agent), &agent.dir, &agent.process));
         let others = [
             (ca.process.as_ref().expect("CA is running"), world.path("ca")),
-            (&self.broadcaster.1, world.path("speaker")),
+            (&self.broadcaster.1, world.path("broadcaster")),
         ];
         agents
             .chain(others.map(|(process, dir)| stats(process.child.id(), &dir, process)))
             .collect()
+    }
+
+    fn begin_overlap(&mut self, overlap: Overlap, agent: usize) {
+        match overlap {
+            Overlap::FailCheck => self.site.lab.filter(agent, "tcp dport 8390 drop"),
+            Overlap::WithdrawRole => self.change_role(agent, "--remove"),
+            Overlap::Crash => {
+                let agent = &mut self.site.agents[agent];
+                agent.process.signal("-STOP");
+                kill(&["-KILL", &pid(agent)]);
+                agent.process.kill();
+            }
+            Overlap::Loss => {
+                self.site.lab.filter(agent, "meta l4proto udp numgen random mod 10 == 0 drop");
+            }
+        }
+        self.withdrawn = (overlap != Overlap::Loss).then_some(agent);
+    }
+
+    /// Waits until all agents have noticed the fault, including one that has just returned, and ends it.
+    fn end_overlap(&mut self, overlap: Overlap, agent: usize) {
+        self.recover();
+        match overlap {
+            Overlap::FailCheck | Overlap::Loss => self.site.lab.filter(agent, ""),
+            Overlap::WithdrawRole => self.change_role(agent, "--add"),
+            Overlap::Crash => self.restart(agent),
+        }
+        self.withdrawn = None;
+    }
+
+    fn change_role(&self, agent: usize, flag: &str) {
+        let Site { agents, ca, world, .. } = &self.site;
+        world.ok(&["ca", "roles", "--dir", &ca.dir, &agents[agent].id, flag, "web"]);
     }
 
     fn inject(&mut self, fault: Fault, one: usize, other: usize) {
@@ -412,7 +454,7 @@ impl Soak {
                 kill(&["-CONT", &pid(&self.site.agents[one])]);
             }
             Fault::CutLink | Fault::CutOff => {
-                let all = 0..=self.site.agents.len();
+                let all = 0..self.site.agents.len() + 2;
                 let far: Vec<_> = all
                     .filter(|host| *host != one && (fault == Fault::CutOff || *host == other))
                     .collect();
@@ -444,27 +486,56 @@ impl Soak {
         agents.filter(|(at, _)| !out.contains(at)).map(|(_, agent)| agent.id.clone()).collect()
     }
 
-    /// Checks that all other agents list every instance except that of `out`.
-    fn check_withdrawn(&mut self, out: usize) {
-        let expected = self.ids(&[out]);
-        for agent in (0..self.read.len()).filter(|agent| *agent != out) {
-            let listed = lookup(&self.site.agents[agent]);
-            if listed.as_ref() != Ok(&expected) {
-                self.report_failure(&format!("without agent {out}, {agent} lists {listed:?}"));
+    /// Returns `out` and the agent whose instance is being withdrawn.
+    fn affected(&self, out: &[usize]) -> Vec<usize> {
+        out.iter().copied().chain(self.withdrawn).collect()
+    }
+
+    /// Returns the members whose addresses `agent` lists over DNS, or its error.
+    fn resolve(&self, agent: usize) -> Result<BTreeSet<String>, String> {
+        let output = self.site.lab.on(agent, &Child::command("resolve")).output();
+        let output = output.expect("failed to run the current executable");
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into());
+        }
+        let id = |line: &str| {
+            let host = (0..self.read.len()).find(|host| ip(*host).to_string() == line);
+            host.map_or_else(|| line.to_owned(), |host| self.site.agents[host].id.clone())
+        };
+        Ok(String::from_utf8_lossy(&output.stdout).lines().map(id).collect())
+    }
+
+    /// Checks that `agent` lists no instance of `absent`, and all others except possibly those of `out`.
+    fn check_lookups(&mut self, agent: usize, out: &[usize], absent: &[usize]) {
+        let (required, allowed) = (self.ids(out), self.ids(absent));
+        for (kind, result) in
+            [("HTTP", lookup(&self.site.agents[agent])), ("DNS", self.resolve(agent))]
+        {
+            let wrong = result.map(|listed| &(&required - &listed) | &(&listed - &allowed));
+            if !wrong.as_ref().is_ok_and(BTreeSet::is_empty) {
+                self.report_failure(&format!("{kind} lookup of agent {agent} is wrong: {wrong:?}"));
             }
+        }
+    }
+
+    /// Checks that all other agents list every instance except that of `absent`.
+    fn check_withdrawn(&mut self, absent: usize) {
+        let out = self.affected(&[absent]);
+        for agent in (0..self.read.len()).filter(|agent| !out.contains(agent)) {
+            self.check_lookups(agent, &out, &[absent]);
         }
     }
 
     /// Once per second, a random agent pings another agent, sends a request to the broadcaster and
     /// looks up the service. Agents in `out` are skipped, and their instances may be missing.
     fn generate_load(&mut self, time: Duration, out: &[usize]) {
-        let began = Instant::now();
+        let (began, out) = (Instant::now(), self.affected(out));
         let agents: Vec<_> =
             (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
-        let (required, allowed) = (self.ids(out), self.ids(&[]));
         while began.elapsed() < time {
             let from = self.below(agents.len());
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
+            self.check_lookups(agents[from], &out, &[]);
             let from = &self.site.agents[agents[from]];
             // The agents have no application, so only the broadcaster can respond to a request.
             let ping = [
@@ -477,14 +548,6 @@ impl Soak {
             ];
             let request = ["request", "--dir", from.dir(), &self.broadcaster.0, "hello"];
             let done = [self.site.world.run(&ping), self.site.world.run(&request)];
-            match lookup(from) {
-                Ok(listed) if required.is_subset(&listed) && listed.is_subset(&allowed) => {}
-                Ok(listed) => {
-                    let wrong: Vec<_> = listed.symmetric_difference(&required).collect();
-                    self.report_failure(&format!("{} is wrong about {wrong:?}", from.id));
-                }
-                Err(error) => self.report_failure(&format!("lookup failed: {error}")),
-            }
             for failed in done.iter().filter(|done| done.code != Some(0)) {
                 self.report_failure(&format!("no reply: {failed:?}"));
             }
@@ -493,17 +556,22 @@ impl Soak {
         }
     }
 
-    /// Waits until all agents see all members live and all instances passing.
+    /// Waits until all agents see all members live and all instances passing. During an [`Overlap`],
+    /// they must instead not list its instance.
     fn recover(&mut self) -> Duration {
-        let (began, all) = (Instant::now(), self.site.agents.len() + 1);
-        for agent in 0..all - 1 {
-            let members = || self.site.agents[agent].query(&self.site.world, "members", &[]);
-            let is_listed = || lookup(&self.site.agents[agent]) == Ok(self.ids(&[]));
+        let (began, out) = (Instant::now(), self.affected(&[]));
+        let (passing, ignored) = (self.ids(&out), &self.ids(&[]) - &self.ids(&out));
+        let expected = &passing | &[self.broadcaster.0.clone(), self.attacker.0.clone()].into();
+        for agent in (0..self.read.len()).filter(|agent| !out.contains(agent)) {
+            let live = || {
+                let members = self.site.agents[agent].query(&self.site.world, "members", &[]);
+                let live = members.iter().filter(|member| member["state"] == "live");
+                &live.filter_map(|it| Some(it["id"].as_str()?.to_owned())).collect::<BTreeSet<_>>()
+                    - &ignored
+            };
             // After a partition, some members are briefly accused again, so seeing them live once
             // is enough.
-            while members().iter().filter(|member| member["state"] == "live").count() != all
-                || !is_listed()
-            {
+            while live() != expected || lookup(&self.site.agents[agent]).as_ref() != Ok(&passing) {
                 if began.elapsed() > RECOVERY {
                     self.report_failure(&format!(
                         "agent {agent} does not see all members and instances after {RECOVERY:?}"
@@ -527,29 +595,43 @@ impl Soak {
         }
     }
 
-    /// Checks that all other agents reported agent `out` as down. Any other report
-    /// counts as false, unless `out` made it while it was cut off.
-    fn check_reports(&mut self, out: Option<usize>, was_cut_off: bool) {
+    /// Checks that every unaffected agent reported the agents in `down`. Any other report counts as
+    /// false, unless an agent made it while it was cut off.
+    fn check_reports(&mut self, down: &[usize], fault: Option<(Fault, usize)>) {
         self.read_logs();
         let reports = std::mem::take(&mut self.reports);
-        let id = out.map(|out| self.site.agents[out].id[..10].to_owned());
+        let ids: Vec<_> = down.iter().map(|it| self.site.agents[*it].id[..10].to_owned()).collect();
         // Match the id as the subject of the message, with or without a preceding name.
-        let is_subject = |line: &str, id: &str| {
-            [" is down", " reports poor connectivity"].iter().any(|verb| {
-                line.contains(&format!("{id}{verb}")) || line.contains(&format!("{id}){verb}"))
-            })
+        let is_subject =
+            |line: &str, id: &str| line.replace(')', "").contains(&format!("{id} is down"));
+        let is_affected = |agent: usize| {
+            down.contains(&agent)
+                || fault.is_some_and(|(it, one)| it.ends_process() && one == agent)
         };
-        let is_expected = |line: &str| id.as_ref().is_some_and(|id| is_subject(line, id));
-        for agent in (0..self.read.len()).filter(|agent| out.is_some_and(|out| out != *agent)) {
-            if !reports.iter().any(|(by, line)| *by == agent && is_expected(line)) {
-                self.report_failure(&format!("agent {agent} did not report agent {out:?} down"));
+        for agent in (0..self.read.len()).filter(|agent| !is_affected(*agent)) {
+            for id in &ids {
+                if !reports.iter().any(|(by, line)| *by == agent && is_subject(line, id)) {
+                    self.report_failure(&format!("agent {agent} did not report {id} down"));
+                }
             }
         }
-        for (by, line) in reports
-            .iter()
-            .filter(|(by, line)| !(was_cut_off && Some(*by) == out || is_expected(line)))
-        {
-            self.report_failure(&format!("false report by agent {by}: {line}"));
+        for (by, line) in &reports {
+            if fault != Some((Fault::CutOff, *by)) && !ids.iter().any(|id| is_subject(line, id)) {
+                self.report_failure(&format!("false report by agent {by}: {line}"));
+            }
+        }
+    }
+
+    /// Checks that the attacker is still running, and that its accusations have reached their victims.
+    fn check_attack(&mut self) {
+        let (id, process) = &mut self.attacker;
+        let is_accusation =
+            |line: &&str| line.contains("accused-myself") && line.contains(&id[..10]);
+        let count = |agent: &Agent| agent.process.output()[1].lines().filter(is_accusation).count();
+        let count: usize = self.site.agents.iter().map(count).sum();
+        println!("the running agents have logged {count} accusations by the attacker");
+        if count == 0 || !matches!(process.child.try_wait(), Ok(None)) {
+            self.report_failure("the attack has had no effect, or has ended");
         }
     }
 

@@ -1,0 +1,99 @@
+//! The programs that the soak test runs on its hosts, as subcommands of its own executable.
+
+use crate::common::dns;
+use domain::base::{Rtype, iana::Rcode};
+use ifrit_client::store::load_identity;
+use ifrit_core::records::AccusationFields;
+use ifrit_node::{Node, pki::Identity};
+use ifrit_tokio::{Client, Context, Handlers, builder};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    process::{Command, ExitCode},
+    time::Duration,
+};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Child {
+    /// Runs a member that broadcasts every request that it receives.
+    #[command(hide = true)]
+    Broadcaster(Member),
+    /// Runs a member that accuses every member that it may, and tells all but the accused.
+    #[command(hide = true)]
+    Attacker(Member),
+    /// Prints the service's addresses.
+    #[command(hide = true)]
+    Resolve,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Member {
+    dir: PathBuf,
+    addr: SocketAddr,
+    invite: String,
+}
+
+impl Child {
+    pub(crate) fn command(name: &str) -> Command {
+        let mut command =
+            Command::new(std::env::current_exe().expect("failed to locate the current executable"));
+        command.arg(name);
+        command
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    pub(crate) async fn run(self) -> ExitCode {
+        match self {
+            Self::Broadcaster(member) => {
+                let handler = |context: Context, body| async move {
+                    Ok(context.client()?.broadcast(body).await?.to_string())
+                };
+                let _client = member.start(Handlers::new().on_request(handler)).await;
+                std::future::pending().await
+            }
+            Self::Attacker(member) => member.attack().await,
+            Self::Resolve => {
+                let answer = dns::tcp(8600, "web.service.ifrit", Rtype::A);
+                assert_eq!(answer.rcode, Rcode::NOERROR);
+                println!("{}", answer.records.join("\n"));
+                ExitCode::SUCCESS
+            }
+        }
+    }
+}
+
+impl Member {
+    async fn start(&self, handlers: Handlers) -> Client {
+        let builder = builder().data_dir(&self.dir).invite(&self.invite).bind(self.addr);
+        let client = builder.handlers(handlers).start().await.expect("failed to start the member");
+        println!("{}", client.id());
+        client
+    }
+
+    async fn attack(&self) -> ! {
+        let client = self.start(Handlers::new()).await;
+        let Identity { root, mut signer, .. } = load_identity(&self.dir).expect("identity loads");
+        loop {
+            let links = |node: &Node| node.view().links().copied().collect::<Vec<_>>();
+            let links = client.query(links).await.expect("member is running");
+            for fields in client.query(accusations).await.expect("member is running") {
+                let accusation = fields.sign(&root.params, &mut signer);
+                for to in links.iter().filter(|to| **to != accusation.accused) {
+                    client.send_raw(*to, accusation.frame()).await.expect("member is running");
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+/// Returns one accusation against each member that `node` monitors.
+fn accusations(node: &Node) -> Vec<AccusationFields> {
+    let view = node.view();
+    let accuse = |accused| {
+        let why = view.explain(&accused)?;
+        let (ring, accuser) = why.monitors.into_iter().find(|(_, it)| *it == view.me())?;
+        Some(AccusationFields { accused, epoch: why.suspicion.member.epoch, ring, accuser })
+    };
+    view.neighbours().copied().filter_map(accuse).collect()
+}
