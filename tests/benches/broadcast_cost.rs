@@ -7,6 +7,8 @@
 //!
 //! `cargo bench --bench broadcast_cost`
 
+mod shipped;
+
 use ifrit_node::{Broadcast, NodeEvent};
 use ifrit_sim::{Setup, World, world::Latency};
 use std::time::Duration;
@@ -46,7 +48,7 @@ fn broadcast(world: &mut World, author: usize, body: &[u8]) -> Duration {
 
 fn main() {
     let latency = Latency::Fixed(Duration::from_millis(1));
-    let mut world = World::bootstrap(Setup { latency, ..Setup::new(MEMBERS, 1).quic() });
+    let mut world = World::bootstrap(Setup { latency, ..shipped::setup(MEMBERS, 1).quic() });
     world.run_for(Duration::from_secs(1));
     world.converge_within(Duration::from_secs(60));
     world.run_for(Duration::from_secs(10));

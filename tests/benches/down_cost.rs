@@ -2,6 +2,8 @@
 //!
 //! `cargo bench --bench down_cost`
 
+mod shipped;
+
 use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
@@ -51,13 +53,13 @@ fn isolate_all(setup: Setup) {
 }
 
 fn main() {
-    down(Setup::new(15, 1).quic(), 12);
-    down(Setup::new(15, 1), 12);
-    down(Setup::new(100, 1), 60);
-    down(Setup::new(100, 1), 5);
+    down(shipped::setup(15, 1).quic(), 12);
+    down(shipped::setup(15, 1), 12);
+    down(shipped::setup(100, 1), 60);
+    down(shipped::setup(100, 1), 5);
     for seed in 1..=3 {
-        isolate_all(Setup::new(15, seed).quic());
-        isolate_all(Setup::new(15, seed));
-        isolate_all(Setup::new(100, seed));
+        isolate_all(shipped::setup(15, seed).quic());
+        isolate_all(shipped::setup(15, seed));
+        isolate_all(shipped::setup(100, seed));
     }
 }

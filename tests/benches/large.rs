@@ -5,6 +5,8 @@
 //! With `--no-sharing`, each member keeps its own copy of new records. This must not change the
 //! digest.
 
+mod shipped;
+
 use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
 use std::{
@@ -33,7 +35,7 @@ fn main() {
         (numbers.next().unwrap_or(10_000), numbers.next().unwrap_or(100));
     let begun = Instant::now();
     let mut world =
-        World::converged(Setup { is_sharing: flags.is_empty(), ..Setup::new(members, 1) });
+        World::converged(Setup { is_sharing: flags.is_empty(), ..shipped::setup(members, 1) });
     report(&format!("{members} members are linked"), begun);
     world.run_for(Duration::from_secs(1));
     report("one virtual second later", begun);

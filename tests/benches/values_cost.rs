@@ -3,7 +3,9 @@
 //!
 //! `cargo bench --bench values_cost -- 1000`
 
-use ifrit_sim::{Setup, World};
+mod shipped;
+
+use ifrit_sim::World;
 use std::time::Duration;
 
 /// Measurement window, long enough to cover all traffic caused by a change.
@@ -42,7 +44,7 @@ fn main() {
     // Measure memory first, before the allocator has freed pages from an earlier simulation to
     // reuse.
     memory();
-    let mut world = World::converged(Setup::new(members, 1));
+    let mut world = World::converged(shipped::setup(members, 1));
     world.run_for(Duration::from_secs(10));
     let before = sent(&world);
     world.run_for(SPAN);
@@ -56,7 +58,7 @@ fn main() {
 
 /// Measures memory use when 100 members each publish 1 KiB and store all sets.
 fn memory() {
-    let mut world = World::converged(Setup::new(100, 1));
+    let mut world = World::converged(shipped::setup(100, 1));
     let before = resident();
     for member in 0..100 {
         world.publish(member, "a", Some(&[7; 1024]));

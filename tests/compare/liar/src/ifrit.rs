@@ -15,6 +15,9 @@ format = 1
 name = "one-liar"
 members = 100
 until = "390s"
+[network_params]
+members = 1000
+epsilon = 0.000001
 [[adversary]]
 strategy = "false-accuser"
 members = { count = 1 }
