@@ -4,8 +4,10 @@
 //!   conformance   each scenario runs over real sockets on both ifrit-tokio and ifrit-smol
 //!   golden        a transcript of a small network for each rule; see tests/golden/*.txt
 //!   vectors       byte-exact test vectors for CA-issued certificates
+//!   attacks       hostile input to one core
+//!   compatibility the files and wire examples of earlier releases (COMPATIBILITY.md)
 //!   docs          documentation checks: the README example, links, tests named in the rule table
-//!   supply        licences, banned crates, sources, and allowed dependencies per crate (deny.toml)
+//!   supply        the dependencies allowed in each crate
 //!   tidy          project conventions that no other tool checks (CONTRIBUTING.md)
 //! ```
 //!
