@@ -35,7 +35,9 @@ impl Membership {
         // A later record ends no sooner. If it seems to, the clock has jumped, which must expire nothing.
         let known = self.by_id(&certificate.id);
         let known = known.filter(|peer| peer.certificate.not_after <= certificate.not_after);
-        known.map_or(now.mono, |peer| peer.until).max(now.mono + end.since(now.wall))
+        // The lease bounds the error from a clock that was behind.
+        let kept = known.map_or(now.mono, |peer| peer.until.min(now.mono + self.params.lease));
+        kept.max(now.mono + end.since(now.wall))
     }
 
     pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono, now: Mono) {

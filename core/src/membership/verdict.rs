@@ -390,7 +390,10 @@ impl Membership {
     /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
-        let counts = |slot: &Slot| slot.valid || now.since(slot.received) >= unanswered;
+        let is_rebuttable = |slot: &Slot| self.live_between(&slot.accusation, now).nth(1).is_none();
+        let counts = |slot: &Slot| {
+            slot.valid || now.since(slot.received) >= unanswered && is_rebuttable(slot)
+        };
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
@@ -402,9 +405,13 @@ impl Membership {
     pub(crate) fn may_be_valid_elsewhere(&self, accusation: &Accusation, now: Mono) -> bool {
         let span = (self.params.rebuttal_timeout * 2).max(self.params.note_spread);
         let is_doubted = |ix| self.is_in_doubt(ix, now) || now.since(self.last_doubt(ix)) <= span;
-        let is_live = |ix: &Ix| self.is_live(*ix) && !self.expires_soon(*ix, now);
-        let mut live = self.between(accusation).filter(is_live);
+        let mut live = self.live_between(accusation, now);
         live.next().is_none_or(|ix| is_doubted(ix) && live.next().is_none())
+    }
+
+    /// Returns the members that an accusation skips although they are live and not close to expiry.
+    fn live_between(&self, accusation: &Accusation, now: Mono) -> impl Iterator<Item = Ix> {
+        self.between(accusation).filter(move |ix| self.is_live(*ix) && !self.expires_soon(*ix, now))
     }
 }
 

@@ -502,13 +502,14 @@ impl View<'_> {
             (peer.note.addrs(), peer.note.tags())
         };
         let judged = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
-        let accused = members.suspected_since(ix).filter(|_| self.state(ix) == State::Accused);
-        let since = accused.or(judged).unwrap_or_else(|| members.status_since(ix));
+        // An accusation that does not age (R32) counts as new.
+        let accused = Some(members.suspected_since(ix).unwrap_or(Mono::NEVER));
+        let since = if self.state(ix) == State::Accused { accused } else { judged };
         MemberView {
             id: peer.note.id(),
             state: self.state(ix),
             cause: peer.note.cause(),
-            since: since.min(self.0.now.mono),
+            since: since.unwrap_or_else(|| members.status_since(ix)).min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
             run: peer.note.run(),

@@ -203,3 +203,33 @@ fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
         }
     }
 }
+
+/// An accusation that needs no rebuttal must not keep its victim in doubt. Otherwise the attackers could
+/// skip that victim, and force the member behind it to rebut forever.
+#[test]
+fn r3_parked_accusations_do_not_prolong_rebuttals() {
+    let (attackers, correct) = ([0, 1], 2..10);
+    for seed in 1..=3 {
+        let mut world = converged(correct.end, 35, seed);
+        let total = |world: &World| correct.clone().map(|member| notes(world, member)).sum::<u64>();
+        let mut totals = Vec::new();
+        for round in 0..400 {
+            for accused in correct.clone() {
+                let mut bundle = Bundle::of(world.id(accused));
+                for ring in world.sees(0, accused).unwrap().mask.rings() {
+                    let before = (1..).map(|steps| world.along(ring, accused, -steps));
+                    let (skipped, accuser) =
+                        before.enumerate().find(|(_, it)| attackers.contains(it)).unwrap();
+                    // The valid accusations are spent slowly.
+                    if skipped > 0 || round % 35 == usize::from(ring) {
+                        bundle = bundle.accusation(&world.accuse(accuser, accused, ring));
+                    }
+                }
+                world.send_records_to_all(attackers[round % 2], &[bundle]);
+            }
+            world.run_for(s(1) / 4);
+            totals.push(total(&world));
+        }
+        assert!(totals[280] > 100 && totals[399] == totals[280], "seed {seed}: {totals:?}");
+    }
+}
