@@ -1,7 +1,7 @@
 //! Tracks which members have checked in recently. New members receive a random sample of them as
 //! contacts.
 //!
-//! Members check in periodically ([`Ca::check_in`]) and announce when their next check-in is due. A
+//! Members check in periodically and announce when their next check-in is due. A
 //! member that misses that deadline is considered gone and is no longer handed out as a contact. As
 //! a result, enrolling many members in a row gains an attacker nothing, and members stopped by an
 //! autoscaler are removed quickly. CA downtime does not count against a member.

@@ -163,13 +163,16 @@ impl Ca {
             (grant.roles, grant.revision) = (changed.roles, changed.revision);
             grant.regranted = changed.regranted;
         }
-        // While its certificate is valid, nobody else can have taken the member's name.
-        if last
-            .is_none_or(|last| last.grant.name != grant.name || last.not_after().ok() < Some(now))
-        {
+        // While its certificate is valid, nobody else can have taken the member's name, except after a restore.
+        let is_held = |it: CertificateRecord| {
+            it.grant.name == grant.name
+                && it.not_after().ok() >= Some(now)
+                && it.invite.as_ref() == Some(&workload.rule)
+        };
+        if !last.is_some_and(is_held) {
             // A workload that returns after a pause must not supersede its own replacement.
-            let is_holder = |it: &Certificate| now < it.not_after && it.grant().name == grant.name;
-            if is_new || previous.as_ref().is_some_and(is_holder) {
+            let held = previous.as_ref().filter(|it| now < it.not_after).map(Certificate::grant);
+            if is_new || held.is_some_and(|it| it.name == grant.name && it.scope == grant.scope) {
                 self.supersede(&write, &id, &grant, is_new.then_some(workload.issued), now)?;
             }
             self.check_name(&write, &grant, id, now)?;
@@ -262,13 +265,8 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate })
     }
 
-    /// Handles a check-in from a member that is reachable at `addr` and will check in again within
-    /// `interval`. A zero interval means that the member is leaving. Returns contacts for the
-    /// member, and whether the check-in was too early.
-    ///
-    /// # Errors
-    /// Fails in the same cases as [`Ca::renew`].
-    pub fn check_in(
+    #[cfg(test)]
+    pub(crate) fn check_in(
         &self,
         certificate: &[u8],
         csr: &[u8],
@@ -279,6 +277,9 @@ impl Ca {
         self.check_in_for(&self.authenticate(certificate, csr, now)?, addr, interval, now)
     }
 
+    /// Handles a check-in from a member that is reachable at `addr` and will check in again within
+    /// `interval`. A zero interval means that the member is leaving. Returns contacts for the
+    /// member, and whether the check-in was too early.
     pub(super) fn check_in_for(
         &self,
         caller: &Caller,
@@ -331,8 +332,9 @@ impl Ca {
         if grant.scope.is_some() && !bind(write, id, key, issued)? {
             return Err(Refusal::OtherKey);
         }
-        if grant.name.is_some() {
-            // A workload may have taken the name since the restore.
+        if grant.scope.is_none() && grant.name.is_some() {
+            // A workload may have taken the name since the restore. Another workload reclaims it when it
+            // renews, because only its token shows that its rule still admits it.
             self.supersede(write, id, &grant, None, now)?;
         }
         if let Some(last) = last {

@@ -6,7 +6,7 @@
 use super::{
     database::{Ca, read_meta},
     error::{CaError, Refusal},
-    revoke::{REVOKED_TAGS, is_revoked, records},
+    revoke::{REVOKED_TAGS, records},
     rows::CertificateRecord,
     tokens::Workload,
 };
@@ -57,8 +57,8 @@ impl Ca {
             .ok_or(Refusal::OtherKey)
     }
 
-    /// Revokes workloads that have the grant's name. A new workload whose token was `issued` then supersedes the earlier
-    /// ones of its scope. A member that a restored CA recovers supersedes those of all other scopes.
+    /// Revokes other workloads that hold the grant's name. Given the time of a new workload's token, these are the
+    /// earlier ones of its scope. For a member that a restored CA has recovered, they are those of all other scopes.
     pub(super) fn supersede(
         &self,
         write: &WriteTransaction,
@@ -76,7 +76,12 @@ impl Ca {
         for (_, row) in records(write, is_holder)? {
             let holder = row.id()?;
             let is_earlier = binding(write, tag(&holder))?.is_some_and(|(.., at)| at < issued.0);
-            earlier.extend((is_earlier && !is_revoked(write, &holder)?).then_some(holder));
+            if is_earlier
+                && holder != *id
+                && self.is_renewable(row.not_after()?, &row.grant, now)?
+            {
+                earlier.insert(holder);
+            }
         }
         if !earlier.is_empty() {
             self.revoke_all(write, &earlier, ("superseded", &id.to_string()), now)?;

@@ -318,21 +318,18 @@ fn stolen_token_does_not_starve_a_workload_whose_certificate_is_forgotten() -> T
 #[test]
 fn recovered_workload_gets_its_name_back_from_another_rule_but_not_from_its_replacement()
 -> TestResult {
-    for (rule, is_renewal) in [("db", false), ("db", true), ("web", false), ("web", true)] {
+    for (rule, checks_in) in [("db", false), ("db", true), ("web", false), ("web", true)] {
         let (site, key) = (Site::new(), generate_key());
         let (mut restored, old) = (site.backup(), site.enrol(&site.token("a"), &key)?);
         restored.service.ca().started_at.get_or_init(|| NOW.wall);
-        restored.wait(1);
+        restored.wait(25);
         let other = restored.enrol(&restored.token_with("b", "/sub", rule), &generate_key())?;
         let (ca, now) = (restored.service.ca(), restored.now.wall);
-        if is_renewal {
-            assert_eq!(
-                restored.renew(&restored.token("a"), &key, Some(&old)).is_ok(),
-                rule == "db"
-            );
-        } else {
+        if checks_in {
             ca.check_in(old.der(), &generate_csr(&key), None, Duration::ZERO, now)?;
+            assert!(!ca.revocations()?.contains(&other.id), "a check-in needs no token");
         }
+        assert_eq!(restored.renew(&restored.token("a"), &key, Some(&old)).is_ok(), rule == "db");
         assert_eq!(ca.revocations()?.contains(&other.id), rule == "db");
     }
     Ok(())
@@ -345,5 +342,17 @@ fn revoked_rule_lists_its_workloads_for_a_year() -> TestResult {
     site.service.ca().revoke_invite("rule:web", "", NOW.wall)?;
     let until = site.service.ca().revocations()?.lists().find_map(|list| list.until(&id));
     assert!(until >= Some(NOW.wall + Duration::from_secs(365 * 86_400)));
+    Ok(())
+}
+
+#[test]
+fn workload_that_changed_its_rule_since_the_backup_does_not_supersede_itself() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    site.enrol(&site.token("a"), &key)?;
+    site.wait(25);
+    let restored = site.backup();
+    let moved = site.enrol(&site.token_with("a", "/sub", "db"), &key)?;
+    restored.renew(&site.token_with("a", "/sub", "db"), &key, Some(&moved))?;
+    assert!(!restored.service.ca().revocations()?.contains(&moved.id));
     Ok(())
 }
