@@ -237,20 +237,17 @@ impl Indexer {
 
     fn set_presence(&mut self, id: MemberId, presence: Presence, now: Mono) {
         let was_live = self.live.remove(&id);
-        _ = match presence {
-            Presence::Accused { overdue_at } => self.accused.insert(id, overdue_at),
-            _ => self.accused.remove(&id),
-        };
+        self.accused.remove(&id);
         match presence {
             Presence::Silent { is_ephemeral } if was_live => {
                 _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
             }
-            Presence::Silent { .. } | Presence::Forgotten => {}
-            Presence::Live | Presence::Accused { .. } | Presence::Absent => {
-                _ = self.lost.remove(&id)
-            }
+            Presence::Live | Presence::Silent { .. } | Presence::Forgotten => {}
+            Presence::Accused { overdue_at } => _ = self.accused.insert(id, overdue_at),
+            Presence::Absent => _ = self.lost.remove(&id),
         }
         if matches!(presence, Presence::Live | Presence::Accused { .. }) {
+            self.lost.remove(&id);
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
                 self.lost.values_mut().for_each(|lost| lost.since = now);
@@ -295,7 +292,8 @@ impl Indexer {
         };
         let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
         let expiry = expiry.filter(|_| self.is_cut_off && !self.live.is_empty());
-        self.down.values().flatten().copied().chain(expiry).min()
+        let overdue = self.accused.values().filter(|at| lost > 0 && **at > now.mono);
+        self.down.values().flatten().chain(overdue).copied().chain(expiry).min()
     }
 
     /// Derives what a lookup of one service returns.
@@ -429,8 +427,9 @@ mod tests {
             for (n, presence) in (1..).zip([SILENT, Presence::Accused { overdue_at }].repeat(2)) {
                 indexer.set(id(n), presence, Vec::new(), NOW.mono);
             }
-            indexer.commit(LOCAL, NOW);
+            let next = indexer.commit(LOCAL, NOW);
             assert_eq!(indexer.catalog().completeness(), expected);
+            assert_eq!(next == Some(overdue_at), expected == Completeness::Complete);
         }
     }
 
