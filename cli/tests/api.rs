@@ -335,12 +335,11 @@ fn application_is_told_how_many_broadcasts_it_missed() {
         })
     });
     let app = App::start_at(port);
-    let missed = |head: &str| head.split("ifrit-missed: ").nth(1)?.lines().next()?.parse().ok();
-    wait_for("each broadcast is delivered or counted", || {
-        let counts = app.received().into_iter().map(|(head, _)| missed(&head).unwrap_or(1));
-        (counts.sum::<usize>() == sent).then_some(())
-    });
-    assert!(app.received().iter().any(|(head, _)| head.contains("ifrit-kind: missed")));
+    let missed =
+        |(head, _): &(String, _)| head.split("ifrit-missed: ").nth(1)?.lines().next()?.parse().ok();
+    // The agent may have been trying to deliver the first one.
+    let missed: usize = wait_for("the gap is reported", || app.received().iter().find_map(missed));
+    assert!(matches!(missed, 9 | 10), "{missed}");
 }
 
 #[test]
@@ -375,4 +374,29 @@ fn agent_opens_no_tcp_port_by_default() {
     };
     assert_eq!(["tcp", "tcp6"].map(count), [0, 0]);
     assert!(count("udp") > 0);
+}
+
+#[test]
+fn invalid_app_url_is_reported_without_its_query() {
+    let output =
+        World::new().run(&["agent", "--app", "https://127.0.0.1:9000/?s=hunter2"]).expect_code(2);
+    assert!(output.stderr.contains(":9000/?") && !output.stderr.contains("hunter2"), "{output:?}");
+}
+
+#[test]
+fn refused_end_of_maintenance_changes_no_instance() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    for body in [r#"{"port":80}"#, r#"{"port":81}"#] {
+        agent.api("PUT agent/services/web", body).expect(200);
+    }
+    agent.api("PUT agent/services/web/maintenance", r#"{"enabled":true}"#).expect(200);
+    let set = |len: usize| agent.api("PUT agent/values/k", &"x".repeat(len)).status < 300;
+    let fitting = Vec::from_iter(0..16_384).partition_point(|len| set(*len));
+    // There is space for one instance to pass, but not for both.
+    assert!(set(fitting - 35));
+    agent
+        .api("PUT agent/services/web/maintenance", r#"{"enabled":false}"#)
+        .expect_error(400, "exceed");
+    assert!(set(fitting - 1), "a passing instance uses the space");
 }

@@ -71,13 +71,8 @@ impl App {
     async fn broadcast(self: Arc<Self>, client: WeakClient, broadcast: Broadcast) {
         let missed = |count: u64, author: Option<MemberId>| {
             let headers = [("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
-            (
-                headers
-                    .into_iter()
-                    .chain(author.map(|id| ("ifrit-from", id.to_string())))
-                    .collect(),
-                Bytes::new(),
-            )
+            let from = author.map(|id| ("ifrit-from", id.to_string()));
+            (headers.into_iter().chain(from).collect(), Bytes::new())
         };
         let (headers, body) = match broadcast {
             Broadcast::Message { author, run, sequence, timestamp, body, .. } => {

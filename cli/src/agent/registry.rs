@@ -273,12 +273,15 @@ impl Registry {
             Change::Maintenance(is_on) => {
                 state.position(|own| own.name == id).ok_or_else(|| unknown(&id))?;
                 let before = state.maintenance.clone();
-                _ = if is_on {
-                    state.maintenance.insert(id)
-                } else {
-                    state.maintenance.remove(&id)
-                };
-                self.publish_all(&state).await.inspect_err(|_| state.maintenance = before)?
+                state.maintenance.remove(&id);
+                state.maintenance.extend(is_on.then_some(id));
+                let published = self.publish_all(&state).await;
+                if published.is_err() {
+                    // Some instances may have changed.
+                    state.maintenance = before;
+                    self.publish_all(&state).await?;
+                }
+                published?
             }
             Change::Register(registration) => {
                 self.register(&mut state, Own::new(id, *registration, false)).await?

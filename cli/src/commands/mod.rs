@@ -47,10 +47,13 @@ impl Cli {
     pub(crate) fn read() -> Self {
         Self::try_parse().unwrap_or_else(|mut error| {
             if let Some(name) = offending_variable(&error) {
-                error.insert(
-                    ContextKind::InvalidArg,
-                    ContextValue::String(format!("variable {name}")),
-                );
+                let variable = ContextValue::String(format!("variable {name}"));
+                error.insert(ContextKind::InvalidArg, variable);
+            }
+            // The query of `--app` is a secret.
+            let value = error.get(ContextKind::InvalidValue).map(ToString::to_string);
+            if let Some((url, _)) = value.unwrap_or_default().split_once('?') {
+                error.insert(ContextKind::InvalidValue, ContextValue::String(format!("{url}?…")));
             }
             error.exit()
         })
