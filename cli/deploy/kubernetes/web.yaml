@@ -37,8 +37,8 @@ spec:
         - name: app
           image: busybox:1.37
           command: [busybox, sh, -c, "trap exit TERM; busybox httpd -f -p 8080 -h /tmp & wait"]
-          # Keeps serving while the agent withdraws the instance.
-          lifecycle: { preStop: { sleep: { seconds: 5 } } }
+          # Keeps serving until the agent has withdrawn the instance and drained, which takes 5 s.
+          lifecycle: { preStop: { sleep: { seconds: 10 } } }
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
         # Not an init container: that would get SIGTERM only after the application has stopped.
         - name: agent
