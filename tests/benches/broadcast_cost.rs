@@ -51,7 +51,8 @@ fn main() {
     let mut world = World::bootstrap(Setup { latency, ..shipped::setup(MEMBERS, 1).quic() });
     world.run_for(Duration::from_secs(1));
     world.converge_within(Duration::from_secs(60));
-    world.run_for(Duration::from_secs(10));
+    // Members open their remaining links with their first pings, which must not count as idle traffic.
+    world.run_for(world.params().ping_interval() * 4);
     let before = sent(&world);
     world.run_for(SPAN * COUNT);
     let idle = sent(&world) - before;
@@ -67,8 +68,8 @@ fn main() {
             latencies.push(broadcast(&mut world, n as usize * 3, &vec![7; size]));
             world.run_for(SPAN - latencies[n as usize]);
         }
-        let cost =
-            (sent(&world) - before).saturating_sub(idle) / u64::from(COUNT) / (MEMBERS as u64 - 1);
+        let extra = (sent(&world) - before).checked_sub(idle).expect("idle traffic is steady");
+        let cost = extra / u64::from(COUNT) / (MEMBERS as u64 - 1);
         latencies.sort();
         let (median, slowest) = (
             latencies[latencies.len() / 2].as_millis(),
