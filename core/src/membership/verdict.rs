@@ -121,9 +121,9 @@ impl Membership {
         self.between_members(slot.ring, slot.accuser, accused)
     }
 
-    /// Returns `true` if an accusation against the local member skips no live member (R1).
-    pub(crate) fn is_valid_against_me(&self, accusation: &Accusation) -> bool {
-        self.between(accusation).all(|ix| !self.is_live(ix))
+    /// Returns the live members that an accusation skips. It is valid if there are none (R1).
+    pub(crate) fn live_between(&self, accusation: &Accusation) -> impl Iterator<Item = Ix> {
+        self.between(accusation).filter(|ix| self.is_live(*ix))
     }
 
     /// Returns `true` if the member's newest note accepts accusations on `ring` (R1).
@@ -390,7 +390,7 @@ impl Membership {
     /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
-        let is_rebuttable = |slot: &Slot| self.live_between(&slot.accusation, now).nth(1).is_none();
+        let is_rebuttable = |slot: &Slot| self.blockers(&slot.accusation, now).nth(1).is_none();
         let counts = |slot: &Slot| {
             slot.valid || now.since(slot.received) >= unanswered && is_rebuttable(slot)
         };
@@ -401,17 +401,17 @@ impl Membership {
     /// live or close to expiry, except for one that was in doubt or not live in the last two rebuttal timeouts.
     ///
     /// An attacker can put every member in doubt at once. If it could then skip them all, it could
-    /// make the accused disable the rings of any monitors that it chooses.
+    /// force rebuttals on every ring.
     pub(crate) fn may_be_valid_elsewhere(&self, accusation: &Accusation, now: Mono) -> bool {
         let span = (self.params.rebuttal_timeout * 2).max(self.params.note_spread);
         let is_doubted = |ix| self.is_in_doubt(ix, now) || now.since(self.last_doubt(ix)) <= span;
-        let mut live = self.live_between(accusation, now);
+        let mut live = self.blockers(accusation, now);
         live.next().is_none_or(|ix| is_doubted(ix) && live.next().is_none())
     }
 
     /// Returns the members that an accusation skips although they are live and not close to expiry.
-    fn live_between(&self, accusation: &Accusation, now: Mono) -> impl Iterator<Item = Ix> {
-        self.between(accusation).filter(move |ix| self.is_live(*ix) && !self.expires_soon(*ix, now))
+    fn blockers(&self, accusation: &Accusation, now: Mono) -> impl Iterator<Item = Ix> {
+        self.live_between(accusation).filter(move |ix| !self.expires_soon(*ix, now))
     }
 }
 

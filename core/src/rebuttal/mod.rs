@@ -25,6 +25,8 @@
 //!   forever, so such accusations could require rebuttals forever, but the second one disables the
 //!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
 //!   bad rings, however, so all of them end up disabled once accusations on other rings stop.
+//! * An accusation that skips several live members, which are close to expiry, disables no ring. Three
+//!   attackers in a row can exploit that to force rebuttals forever, at a cost like that of their own notes.
 //! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
 //!   after a valid accusation against that member: one for the timeout itself and two for the
 //!   period of doubt that follows. The first point bounds the number of such accusations.
@@ -230,7 +232,7 @@ impl LocalNote {
             && self.last_signed.is_some_and(|last| now.since(last) <= members.delta())
             && self.rings.is_enabled(accusation.ring)
             && !self.late.contains(&accusation.ring)
-            && members.is_valid_against_me(accusation)
+            && members.live_between(accusation).next().is_none()
     }
 
     /// Applies an accusation whose signature has been verified.
@@ -422,6 +424,6 @@ impl LocalNote {
     fn is_valid_locally(&self, accusation: &Accusation, members: &Membership) -> bool {
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
-            && members.is_valid_against_me(accusation)
+            && members.live_between(accusation).next().is_none()
     }
 }

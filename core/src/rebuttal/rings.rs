@@ -1,6 +1,6 @@
 //! Decides which rings this member disables (R3).
 //!
-//! A ring is disabled by one valid accusation, or by two invalid accusations within 10 min. At most
+//! A ring is disabled by one valid accusation, or by two within 10 min that skip one live member. At most
 //! t rings are disabled, and fewer in a small cluster
 //! ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a
 //! newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If
@@ -80,18 +80,19 @@ impl DisabledRings {
     }
 
     /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the
-    /// second invalid one within [`RING_MEMORY`].
+    /// second invalid one within [`RING_MEMORY`] and skips only one live member. After a late renewal,
+    /// an attacker could otherwise skip all members, and disable the rings of any monitors that it chooses.
     pub(super) fn on_rebutted(&mut self, accusation: &Accusation, members: &Membership, now: Mono) {
-        let is_valid = members.is_valid_against_me(accusation);
-        if !is_valid {
+        let skipped = members.live_between(accusation).take(2).count();
+        if skipped > 0 {
             mark!(R3Wide);
             let before = self.last_invalid.insert(accusation.ring, now);
-            if before.is_none_or(|at| now.since(at) > RING_MEMORY) {
+            if skipped > 1 || before.is_none_or(|at| now.since(at) > RING_MEMORY) {
                 return;
             }
             mark!(R3DisableTwice);
         }
-        self.disable(accusation.ring, is_valid, members, now);
+        self.disable(accusation.ring, skipped == 0, members, now);
     }
 
     pub(super) fn disable(&mut self, ring: u8, is_valid: bool, members: &Membership, now: Mono) {

@@ -4,7 +4,7 @@
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, records::Mask};
 use ifrit_sim::{
-    World, adversary,
+    Setup, World, adversary,
     wire::{Bundle, read_records},
     world::{AdversaryCtx, Interceptor, Message},
 };
@@ -159,9 +159,54 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
 /// monitors outside the rack. If they disabled those rings, they would hide each other's crash.
 #[test]
 fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
+    attack_rack_then_crash_it(|members, seed| converged(members, 35, seed));
+}
+
+/// A late renewal puts all members in doubt without the attacker's help.
+#[test]
+fn r3_attacker_cannot_strip_a_rack_while_certificates_are_close_to_expiry() {
+    attack_rack_then_crash_it(|members, seed| {
+        let mut world = with_short_clock_skew(members, seed);
+        let skew = world.params().max_clock_skew;
+        (0..members).for_each(|member| world.renew_certificate(member, skew * 8));
+        world.run_for(skew * 7);
+        world
+    });
+}
+
+/// Such an accusation is valid at a member whose clock is ahead. Without a rebuttal, that member would stop
+/// monitoring the victim, and accept accusations that skip it, which nobody else does.
+#[test]
+fn r3_accusation_that_skips_several_expiring_members_is_rebutted_but_disables_no_ring() {
+    let (mut world, victim, ring) = (with_short_clock_skew(10, 1), 0, 0);
+    let [ahead, near, far, attacker] = [1, -1, -2, -3].map(|it| world.along(ring, victim, it));
+    let skew = world.params().max_clock_skew;
+    world.mark_byzantine(attacker);
+    world.skew(ahead, skew.as_millis() as i64);
+    for member in [near, far] {
+        world.renew_certificate(member, skew * 8);
+    }
+    world.run_for(skew * 8 + s(1));
+    assert!(world.sees(ahead, near).is_none() && world.sees_live(victim, near));
+    for _ in 0..100 {
+        world.accuse_to_all(attacker, victim, ring);
+        world.run_for(s(1) / 5);
+        assert!(!world.member(ahead).view().is_skippable(&world.id(victim)));
+    }
+    assert!(world.own_mask(victim).unwrap().enabled(ring));
+}
+
+/// The max clock skew follows from the lease.
+fn with_short_clock_skew(members: usize, seed: u64) -> World {
+    let mut setup = Setup::new(members, seed).rings(35);
+    setup.spec.lease = Some(s(800));
+    World::converged(setup)
+}
+
+fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
     let (attacker, survivors, rack) = (0, [1, 2], 3..10);
     for seed in 1..=6 {
-        let mut world = converged(rack.end, 35, seed);
+        let mut world = start(rack.end, seed);
         world.run_for(s(20));
         let mute = adversary::strategy("mute-monitor").unwrap();
         world.corrupt_all(mute, &[attacker], &Default::default()).unwrap();
@@ -195,6 +240,7 @@ fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
             world.run_for(s(2));
         }
         assert!(rack.clone().any(|member| world.own_mask(member).unwrap().count() < 35));
+        (0..rack.end).for_each(|member| world.renew_certificate(member, s(86_400)));
         world.run_for(s(30));
         rack.clone().for_each(|member| world.crash(member));
         world.run_for(world.params().detection * 2);
