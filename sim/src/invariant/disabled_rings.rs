@@ -1,7 +1,7 @@
-//! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such
-//! an accusation targets the member's current epoch on that ring, and skips only members that are
-//! not live in the accused's view, are themselves accused (validly or not), are close to
-//! expiry, or have recently started or changed state.
+//! A correct member disables a ring only in response to an accusation (R3) that
+//! targets the member's current epoch on that ring, and skips only members that are
+//! not live in the accused's view, are themselves accused (validly or not), or have recently
+//! started or changed state, and at most one that is close to expiry.
 //!
 //! The condition is checked when the accusation arrives, and then every second until a newer note
 //! supersedes the accusation.
@@ -23,7 +23,7 @@ use std::{
     sync::Arc,
 };
 
-/// An accusation, the time at which it first required a rebuttal, and the accused's epoch when it
+/// An accusation, the time at which it first justified disabling its ring, and the accused's epoch when it
 /// arrived. Only the next note may disable the accusation's ring.
 type TrackedAccusation = (Arc<Accusation>, Option<Mono>, u64);
 
@@ -50,7 +50,7 @@ impl Invariant for DisabledRings {
                 self.ring_order.fill(snapshot);
                 self.changed_at.insert(observation.observer, observation.at);
                 let seen = self
-                    .requires_rebuttal(snapshot, observation.observer, accusation)
+                    .may_disable_ring(snapshot, observation.observer, accusation)
                     .then_some(observation.at);
                 let epoch = snapshot.view(observation.observer).map_or(0, |view| view.epoch());
                 let entry = (Arc::clone(accusation), seen, epoch);
@@ -103,7 +103,7 @@ impl Invariant for DisabledRings {
             let is_early = mask != before && self.early.remove(&member);
             let mut tracked = self.tracked.remove(&member).unwrap_or_default();
             for (accusation, seen, _) in &mut tracked {
-                if seen.is_none() && self.requires_rebuttal(snapshot, member, accusation) {
+                if seen.is_none() && self.may_disable_ring(snapshot, member, accusation) {
                     *seen = Some(snapshot.now());
                 }
             }
@@ -132,7 +132,7 @@ impl Invariant for DisabledRings {
 }
 
 impl DisabledRings {
-    fn requires_rebuttal(
+    fn may_disable_ring(
         &self,
         snapshot: &Snapshot<'_>,
         accused: usize,
@@ -159,12 +159,11 @@ impl DisabledRings {
         };
         let accuser = snapshot.world.index(&accusation.accuser);
         let wall = snapshot.world.clocks(accused).wall;
-        let mut between = self.ring_order.between(accusation.ring, accuser, accused);
-        between.all(|member| {
-            state(snapshot.world, &view, member) != Some(State::Live)
-                || changed_recently(member)
-                || expires_soon(&view, &snapshot.world.id(member), wall)
-        })
+        let mut steady = self.ring_order.between(accusation.ring, accuser, accused).filter(|it| {
+            state(snapshot.world, &view, *it) == Some(State::Live) && !changed_recently(*it)
+        });
+        let Some(member) = steady.next() else { return true };
+        expires_soon(&view, &snapshot.world.id(member), wall) && steady.next().is_none()
     }
 }
 
