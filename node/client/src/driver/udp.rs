@@ -77,6 +77,7 @@ impl Udp {
     }
 
     /// Returns `true` if `socket` is not writable, which Linux reports from half of the send buffer.
+    #[cfg_attr(not(unix), expect(unused_variables))]
     pub fn is_congested<'s>(socket: impl Into<SockRef<'s>>) -> bool {
         #[cfg(unix)]
         {

@@ -10,6 +10,7 @@ use std::{
 /// Permissions of files that contain private keys or state.
 const PRIVATE: u32 = 0o600;
 /// Permissions of directories that contain private files.
+#[cfg(unix)]
 const PRIVATE_DIR: u32 = 0o700;
 /// Name prefix of temporary files that are still being written.
 const TEMP_PREFIX: &str = ".unfinished-";
