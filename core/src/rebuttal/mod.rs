@@ -25,8 +25,8 @@
 //!   forever, so such accusations could require rebuttals forever, but the second one disables the
 //!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
 //!   bad rings, however, so all of them end up disabled once accusations on other rings stop.
-//! * An accusation that skips several live members, which are close to expiry, disables no ring. Three
-//!   attackers in a row can exploit that to force rebuttals forever, at a cost like that of their own notes.
+//! * No ring stays disabled for an accusation that skips several live members. Three attackers in a row
+//!   can therefore force rebuttals forever, if two of them stay close to expiry or keep leaving and returning.
 //! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
 //!   after a valid accusation against that member: one for the timeout itself and two for the
 //!   period of doubt that follows. The first point bounds the number of such accusations.
@@ -50,11 +50,7 @@ use crate::{
     },
     util::rate_limit::TokenBucket,
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use epochs::Epochs;
 pub(crate) use epochs::Reservation;
@@ -73,8 +69,8 @@ pub(crate) struct LocalNote {
     rings: DisabledRings,
     /// Closest accusation for the current epoch on each ring, whether or not it needs a rebuttal.
     accusations: BTreeMap<u8, Arc<Accusation>>,
-    /// Rings on which a valid accusation for the previous epoch arrived after the rebuttal.
-    late: BTreeSet<u8>,
+    /// Valid accusations for the previous epoch that arrived after the rebuttal, by ring.
+    late: BTreeMap<u8, Arc<Accusation>>,
     /// Whether a new note is needed for a reason other than an accusation.
     is_stale: bool,
     /// Whether a peer considers this member skippable or dead. The next note is then a rebuttal.
@@ -127,7 +123,7 @@ impl LocalNote {
             epochs: Epochs::new(ceiling, now),
             rings: DisabledRings::new(k),
             accusations: BTreeMap::new(),
-            late: BTreeSet::new(),
+            late: BTreeMap::new(),
             is_stale: true,
             is_skipped_by_peer: false,
             next: Some(now),
@@ -231,7 +227,7 @@ impl LocalNote {
         accusation.epoch == self.epochs.previous()
             && self.last_signed.is_some_and(|last| now.since(last) <= members.delta())
             && self.rings.is_enabled(accusation.ring)
-            && !self.late.contains(&accusation.ring)
+            && !self.late.contains_key(&accusation.ring)
             && members.live_between(accusation).next().is_none()
     }
 
@@ -241,7 +237,7 @@ impl LocalNote {
             Reaction::Store => _ = self.accusations.insert(accusation.ring, accusation),
             Reaction::DisableRing => {
                 mark!(R3Late);
-                self.late.insert(accusation.ring);
+                self.late.insert(accusation.ring, accusation);
             }
         }
     }
@@ -370,14 +366,12 @@ impl LocalNote {
             mark!(R3RingBack);
             self.rings.enable(at);
         }
-        self.rings.enforce_limit(members);
-        for accusation in &rebutted {
+        self.rings.enable_unjustified(members);
+        for accusation in rebutted {
             self.rings.on_rebutted(accusation, members, now.mono);
         }
-        for ring in core::mem::take(&mut self.late) {
-            if self.rings.is_enabled(ring) {
-                self.rings.disable(ring, true, members, now.mono);
-            }
+        for accusation in core::mem::take(&mut self.late).into_values() {
+            self.rings.disable(accusation, true, members, now.mono);
         }
         let reservation = self.epochs.advance(now, members.delta());
         // The new note rebuts all accusations for older epochs.

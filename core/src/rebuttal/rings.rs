@@ -7,7 +7,9 @@
 //! there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is
 //! valid.
 //!
-//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h.
+//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h, or as soon as its
+//! accusation skips two live members. In the partial view of a newcomer or during a partition, an
+//! attacker could otherwise disable the rings of any monitors that it chooses.
 
 use crate::{
     Mono,
@@ -15,7 +17,7 @@ use crate::{
     membership::Membership,
     records::{accusation::Accusation, mask::Mask},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 #[derive(Debug)]
 pub(super) struct DisabledRings {
@@ -30,8 +32,8 @@ pub(super) struct DisabledRings {
 
 #[derive(Clone, Debug)]
 struct DisabledRing {
-    ring: u8,
-    /// Whether the ring was disabled by a valid accusation.
+    cause: Arc<Accusation>,
+    /// Whether that accusation was valid.
     is_valid: bool,
     until: Mono,
 }
@@ -61,52 +63,61 @@ impl DisabledRings {
 
     /// Returns the index of a disabled ring that is due to be re-enabled.
     pub(super) fn due(&self, members: &Membership, now: Mono) -> Option<usize> {
-        if !self.disabled.is_empty() && self.disabled.len() > limit(members) {
-            return Some(0);
-        }
-        self.disabled.iter().position(|disabled| disabled.until <= now)
+        self.unjustified(members).or_else(|| self.disabled.iter().position(|it| it.until <= now))
     }
 
-    /// Re-enables rings until the limit for the current cluster size is met.
-    pub(super) fn enforce_limit(&mut self, members: &Membership) {
-        while !self.disabled.is_empty() && self.disabled.len() > limit(members) {
-            self.enable(0);
+    /// Returns the index of a ring that may not stay disabled in the current view.
+    fn unjustified(&self, members: &Membership) -> Option<usize> {
+        let is_full = !self.disabled.is_empty() && self.disabled.len() > limit(members);
+        let is_far = |it: &DisabledRing| members.live_between(&it.cause).nth(1).is_some();
+        self.disabled.iter().position(is_far).or(is_full.then_some(0))
+    }
+
+    /// Re-enables all rings that may not stay disabled in the current view.
+    pub(super) fn enable_unjustified(&mut self, members: &Membership) {
+        while let Some(at) = self.unjustified(members) {
+            self.enable(at);
         }
     }
 
     pub(super) fn enable(&mut self, at: usize) {
-        let entry = self.disabled.remove(at);
-        self.mask.enable(entry.ring);
+        self.mask.enable(self.disabled.remove(at).cause.ring);
     }
 
     /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the
     /// second invalid one within [`RING_MEMORY`] and skips only one live member. After a late renewal,
     /// an attacker could otherwise skip all members, and disable the rings of any monitors that it chooses.
-    pub(super) fn on_rebutted(&mut self, accusation: &Accusation, members: &Membership, now: Mono) {
-        let skipped = members.live_between(accusation).take(2).count();
+    pub(super) fn on_rebutted(&mut self, cause: Arc<Accusation>, members: &Membership, now: Mono) {
+        let skipped = members.live_between(&cause).take(2).count();
         if skipped > 0 {
             mark!(R3Wide);
-            let before = self.last_invalid.insert(accusation.ring, now);
+            let before = self.last_invalid.insert(cause.ring, now);
             if skipped > 1 || before.is_none_or(|at| now.since(at) > RING_MEMORY) {
                 return;
             }
             mark!(R3DisableTwice);
         }
-        self.disable(accusation.ring, skipped == 0, members, now);
+        self.disable(cause, skipped == 0, members, now);
     }
 
-    pub(super) fn disable(&mut self, ring: u8, is_valid: bool, members: &Membership, now: Mono) {
+    pub(super) fn disable(
+        &mut self,
+        cause: Arc<Accusation>,
+        is_valid: bool,
+        members: &Membership,
+        now: Mono,
+    ) {
         planted!(NoDisabling => return);
-        if !self.free_slot(is_valid, limit(members)) {
+        if !self.is_enabled(cause.ring) || !self.free_slot(is_valid, limit(members)) {
             return;
         }
-        let times_disabled = self.times_disabled.entry(ring).or_insert(0);
+        let times_disabled = self.times_disabled.entry(cause.ring).or_insert(0);
         let delay =
             RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
         *times_disabled += 1;
         mark!(R3Disable);
-        self.mask.disable(ring);
-        self.disabled.push(DisabledRing { ring, is_valid, until: now + delay });
+        self.mask.disable(cause.ring);
+        self.disabled.push(DisabledRing { cause, is_valid, until: now + delay });
     }
 
     /// Frees a slot for one more disabled ring. Returns `false` if that is impossible, which is
@@ -134,16 +145,17 @@ fn limit(members: &Membership) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::fixture::{RINGS, network, world};
+    use crate::membership::fixture::{RINGS, accuse, before, network, world};
 
     const RING: u8 = 1;
 
     #[test]
     fn r3_ring_is_reenabled_with_exponential_backoff() {
         let members = world(&network(RINGS));
+        let cause = accuse(&network(RINGS), before(&members, 0, RING)[0], 0, RING, 1);
         let (mut rings, mut now) = (DisabledRings::new(RINGS), Mono(0));
         for delay in [RING_DISABLE_MIN, RING_DISABLE_MIN * 2] {
-            rings.disable(RING, true, &members, now);
+            rings.disable(Arc::clone(&cause), true, &members, now);
             assert!(!rings.is_enabled(RING) && rings.due(&members, now + delay / 2).is_none());
             now = now + delay;
             let entry = rings.due(&members, now).expect("delay has elapsed");

@@ -196,6 +196,36 @@ fn r3_accusation_that_skips_several_expiring_members_is_rebutted_but_disables_no
     assert!(world.own_mask(victim).unwrap().enabled(ring));
 }
 
+/// An attacker that controls what a newcomer or a partitioned member knows can precede it on any ring. If those
+/// rings stayed disabled, it could choose the member's monitors.
+#[test]
+fn r3_rings_disabled_in_a_partial_view_are_reenabled_when_it_grows() {
+    let (attacker, victim, mut world) = (0, 1, converged(30, 35, 1));
+    world.mark_byzantine(attacker);
+    let small = Vec::from_iter(0..8);
+    let skips_only_outsiders = |ring: &u8| {
+        let before = (1..).map(|steps| world.along(*ring, victim, -steps));
+        let skipped = Vec::from_iter(before.take_while(|it| *it != attacker));
+        skipped.len() > 1 && skipped.iter().all(|it| !small.contains(it))
+    };
+    let rings = Vec::from_iter((0..35).filter(skips_only_outsiders));
+    world.partition(std::slice::from_ref(&small), false);
+    world.run_for(world.params().detection * 2);
+    for ring in &rings {
+        world.accuse_to_all(attacker, victim, *ring);
+        world.run_for(s(1));
+    }
+    let enabled = |world: &World| {
+        let mask = world.sees(2, victim).unwrap().mask;
+        rings.iter().filter(|ring| mask.enabled(**ring)).count()
+    };
+    assert!(rings.len() > 1 && enabled(&world) == 0, "{rings:?}");
+    world.heal();
+    world.converge_within(s(60));
+    world.run_for(s(5));
+    assert_eq!(enabled(&world), rings.len());
+}
+
 /// The max clock skew follows from the lease.
 fn with_short_clock_skew(members: usize, seed: u64) -> World {
     let mut setup = Setup::new(members, seed).rings(35);
