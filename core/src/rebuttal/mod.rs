@@ -7,7 +7,7 @@
 //! [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
 //! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its
-//! rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse
+//! rebuttal. The next note treats it as rebutted, which disables its ring. Without this, an attacker could accuse
 //! the member on many rings and let the accusations that skip suspected members arrive first. Those
 //! are rebutted but disable nothing, because they are not valid. The valid accusation would always
 //! arrive after the rebuttal, at no cost to the attacker.
@@ -25,8 +25,8 @@
 //!   forever, so such accusations could require rebuttals forever, but the second one disables the
 //!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
 //!   bad rings, however, so all of them end up disabled once accusations on other rings stop.
-//! * No ring stays disabled for an accusation that skips several live members. Three attackers in a row
-//!   can therefore force rebuttals forever, if two of them stay close to expiry or keep leaving and returning.
+//! * No ring stays disabled for an accusation that skips several live members. Attackers that stay close to
+//!   expiry, or keep leaving and returning, can therefore exceed these bounds at the members that they precede.
 //! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
 //!   after a valid accusation against that member: one for the timeout itself and two for the
 //!   period of doubt that follows. The first point bounds the number of such accusations.
@@ -367,11 +367,9 @@ impl LocalNote {
             self.rings.enable(at);
         }
         self.rings.enable_unjustified(members);
-        for accusation in rebutted {
+        for accusation in rebutted.into_iter().chain(core::mem::take(&mut self.late).into_values())
+        {
             self.rings.on_rebutted(accusation, members, now.mono);
-        }
-        for accusation in core::mem::take(&mut self.late).into_values() {
-            self.rings.disable(accusation, true, members, now.mono);
         }
         let reservation = self.epochs.advance(now, members.delta());
         // The new note rebuts all accusations for older epochs.

@@ -100,13 +100,7 @@ impl DisabledRings {
         self.disable(cause, skipped == 0, members, now);
     }
 
-    pub(super) fn disable(
-        &mut self,
-        cause: Arc<Accusation>,
-        is_valid: bool,
-        members: &Membership,
-        now: Mono,
-    ) {
+    fn disable(&mut self, cause: Arc<Accusation>, is_valid: bool, members: &Membership, now: Mono) {
         planted!(NoDisabling => return);
         if !self.is_enabled(cause.ring) || !self.free_slot(is_valid, limit(members)) {
             return;

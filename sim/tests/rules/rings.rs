@@ -2,7 +2,7 @@
 //! its rings re-enabled.
 
 use super::{converged, s};
-use ifrit_core::{MemberId, Mono, records::Mask};
+use ifrit_core::{Command, MemberId, Mono, records::Mask};
 use ifrit_sim::{
     Setup, World, adversary,
     wire::{Bundle, read_records},
@@ -224,6 +224,29 @@ fn r3_rings_disabled_in_a_partial_view_are_reenabled_when_it_grows() {
     world.converge_within(s(60));
     world.run_for(s(5));
     assert_eq!(enabled(&world), rings.len());
+}
+
+/// A late accusation takes effect with the next note, by which time the view may have grown.
+#[test]
+fn r3_late_accusation_is_judged_when_its_ring_is_disabled() {
+    let (attacker, victim) = (0, 1);
+    let mut world = World::converged(Setup { newcomers: 9, ..Setup::new(3, 1).rings(35) });
+    world.mark_byzantine(attacker);
+    let late = (0..35).fold(Bundle::of(world.id(victim)), |bundle, ring| {
+        bundle.accusation(&world.accuse(attacker, victim, ring))
+    });
+    for _ in 0..2 {
+        world.run_for(s(1) / 3);
+        world.send_records(attacker, victim, std::slice::from_ref(&late));
+    }
+    (3..12).for_each(|newcomer| world.start(newcomer));
+    world.converge_within(s(30));
+    let is_near = |ring: &u8| [-1, -2].iter().any(|it| world.along(*ring, victim, *it) == attacker);
+    let far = Vec::from_iter((0..35).filter(|ring| !is_near(ring)));
+    world.command(victim, Command::SetTags(Vec::new())).unwrap();
+    world.run_for(s(1) / 10); // too short for a second note
+    let mask = world.own_mask(victim).unwrap();
+    assert!(mask.count() < 35 && far.iter().all(|ring| mask.enabled(*ring)), "{mask:?}");
 }
 
 /// The max clock skew follows from the lease.
