@@ -390,7 +390,10 @@ impl Membership {
     /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
-        let is_rebuttable = |slot: &Slot| self.blockers(&slot.accusation, now).nth(1).is_none();
+        // A blocker is in doubt only briefly. An older accusation that skips one needs no rebuttal.
+        let allowed = |slot: &Slot| usize::from(now.since(slot.received) <= self.params.detection);
+        let is_rebuttable =
+            |slot: &Slot| self.blockers(&slot.accusation, now).nth(allowed(slot)).is_none();
         let counts = |slot: &Slot| {
             slot.valid || now.since(slot.received) >= unanswered && is_rebuttable(slot)
         };

@@ -249,6 +249,54 @@ fn r3_late_accusation_is_judged_when_its_ring_is_disabled() {
     assert!(mask.count() < 35 && far.iter().all(|ring| mask.enabled(*ring)), "{mask:?}");
 }
 
+/// An accusation that its victim never has to rebut must not keep that victim in doubt. Otherwise a second
+/// attacker could leave and return, so that the member behind them keeps disabling and re-enabling a ring.
+#[test]
+fn r3_old_parked_accusation_does_not_force_endless_notes() {
+    let (accuser, puppet, mut placements) = (0, 1, 0);
+    for seed in 1..=6 {
+        let mut world = converged(20, 35, seed);
+        // The rings on which the accuser skips the puppet and one correct member, that member, and the accused.
+        let skips = Vec::from_iter((0..35).filter_map(|ring| {
+            let [a, b, accused] = [1, 2, 3].map(|steps| world.along(ring, accuser, steps));
+            [a, b].contains(&puppet).then(|| (ring, a + b - puppet, accused))
+        }));
+        let direct = |member| (0..35).find(|ring| world.along(*ring, member, -1) == accuser);
+        let mut pairs = skips.iter().flat_map(|a| skips.iter().map(move |b| (*a, *b)));
+        let Some((accusations, ring, victim)) = pairs.find_map(|(first, second)| {
+            let ((parked, skipped, doubted), (ring, between, victim)) = (first, second);
+            let accusations =
+                [(puppet, direct(puppet)?), (skipped, direct(skipped)?), (doubted, parked)];
+            (between == doubted && victim != skipped).then_some((accusations, ring, victim))
+        }) else {
+            continue;
+        };
+        placements += 1;
+        world.corrupt(puppet, Box::new(Puppet));
+        world.mark_byzantine(accuser);
+        let accuse = |world: &mut World, accused, ring| {
+            let bundle =
+                Bundle::of(world.id(accused)).accusation(&world.accuse(accuser, accused, ring));
+            world.send_records(accuser, victim, &[bundle]);
+        };
+        accusations.into_iter().for_each(|(accused, ring)| accuse(&mut world, accused, ring));
+        let mut totals = Vec::new();
+        for round in 0..30 {
+            world.run_for(s(1) / 2);
+            send_puppet_note(&mut world, puppet, 2 * round + 1, false);
+            world.run_for(s(if round == 0 { 10 } else { 1 }));
+            send_puppet_note(&mut world, puppet, 2 * round + 2, true);
+            for _ in 0..2 {
+                world.run_for(s(2) / 5);
+                accuse(&mut world, victim, ring);
+            }
+            totals.push(notes(&world, victim));
+        }
+        assert_eq!(totals[20], totals[29], "seed {seed}: {totals:?}");
+    }
+    assert!(placements > 0);
+}
+
 /// The max clock skew follows from the lease.
 fn with_short_clock_skew(members: usize, seed: u64) -> World {
     let mut setup = Setup::new(members, seed).rings(35);
