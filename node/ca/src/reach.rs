@@ -66,12 +66,11 @@ mod tests {
     fn probe_distinguishes_member_from_closed_port() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let addr = socket.local_addr().unwrap();
+        let clock = Clock::system();
+        let (_, root) = enrol::create_open_network(&Default::default(), clock.now().wall).unwrap();
+        let config = NodeConfig::new(enrol::join_open_network(root.as_bytes()).unwrap());
+        let mut node = Node::new(config, clock.origin(), clock.now()).unwrap();
         let member = thread::spawn(move || {
-            let clock = Clock::system();
-            let (_, root) =
-                enrol::create_open_network(&Default::default(), clock.now().wall).unwrap();
-            let config = NodeConfig::new(enrol::join_open_network(root.as_bytes()).unwrap());
-            let mut node = Node::new(config, clock.origin(), clock.now()).unwrap();
             let mut request = [0; 2_000];
             let (len, from) = socket.recv_from(&mut request).unwrap();
             node.handle(
