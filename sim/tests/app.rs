@@ -160,6 +160,7 @@ fn paused_member_resumes_with_advanced_clock() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn false_accuser_does_not_remove_correct_members() {
     let mut net = Network::new(5);
     let members = net.start(6, echo);
@@ -275,6 +276,7 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn restarted_member_waits_for_the_neighbour_that_can_fill_its_gap() {
     for seed in 1..=6 {
         let (mut net, mut members) = joined(seed, 6);

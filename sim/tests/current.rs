@@ -206,6 +206,7 @@ proptest! {
     #![proptest_config(repeatable(4))]
 
     #[test]
+    #[ignore = "slow; run by .ci/run"]
     fn subscriptions_always_agree_with_a_query(
         seed in any::<u64>(),
         steps in prop::collection::vec(step(), 8..16),
@@ -260,6 +261,7 @@ fn values_of_an_earlier_run_are_never_shown_again() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn newcomers_are_not_complete_by_agreeing_with_each_other() {
     for seed in 0..2 {
         let mut net = Network::new(seed);

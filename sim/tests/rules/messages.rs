@@ -140,6 +140,7 @@ impl Interceptor for MessageFlooder {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r11_message_flood_is_rate_limited_and_starves_no_other_sender() {
     let mut world = converged(5, 7, 1);
     world.corrupt(1, Box::new(MessageFlooder(world.id(0), 0)));
@@ -241,6 +242,7 @@ impl Interceptor for MessageSink {
 
 /// The traffic starts just before, during and just after the close, from either end.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r26_closing_an_idle_link_loses_no_message_or_request() {
     let start = || {
         let mut world = World::converged(Setup::new(8, 1).rings(1).quic());

@@ -161,6 +161,7 @@ fn bundled_scenarios_are_listed_and_run_in_any_directory() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn guide_commands_work_on_its_first_scenario() {
     let (guide, dir) = (include_str!("../../README.md"), tempfile::tempdir().unwrap());
     let first = guide.split("```toml").nth(1).unwrap().split("```").next().unwrap();

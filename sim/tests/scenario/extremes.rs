@@ -104,6 +104,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_global_rejects: u32::MAX, ..repeatable(300) })]
 
     #[test]
+    #[ignore = "slow; run by .ci/run"]
     fn valid_scenario_never_panics(text in scenario(), seed in 0..100u64) {
         let scenario = Scenario::parse("x.toml", &text, None);
         prop_assume!(scenario.is_ok());

@@ -47,6 +47,7 @@ fn chain_accuser_stops_permanently() {
 /// R4: the accusation skips a Byzantine member that the victim sees as live, so the victim does not
 /// rebut. It must not be removed.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn two_faced() {
     // Members disconnect from a leaving member, so whether the accusation becomes valid depends on
     // timing. The victim must survive every attempt.
