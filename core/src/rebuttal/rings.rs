@@ -70,7 +70,7 @@ impl DisabledRings {
     fn unjustified(&self, members: &Membership) -> Option<usize> {
         let is_full = !self.disabled.is_empty() && self.disabled.len() > limit(members);
         let is_far = |it: &DisabledRing| members.live_between(&it.cause).nth(1).is_some();
-        self.disabled.iter().position(is_far).or(is_full.then_some(0))
+        self.disabled.iter().position(is_far).or_else(|| is_full.then_some(0))
     }
 
     /// Re-enables all rings that may not stay disabled in the current view.
