@@ -390,7 +390,7 @@ impl Membership {
     /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
-        // A blocker is in doubt only briefly. An older accusation that skips one needs no rebuttal.
+        // The accused may never rebut an accusation that skips a blocker, so that counts only for D.
         let allowed = |slot: &Slot| usize::from(now.since(slot.received) <= self.params.detection);
         let is_rebuttable =
             |slot: &Slot| self.blockers(&slot.accusation, now).nth(allowed(slot)).is_none();

@@ -1,6 +1,7 @@
 //! Decides which rings this member disables (R3).
 //!
-//! A ring is disabled by one valid accusation, or by two within 10 min that skip one live member. At most
+//! A ring is disabled by one valid accusation, or by two invalid ones within 10 min if the second
+//! skips only one live member. At most
 //! t rings are disabled, and fewer in a small cluster
 //! ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a
 //! newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If
@@ -68,9 +69,9 @@ impl DisabledRings {
 
     /// Returns the index of a ring that may not stay disabled in the current view.
     fn unjustified(&self, members: &Membership) -> Option<usize> {
-        let is_full = !self.disabled.is_empty() && self.disabled.len() > limit(members);
+        let is_over_limit = !self.disabled.is_empty() && self.disabled.len() > limit(members);
         let is_far = |it: &DisabledRing| members.live_between(&it.cause).nth(1).is_some();
-        self.disabled.iter().position(is_far).or_else(|| is_full.then_some(0))
+        self.disabled.iter().position(is_far).or_else(|| is_over_limit.then_some(0))
     }
 
     /// Re-enables all rings that may not stay disabled in the current view.
