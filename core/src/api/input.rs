@@ -208,12 +208,6 @@ pub enum Command {
     /// Applies a [revocation list](crate::records) signed by the network's CA (R14). It adds to the
     /// stored lists, and never readmits a member.
     SetRevocations(Vec<u8>),
-    /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
-    /// higher than this build's version, the member also sends frames and fields that no current
-    /// build recognises.
-    #[doc(hidden)]
-    #[cfg(feature = "testing")]
-    SetProtocolMinor(u16),
     /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
     /// during a handshake, or that the CA returned. Rejected with [`Refused::WrongCertificate`]
     /// unless it is a successor or a later issue of the current root.
@@ -229,6 +223,13 @@ pub enum Command {
     /// Asks the neighbours whether they have this member's values. Before leaving, repeat it until
     /// [`View::has_unconfirmed_values`](crate::view::View::has_unconfirmed_values) is `false`.
     ConfirmValues,
+    /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
+    /// higher than this build's version, the member also sends frames and fields that no current
+    /// build recognises.
+    // Must stay last: recordings contain the index of each variant, whatever the features.
+    #[doc(hidden)]
+    #[cfg(feature = "testing")]
+    SetProtocolMinor(u16),
 }
 
 /// An update to a single value.
@@ -273,4 +274,17 @@ pub enum Refused {
     /// The member has left. All that remains is to send `Wake` and drain the actions.
     #[error("the member has left")]
     Left,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The program that replays a recording may have other features than the one that wrote it.
+    #[test]
+    fn features_do_not_change_the_encoding_of_commands() {
+        let encode = |command| postcard::to_allocvec(&command).unwrap();
+        assert_eq!(encode(Command::SetValues(Vec::new())), [7, 0]);
+        assert_eq!(encode(Command::ConfirmValues), [8]);
+    }
 }
