@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub enum Preset {
     /// A single data centre, with round trips of a few milliseconds.
     Lan,
-    /// Multiple continents, with round trips of up to 400 ms.
+    /// Multiple continents, with round trips of a few hundred milliseconds.
     Wan,
     /// A single machine.
     Local,

@@ -27,7 +27,7 @@ impl RunningAgent {
 pub(crate) enum Preset {
     /// Single data centre: round trips of a few ms
     Lan,
-    /// Multiple continents: round trips of up to 400 ms
+    /// Multiple continents: round trips of a few hundred ms
     Wan,
     /// Single machine
     Local,

@@ -157,7 +157,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         number("fan_out", params.fan_out, "number of peers to which each member forwards updates"),
         time("note_spacing_ms", params.delta / 2, "minimum interval between a member's notes"),
         time("renewal_after_ms", params.lease / 2, "earliest renewal of an unchanged note"),
-        number("contacts", params.contacts, "number of contacts required to join"),
+        number("contacts", params.contacts, "number of contacts that confirm a join"),
         time(
             "seed_wait_ms",
             params.seed_backoff,
