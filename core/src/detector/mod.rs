@@ -657,15 +657,9 @@ impl Detector {
     // ---- accusations ----
 
     /// R5: returns the rings on which to accuse an unresponsive member: those on which this member
-    /// is its closest live predecessor.
-    ///
-    /// R6: quarantined members are also accused. Otherwise a crashed member would become live again
-    /// when its quarantine ends.
+    /// is its closest live predecessor. The member may be skippable, if [`survey`] still selects it.
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
-        if !members.is_live(ix) && !members.is_quarantined(ix) {
-            return Vec::new();
-        }
         let is_mine = |ring: &u8| {
             members.predecessor(*ring, silent).is_some_and(|before| members.id(before) == self.me)
         };

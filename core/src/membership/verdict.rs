@@ -282,8 +282,8 @@ impl Membership {
             if slot.valid || valid {
                 self.tree.invalidate(ix);
             }
-            if slot.valid && !valid {
-                self.changes.mark_changed(ix); // R6: this ring needs a new accusation
+            if slot.valid && !valid || suspicion.rank.is_some() {
+                self.changes.mark_changed(ix); // R5, R6: the monitors' duties may have changed
             }
             slot.valid = valid;
             slot.since = since;
@@ -350,6 +350,15 @@ impl Membership {
     pub(crate) fn valid_accusations(&self, ix: Ix) -> impl Iterator<Item = &Accusation> {
         let slots = self.suspicion(ix).map_or(&[][..], |suspicion| &suspicion.slots);
         slots.iter().filter(|slot| slot.valid).map(|slot| &*slot.accusation)
+    }
+
+    /// Returns `true` if a skippable member must still be pinged on `ring` (R5), because no accusation
+    /// against it is *direct*: ageing, and skipping nobody. Only a direct one is evidence in every view.
+    pub(crate) fn needs_direct_accusation(&self, ix: Ix, ring: u8) -> bool {
+        let is_direct =
+            |slot: &Slot| slot.since.is_some() && self.between_slot(ix, slot).next().is_none();
+        let lacks_one = |it: &Suspicion| it.is_timed_out() && !it.slots.iter().any(is_direct);
+        self.is_ring_enabled(ix, ring) && self.suspicion(ix).is_some_and(lacks_one)
     }
 
     /// Returns an accusation that calls for a test of the member (R29): a valid one, or else one that

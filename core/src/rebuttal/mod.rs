@@ -7,8 +7,8 @@
 //! [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
 //! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its
-//! rebuttal. The next note treats it as rebutted, which disables its ring. Without this, an attacker could accuse
-//! the member on many rings and let the accusations that skip suspected members arrive first. Those
+//! rebuttal. The next note treats it as rebutted, which disables its ring if it is still valid. Without this,
+//! an attacker could accuse the member on many rings and let the accusations that skip suspected members arrive first. Those
 //! are rebutted but disable nothing, because they are not valid. The valid accusation would always
 //! arrive after the rebuttal, at no cost to the attacker.
 //!
@@ -29,11 +29,12 @@
 //!   expiry, or keep leaving and returning, can therefore exceed these bounds at the members that they precede.
 //! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
 //!   after a valid accusation against that member: one for the timeout itself and two for the
-//!   period of doubt that follows. The first point bounds the number of such accusations.
+//!   period of doubt that follows. A parked accusation against it has the same effect for up to D. The first
+//!   two points bound the number of such accusations.
 //!
-//! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member
-//! every 10 min, or 2·k·N in total: 0.14·N kB/s per member at k = 35. The simulator checks this
-//! bound in every run without other faults. A victim that is directly preceded by more than t
+//! While fewer than t rings are disabled, this amounts to about 3 rebuttals per ring and correct member
+//! every 10 min, or 3·k·N in total: 0.21·N kB/s per member at k = 35. The simulator's attackers are
+//! held to 2 per ring in every run without other faults. A victim that is directly preceded by more than t
 //! attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
 
 mod epochs;
@@ -92,7 +93,7 @@ pub(crate) struct LocalNote {
 pub(crate) enum Reaction {
     /// Store the accusation, and rebut it if [`LocalNote::must_rebut`] returns `true`.
     Store,
-    /// The accusation arrived after the rebuttal: disable its ring in the next note.
+    /// The accusation arrived after the rebuttal: the next note treats it as rebutted.
     DisableRing,
 }
 

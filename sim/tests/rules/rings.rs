@@ -2,7 +2,10 @@
 //! its rings re-enabled.
 
 use super::{converged, s};
-use ifrit_core::{Command, MemberId, Mono, records::Mask};
+use ifrit_core::{
+    Command, MemberId, Mono,
+    records::{Mask, NoteFields},
+};
 use ifrit_sim::{
     Setup, World, adversary,
     wire::{Bundle, read_records},
@@ -295,6 +298,72 @@ fn r3_old_parked_accusation_does_not_force_endless_notes() {
         assert_eq!(totals[20], totals[29], "seed {seed}: {totals:?}");
     }
     assert!(placements > 0);
+}
+
+/// An attacker's lease has expired everywhere but at two members with slow clocks. Accusations that skip it
+/// make a second attacker skippable everywhere else, then a third, and then one of those two members. The other
+/// has no reason to test it, and so depends on monitors for which it is skippable.
+#[test]
+fn r5_crash_is_detected_although_views_disagree_on_who_is_skippable() {
+    let (members, expiring) = (30, 30);
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(members, 1).rings(35) });
+    let rings = |first: usize, second: usize| {
+        Vec::from_iter((0..35).filter(|ring| world.along(*ring, first, 1) == second))
+    };
+    // Three accusations against a member that all skip `skipped`, so that R6 adds no others.
+    let across = |skipped: usize| {
+        (0..members).filter_map(move |accused| {
+            let rings = rings(skipped, accused);
+            Some((accused, skipped, rings.get(..3)?.to_vec()))
+        })
+    };
+    let accusers = |(_, skipped, rings): &(usize, usize, Vec<u8>)| {
+        Vec::from_iter(rings.iter().map(|ring| (world.along(*ring, *skipped, -1), *ring)))
+    };
+    let pairs = across(expiring).flat_map(|a| across(a.0).map(move |b| (a.clone(), b)));
+    let mut chains = pairs.flat_map(|(a, b)| across(b.0).map(move |c| [a.clone(), b.clone(), c]));
+    let placement = chains.find_map(|chain| {
+        let chain = chain.map(|step| (step.0, accusers(&step)));
+        let [second, third, victim] = [0, 1, 2].map(|at| chain[at].0);
+        let accusers = chain.iter().flat_map(|(_, accusers)| accusers).map(|(accuser, _)| *accuser);
+        let attackers = Vec::from_iter(accusers.chain([second, third]));
+        let is_apart = |it: &usize| !attackers.contains(it) && rings(*it, expiring).is_empty();
+        let observer =
+            (0..members).filter(is_apart).find(|it| *it != victim && rings(*it, victim).is_empty());
+        let is_usable = is_apart(&victim) && !attackers.contains(&expiring);
+        Some((chain.clone(), attackers.clone(), observer.filter(|_| is_usable)?))
+    });
+    let ([second, third, (victim, accusers)], attackers, observer) = placement.unwrap();
+    attackers.iter().chain([&expiring]).for_each(|it| world.mark_byzantine(*it));
+    let (params, relay) = (world.params(), attackers[0]);
+    for member in [victim, observer] {
+        world.skew(member, -(params.max_clock_skew.as_millis() as i64));
+    }
+    let mut fields = None;
+    world.note(relay, 0, |note| fields = Some(note.clone()));
+    let epoch = world.wall().0 - params.lease.as_millis() as u64 - 2000;
+    let fields = NoteFields { id: world.id(expiring), epoch, run: None, ..fields.unwrap() };
+    let note = world.pki().note(&world.scalar(expiring), fields);
+    let records = Bundle::of(note.id()).certificate(world.certificate(expiring)).note(&note);
+    attackers.iter().for_each(|it| world.send_records_to_all(*it, std::slice::from_ref(&records)));
+    let accuse = |world: &mut World, accused, accusers: &[(usize, u8)]| {
+        accusers.iter().for_each(|(accuser, ring)| world.accuse_to_all(*accuser, accused, *ring));
+    };
+    for (puppet, accusers) in [second, third] {
+        world.corrupt(puppet, Box::new(Puppet));
+        accuse(&mut world, puppet, &accusers);
+        world.run_for(params.detection * 2);
+    }
+    // The victim signs new notes for its peers until their quotas are spent.
+    for _ in 0..300 {
+        accuse(&mut world, victim, &accusers);
+        world.run_for(s(1));
+    }
+    let skips = |member: usize| world.member(member).view().is_skippable(&world.id(victim));
+    assert!(skips(relay) && !skips(observer) && world.sees_live(relay, victim));
+    world.crash(victim);
+    world.run_for(params.detection);
+    assert!(!world.sees_live(observer, victim));
 }
 
 /// The max clock skew follows from the lease.
