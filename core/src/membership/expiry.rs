@@ -29,7 +29,7 @@ impl Membership {
     }
 
     /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the
-    /// monotonic clock is used from then on.
+    /// monotonic clock is used until that time.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
         let end = self.lease_end(note).min(certificate.not_after + self.params.max_clock_skew);
         // A later record ends no sooner. If it seems to, the clock has jumped, which must expire nothing.
@@ -73,17 +73,18 @@ impl Membership {
         self.expiries.first().map(|(until, _)| until)
     }
 
-    /// Removes all state for members whose lease or certificate has expired, except `me` (R9).
-    pub(crate) fn expire(&mut self, me: Ix, now: Mono) {
-        self.add_newcomers(now);
-        while let Some((until, ix)) = self.expiries.first() {
-            if until > now {
-                break;
-            }
+    /// Removes all state for members whose lease or certificate has expired on both clocks, except `me` (R9).
+    pub(crate) fn expire(&mut self, me: Ix, now: Now) {
+        self.add_newcomers(now.mono);
+        while let Some((until, ix)) = self.expiries.first().filter(|(at, _)| *at <= now.mono) {
             self.expiries.remove(&(until, ix));
-            if ix != me {
-                let member = self.id(ix);
-                self.remove_member(ix, Notification::Expired { member }, now);
+            // The wall clock may have been ahead when the records arrived.
+            let until = self.expiry(&self.roster[ix].certificate, &self.roster[ix].note, now);
+            if until > now.mono {
+                self.set_expiry(ix, until.min(now.mono + self.params.lease), now.mono);
+                self.judge_pending(now.mono);
+            } else if ix != me {
+                self.remove_member(ix, Notification::Expired { member: self.id(ix) }, now.mono);
             }
         }
     }

@@ -415,7 +415,7 @@ fn r9_expired_members_are_removed_with_their_accusations() {
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
     let me = ix(&state, 6);
     let end = now(u64::from(network.lease_s) * 1000 + 1);
-    state.expire(me, end.mono);
+    state.expire(me, end);
     assert_eq!(state.roster.len(), 1);
     assert_eq!(state.next_timer(), None);
 }

@@ -480,7 +480,7 @@ impl Protocol {
     /// Fires timers: leases first, then accusations and quarantines. All queued records about a
     /// member are processed before its timer fires (R4).
     fn run_timers(&mut self, now: Now) {
-        self.membership.expire(self.my_ix, now.mono);
+        self.membership.expire(self.my_ix, now);
         let mut processed = None;
         while let Some(ix) = self.membership.due(now.mono) {
             planted!(FireFirst => processed = Some(ix));
@@ -817,6 +817,7 @@ impl Protocol {
 #[cfg(ifrit_bug)]
 impl Protocol {
     fn expire_by_wall_clock(&mut self, now: Now) {
-        self.membership.expire(self.my_ix, now.mono + now.wall.since(self.now.wall));
+        self.membership
+            .expire(self.my_ix, Now { mono: now.mono + now.wall.since(self.now.wall), ..now });
     }
 }

@@ -329,3 +329,19 @@ fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
     let is_expiry = |it: &&Observation| matches!(it.notice, Notification::Expired { .. });
     assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
 }
+
+/// A hardware clock in local time is hours ahead until NTP corrects it.
+#[test]
+fn r9_clock_that_was_ahead_at_startup_expires_nobody_later() {
+    let mut world = World::converged(short_lease(5, 1));
+    let lease = world.params().lease;
+    world.crash(0);
+    world.skew(0, (lease * 3 / 5).as_millis() as i64);
+    world.start(0);
+    world.run_for(s(5));
+    assert!((1..5).all(|member| world.sees(0, member).is_some()));
+    world.skew(0, 0);
+    world.run_for(lease);
+    let is_expiry = |it: &&Observation| matches!(it.notice, Notification::Expired { .. });
+    assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
+}
