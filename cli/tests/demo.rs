@@ -18,7 +18,8 @@ fn demo_runs_all_steps_and_cleans_up() {
             .all(|step| step["ok"] == true && step["ms"].is_u64() && step["detail"].is_string())
     );
     assert!(last["ok"] == true && last["members"] == 6 && last["ms"].is_u64(), "{last}");
-    assert!(steps[3]["detail"].as_str().unwrap_or_default().contains("on ring"), "{}", steps[3]);
+    let crash = steps[3]["detail"].as_str().unwrap_or_default();
+    assert!(crash.contains("crashed, and all 5 others noticed"), "{crash}");
     assert_eq!(world.leftover_temp_files(), [""; 0]);
 }
 

@@ -1,6 +1,8 @@
 //! `ifrit demo`: runs a whole network in one process, with real sockets and real enrolment.
+//!
+//! On a busy machine, members accuse each other and sign new notes at any time. A step therefore
+//! waits for its outcome, and assumes nothing about the order of the events that lead to it.
 
-mod crash;
 mod lie;
 mod network;
 mod peer;

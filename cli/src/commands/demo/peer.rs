@@ -1,73 +1,66 @@
-//! A demo member: its directory and, while it is running, its client.
+//! A member of the demo network.
 
 use anyhow::Context;
 use ifrit_core::MemberId;
 use ifrit_tokio::{Client, Handlers};
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    fmt,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
 };
 
+const NAMES: [&str; 8] = ["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi"];
+
+/// Returns the name of the member with this index: alice to heidi, then alice-2 and so on.
+pub(super) fn name(index: usize) -> String {
+    let name = NAMES[index % NAMES.len()];
+    match index / NAMES.len() {
+        0 => name.to_owned(),
+        round => format!("{name}-{}", round + 1),
+    }
+}
+
+/// A handle to a member. Displays as the member's name.
+#[derive(Clone)]
 pub(super) struct Peer {
-    dir: PathBuf,
-    /// Bind address. The port is assigned on first start and reused afterwards.
-    addr: SocketAddr,
-    client: Option<Client>,
+    pub(super) name: String,
+    pub(super) dir: PathBuf,
+    pub(super) client: Client,
 }
 
 impl Peer {
-    pub(super) fn new(dir: PathBuf) -> Self {
-        Self { dir, addr: (Ipv4Addr::LOCALHOST, 0).into(), client: None }
-    }
+    /// Starts a member in a subdirectory of `parent`, and enrols it on its first start.
+    pub(super) async fn start(parent: &Path, name: String, invite: &str) -> anyhow::Result<Self> {
+        let dir = parent.join(&name);
+        let handlers = Handlers::new()
+            .on_request(|context, body| async move { Ok(response(context.from, &body)) });
 
-    pub(super) fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    pub(super) fn client(&self) -> Option<&Client> {
-        self.client.as_ref()
-    }
-
-    /// Starts the member, enrolling it on first start.
-    pub(super) async fn start(&mut self, invite: &str) -> anyhow::Result<()> {
+        // With port 0, a member reuses its previous port unless another process has taken it.
         let client = ifrit_tokio::builder()
-            .data_dir(&self.dir)
-            .bind(self.addr)
+            .name(&name)
+            .data_dir(&dir)
+            .bind((Ipv4Addr::LOCALHOST, 0).into())
             .invite(invite)
-            .handlers(
-                Handlers::new()
-                    .on_request(|context, body| async move { Ok(reply(context.from, &body)) }),
-            )
+            .handlers(handlers)
             .start()
             .await
-            .with_context(|| format!("failed to start a member in {}", self.dir.display()))?;
-        self.addr = client.local_addr();
-        self.client = Some(client);
-        Ok(())
+            .with_context(|| format!("failed to start {name}"))?;
+
+        Ok(Self { name, dir, client })
     }
 
-    /// Kills the member without closing its links or saving its state.
-    pub(super) async fn kill(&mut self) {
-        if let Some(client) = self.client.take() {
-            // The member may already have stopped.
-            let _ = client.abort().await;
-        }
-    }
-
-    /// Leaves the network and stops.
-    pub(super) async fn leave(&mut self) -> anyhow::Result<()> {
-        match self.client.take() {
-            Some(client) => Ok(client.leave().await?),
-            None => Ok(()),
-        }
+    pub(super) fn id(&self) -> MemberId {
+        self.client.id()
     }
 }
 
-/// Builds a reply from the sender's authenticated id and the request body.
-fn reply(from: MemberId, body: &[u8]) -> Vec<u8> {
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// Builds a response from the sender's authenticated id and the request body.
+pub(super) fn response(from: MemberId, body: &[u8]) -> Vec<u8> {
     [from.to_string().as_bytes(), b" says: ", body].concat()
-}
-
-pub(super) fn expected_reply(from: MemberId, body: &str) -> Vec<u8> {
-    reply(from, body.as_bytes())
 }

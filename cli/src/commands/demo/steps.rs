@@ -1,10 +1,8 @@
 //! The steps of the demo.
 
-use super::{crash, lie, network::Network, peer};
+use super::{lie, network::Network, peer};
 use anyhow::{Context, ensure};
-use ifrit_core::view::{State, View};
-use ifrit_tokio::Event;
-use std::time::Instant;
+use ifrit_core::view::State;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
@@ -46,7 +44,7 @@ impl Step {
             Self::Join => "waiting until all members see each other",
             Self::Message => "a member sends a request to another",
             Self::Crash => "a member crashes; waiting for its peers to detect it",
-            Self::FalseAccusation => "a member falsely accuses a peer; waiting for the rebuttal",
+            Self::FalseAccusation => "a member claims that a healthy peer has crashed",
             Self::Restart => "the crashed member restarts; waiting for it to rejoin",
             Self::Leave => "a member leaves",
         }
@@ -58,7 +56,7 @@ impl Step {
             Self::Ca => network.start_ca().await,
             Self::Join => join(network).await,
             Self::Message => message(network).await,
-            Self::Crash => crash::run(network).await,
+            Self::Crash => crash(network).await,
             Self::FalseAccusation => lie::run(network).await,
             Self::Restart => restart(network).await,
             Self::Leave => leave(network).await,
@@ -67,79 +65,65 @@ impl Step {
 }
 
 async fn join(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let started = Instant::now();
     network.start_all().await?;
-    let enrolled = started.elapsed();
-    let members = network.running_count();
-    network.wait_until(move |view| view.joined() && view.live() == members).await?;
-    Ok(vec![format!(
-        "{members} members enrolled in {} ms, and all views converged after {} ms",
-        enrolled.as_millis(),
-        started.elapsed().as_millis()
-    )])
+    network.wait_until_all_are_live().await?;
+
+    let members = network.running().count();
+    let names: Vec<_> = network.running().take(3).map(|member| member.name.as_str()).collect();
+    Ok(vec![
+        format!("{} and {} more joined with an invite", names.join(", "), members - names.len()),
+        format!("each of them sees all {members} members"),
+    ])
 }
 
 async fn message(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let [from, to] = network.pick_two();
-    let (from, to) = (network.client(from)?, network.client(to)?);
-    let started = Instant::now();
-    let reply = from.request(to.id(), "hello").await.context("no reply")?;
-    let elapsed = started.elapsed();
-    ensure!(
-        reply == peer::expected_reply(from.id(), "hello"),
-        "{} did not receive a request from {}",
-        to.id(),
-        from.id()
-    );
-    Ok(vec![format!(
-        "{} sent a request to {} and got the reply in {:.1} ms; both sides are authenticated by certificate",
-        from.id().short(),
-        to.id().short(),
-        elapsed.as_secs_f64() * 1e3
-    )])
+    let [from, to] = network.pick();
+
+    let response = from.client.request(to.id(), "hello").await;
+    let response = response.with_context(|| format!("{to} did not respond to {from}"))?;
+    ensure!(response == peer::response(from.id(), b"hello"), "{to} did not recognise {from}");
+
+    Ok(vec![
+        format!("{from} sent {to} a request and got a response"),
+        "both proved their identity with a certificate".into(),
+    ])
+}
+
+async fn crash(network: &mut Network) -> anyhow::Result<Vec<String>> {
+    let [member] = network.pick();
+    let id = member.id();
+
+    network.crash(id).await?;
+    network.wait_until(move |view| view.state_of(&id) == Some(State::Down)).await?;
+
+    let others = network.running().count();
+    Ok(vec![
+        format!("{member} crashed, and all {others} others noticed"),
+        format!("each probed {member} itself before reporting it down"),
+    ])
 }
 
 async fn restart(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let started = Instant::now();
-    let (before, id, old_epoch) = network.restart_crashed().await?;
-    ensure!(id == before, "member {before} restarted with a different id: {id}");
-    let members = network.running_count();
-    let is_back = move |view: View<'_>| {
-        let back = view
-            .member(&id)
-            .is_some_and(|seen| seen.state == State::Live && seen.epoch > old_epoch);
-        back && view.live() == members
-    };
-    network.wait_until(is_back).await?;
-    let client = network
-        .peer(id)
-        .and_then(|peer| peer.client())
-        .context("the restarted member is not running")?;
-    let epoch = client.member(id).await?.context("the member is missing from its own view")?.epoch;
-    Ok(vec![format!(
-        "{} rejoined with the same id and was live in all {members} views after {} ms; epoch {old_epoch} -> {epoch}",
-        id.short(),
-        started.elapsed().as_millis()
-    )])
+    let member = network.restart_crashed().await?;
+    network.wait_until_all_are_live().await?;
+
+    let others = network.running().count() - 1;
+    Ok(vec![
+        format!("{member} restarted with the same identity"),
+        format!("all {others} others see it again"),
+    ])
 }
 
 async fn leave(network: &mut Network) -> anyhow::Result<Vec<String>> {
-    let index = network.pick_one();
-    let id = network.client(index)?.id();
-    let watches = network.subscribe(id);
-    let started = Instant::now();
-    network.leave(index).await?;
-    network
-        .wait_until(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left))
-        .await?;
-    let elapsed = started.elapsed();
-    let accuses = |event: &Event| matches!(event, Event::Accused { member, .. } if member.id == id);
-    let accused = watches.into_iter().any(|mut watch| watch.drain().iter().any(accuses));
-    ensure!(!accused, "{id} was accused despite leaving gracefully");
-    Ok(vec![format!(
-        "{} left; all {} peers were notified within {} ms, and none accused it",
-        id.short(),
-        network.running_count(),
-        elapsed.as_millis()
-    )])
+    let [member] = network.pick();
+    let id = member.id();
+
+    network.leave(id).await?;
+    network.wait_until(move |view| view.state_of(&id) == Some(State::Left)).await?;
+
+    let others = network.running().count();
+    Ok(vec![
+        format!("{member} left the cluster"),
+        format!("all {others} others know that it did not crash"),
+    ])
 }

@@ -41,7 +41,7 @@ impl Timeline {
     pub(super) fn new(out: Out, members: usize) -> anyhow::Result<Self> {
         if !out.json() {
             let title = paint(BOLD, format!("Ifrit demo: {members} members on this machine"));
-            out.text(format!("{title}, each with its own UDP socket, key and certificate.\n"))?;
+            out.text(format!("{title}, each with its own UDP socket and key.\n"))?;
         }
         Ok(Self { out, started: Instant::now() })
     }
