@@ -1,10 +1,7 @@
 //! Sends the same HTTP and DNS requests to Ifrit and to Consul, and compares the responses.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::{
-    common::{Ca, World, consul, dns, free_port, http::get, wait_for},
-    programs::program,
-};
+use crate::common::{Ca, World, consul, dns, free_port, http::get, wait_for};
 use domain::base::Rtype;
 use serde_json::{Value, json};
 
@@ -94,10 +91,8 @@ fn ask([http, dns]: [u16; 2], request: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn lookups_match_consuls() {
-    if program("consul").is_none() {
-        return;
-    }
     let (world, ours) = (World::new(), [free_port(), free_port()]);
     let mut config = consul::config(&world, "host", free_port(), true);
     let ca = Ca::init(&world, "ca").serve(&world);

@@ -1,10 +1,7 @@
 //! Tests that the agent reports a full or read-only disk and keeps running.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::{
-    common::{Agent, Ca, World, wait_with_context},
-    namespaces::site::skipped,
-};
+use crate::common::{Agent, Ca, World, wait_with_context};
 use std::{
     fs::{self, File},
     io::Write,
@@ -16,12 +13,13 @@ use std::{
 struct Tmpfs(PathBuf);
 
 impl Tmpfs {
-    /// Mounts the file system, or returns `None` if this process lacks permission.
-    fn mount(path: PathBuf) -> Option<Self> {
+    fn mount(path: PathBuf) -> Self {
         fs::create_dir(&path).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=256k,mode=700", "tmpfs"]).arg(&path);
-        mount.output().is_ok_and(|done| done.status.success()).then_some(Self(path))
+        let done = mount.output().unwrap();
+        assert!(done.status.success(), "mounting a tmpfs needs root: {done:?}");
+        Self(path)
     }
 
     fn fill(&self) {
@@ -64,12 +62,10 @@ fn ceiling(dir: &Path) -> u64 {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root"]
 fn agent_runs_and_restarts_on_full_disk() {
     let world = World::new();
-    let Some(disk) = Tmpfs::mount(world.path("node")) else {
-        return skipped("no permission to mount a tmpfs");
-    };
+    let disk = Tmpfs::mount(world.path("node"));
     let ca = Ca::init(&world, "ca");
     for name in ["a", "node", "late"] {
         ca.issue(&world, name);
@@ -111,11 +107,10 @@ fn agent_runs_and_restarts_on_full_disk() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn enrolled_agent_runs_on_read_only_disk() {
     let world = World::new();
-    let Some(disk) = Tmpfs::mount(world.path("node")) else {
-        return skipped("no permission to mount a tmpfs");
-    };
+    let disk = Tmpfs::mount(world.path("node"));
     let ca = Ca::init(&world, "ca");
     for name in ["a", "node"] {
         ca.issue(&world, name);

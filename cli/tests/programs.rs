@@ -1,6 +1,4 @@
 //! Runs real programs against agents, with the files that SERVICES.md shows. Only ports are changed.
-//!
-//! A test is skipped if its program is not on the `PATH`, unless `IFRIT_REQUIRE_PROGRAMS` is set.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::{
@@ -17,24 +15,16 @@ use serde_json::Value;
 use std::{
     collections::BTreeSet,
     env, fs,
-    io::Write,
     path::{Path, PathBuf},
     process::Command,
 };
 
-pub(crate) fn program(name: &str) -> Option<Command> {
+fn program(name: &str) -> Command {
     let path = env::var_os("PATH").unwrap_or_default();
     // Debian installs HAProxy outside an ordinary user's path.
     let dirs = env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = dirs.map(|dir| dir.join(name)).find(|file| file.is_file());
-    if found.is_none() {
-        assert!(env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(), "{name} is not installed");
-        _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: {name} not found; it was NOT TESTED against the agent"
-        );
-    }
-    found.map(Command::new)
+    Command::new(found.unwrap_or_else(|| panic!("{name} is not installed")))
 }
 
 fn shipped(path: &str) -> PathBuf {
@@ -132,8 +122,9 @@ fn assert_proxy_follows(site: &mut Site, proxy: &Process, port: u16, on_attack: 
 }
 
 #[test]
+#[ignore = "needs traefik"]
 fn traefik_follows_health_and_ignores_hijacks() {
-    let Some(mut traefik) = program("traefik") else { return };
+    let mut traefik = program("traefik");
     let (mut site, port) = (Site::new(3), free_port());
     traefik.arg("--configFile").arg(configure(&site, "traefik.yml", port));
     let proxy = Process::spawn(&site.world, "traefik", traefik);
@@ -155,8 +146,9 @@ fn traefik_follows_health_and_ignores_hijacks() {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn haproxy_follows_health_and_ignores_hijacks() {
-    let Some(mut haproxy) = program("haproxy") else { return };
+    let mut haproxy = program("haproxy");
     let (mut site, port) = (Site::new(3), free_port());
     haproxy.arg("-f").arg(configure(&site, "haproxy.cfg", port));
     let proxy = Process::spawn(&site.world, "haproxy", haproxy);
@@ -164,8 +156,9 @@ fn haproxy_follows_health_and_ignores_hijacks() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_follows_health() {
-    let Some(mut nginx) = program("nginx") else { return };
+    let mut nginx = program("nginx");
     let (site, port) = (Site::new(2), free_port());
     let (recipe, main) = (configure(&site, "nginx.conf", port), site.world.path("main.conf"));
     let temp = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -186,7 +179,7 @@ fn nginx_follows_health() {
 
 /// Runs a resolver with `script`, in which `$0` is the program, `$1` its recipe and `$2` its port.
 fn assert_resolver_follows(name: &str, file: &str, script: &str) {
-    let Some(resolver) = program(name) else { return };
+    let resolver = program(name);
     let (site, port, mut shell) = (Site::new(1), free_port(), Command::new("sh"));
     shell
         .args(["-ec", script])
@@ -215,12 +208,14 @@ fn assert_resolver_follows(name: &str, file: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn dnsmasq_forwards_the_domain() {
     let script = r#"exec "$0" -d --no-resolv --stop-dns-rebind -C "$1" -p "$2""#;
     assert_resolver_follows("dnsmasq", "dnsmasq.conf", script);
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn unbound_forwards_the_domain() {
     let script = r#"echo "server: port: $2 do-ip6: no" 'username: "" chroot: "" pidfile: ""' >>"$1"
         exec "$0" -dd -c "$1""#;
@@ -228,6 +223,7 @@ fn unbound_forwards_the_domain() {
 }
 
 #[test]
+#[ignore = "needs root and systemd-resolved"]
 fn systemd_resolved_forwards_the_domain() {
     // It reads only fixed paths, so it gets its own /run.
     let script = r#"printf '%s\n' LLMNR=no MulticastDNS=no DNSStubListener=no "DNSStubListenerExtra=127.0.0.1:$2" >>"$1"
@@ -238,8 +234,9 @@ fn systemd_resolved_forwards_the_domain() {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn prometheus_finds_targets_over_http_sd_and_consul() {
-    let Some(mut prometheus) = program("prometheus") else { return };
+    let mut prometheus = program("prometheus");
     let (site, port) = (Site::new(2), free_port());
     let _attacker = Attacker::hijack(&site);
     fs::copy(site.front.dir.join("read.token"), site.world.path("read.token")).unwrap();
@@ -276,8 +273,9 @@ fn wait_for_output(process: &Process, text: &str) {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn go_programs_exchange_messages() {
-    let Some(mut go) = program("go") else { return };
+    let mut go = program("go");
     let world = World::new();
     go.env("CGO_ENABLED", "0")
         .env("GOCACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/go"))
@@ -303,8 +301,9 @@ fn go_programs_exchange_messages() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_service_registers_and_follows_its_siblings() {
-    let Some(mut python) = program("python3") else { return };
+    let mut python = program("python3");
     let (site, api, port) = (Site::new(1), free_port(), free_port());
     let agent =
         site.ca.admit_with(&site.world, "python", &["--role", "web"], &["--api", &api.to_string()]);
@@ -323,9 +322,9 @@ fn python_service_registers_and_follows_its_siblings() {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs schemathesis"]
 fn api_conforms_to_its_openapi_document() {
-    let Some(mut schemathesis) = program("schemathesis") else { return };
+    let mut schemathesis = program("schemathesis");
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
     let peer = ca.admit_with(&world, "peer", &["--role", "db"], &["--app", echo_url()]);

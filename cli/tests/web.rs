@@ -179,7 +179,7 @@ fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs chromium"]
 fn page_renders_all_sections_in_light_and_dark_mode() {
     let world = World::new();
     let (agents, port, url) = network_with_crash(&world);
@@ -213,7 +213,7 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
         12,
         "only the first 12 rings should be drawn"
     );
-    let Some(browser) = Browser::find() else { return };
+    let browser = Browser::find();
     let scratch = tempfile::tempdir().unwrap();
     let dir = std::env::var_os("KEEP_REPORTS").map_or_else(|| scratch.path().into(), PathBuf::from);
     for (scheme, background) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {

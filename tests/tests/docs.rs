@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    io::{ErrorKind, Write},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -151,24 +150,14 @@ fn every_wire_tag_has_tested_example() {
 /// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in
 /// core/WIRE.md.
 #[test]
+#[ignore = "needs python3"]
 fn independent_decoder_reads_wire_format() {
     let page = root().join("core/WIRE.md");
-    let output = match Command::new("python3")
+    let output = Command::new("python3")
         .arg(root().join("tests/wire/decode.py"))
         .arg(&page)
         .output()
-    {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            assert!(
-                std::env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(),
-                "python3 is not installed"
-            );
-            // Unlike `eprintln!`, a direct write is not captured by the test harness.
-            _ = writeln!(std::io::stderr(), "SKIPPED, NOT TESTED: python3 is not installed");
-            return;
-        }
-        output => output.expect("python3 starts"),
-    };
+        .expect("failed to run python3");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let output = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert_eq!(examples(&output), examples(&read(page)));

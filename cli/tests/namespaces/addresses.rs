@@ -32,8 +32,9 @@ fn wait_for_addr(site: &Site, subject: usize, addr: &str) {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn multihomed_host_can_change_advertised_address() {
-    let Some(mut site) = Site::new(4) else { return };
+    let mut site = Site::new(4);
     site.lab.add_addr(3, spare_ip(3));
     site.join(3, &["--advertise", &format!("{}:8301", spare_ip(3))]);
     for host in 0..3 {
@@ -52,9 +53,10 @@ fn multihomed_host_can_change_advertised_address() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn members_can_swap_addresses_and_networks_do_not_mix() {
-    let Some(mut site) = Site::joined(4) else { return };
-    let Some(mut other) = Site::joined(1) else { return };
+    let mut site = Site::joined(4);
+    let mut other = Site::joined(1);
     other.stop(0);
     for agent in 2..4 {
         site.stop(agent);
@@ -72,9 +74,9 @@ fn members_can_swap_addresses_and_networks_do_not_mix() {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root, ip and nft"]
 fn shared_container_address_triggers_advertise_hint() {
-    let Some(mut site) = Site::new(3) else { return };
+    let mut site = Site::new(3);
     let containers: Vec<_> = (0..3).map(|host| site.lab.container(host, INNER)).collect();
     for container in &containers {
         site.join_with(container.on(&ifrit()), &[]);
@@ -98,8 +100,9 @@ fn shared_container_address_triggers_advertise_hint() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn replaced_container_rejoins_despite_stale_kernel_state() {
-    let Some(mut site) = Site::joined(3) else { return };
+    let mut site = Site::joined(3);
     let advertise = ["--advertise", &format!("{}:8301", ip(0))];
     site.stop(0);
     let old = site.lab.container(0, INNER);
@@ -114,11 +117,11 @@ fn replaced_container_rejoins_despite_stale_kernel_state() {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root, ip and nft"]
 fn firewalled_members_are_reachable_over_outbound_links() {
     const HOSTS: usize = 5;
     let firewalled = 3..HOSTS;
-    let Some(mut site) = Site::new(HOSTS) else { return };
+    let mut site = Site::new(HOSTS);
     for host in firewalled.clone() {
         site.lab.set(host, &Faults { firewall: true, ..Faults::default() });
     }
@@ -146,9 +149,10 @@ fn firewalled_members_are_reachable_over_outbound_links() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn partially_isolated_host_does_not_affect_peers() {
     const ISOLATED: usize = 5;
-    let Some(mut site) = Site::joined(ISOLATED + 1) else { return };
+    let mut site = Site::joined(ISOLATED + 1);
     site.watch(1);
     let isolated_id = site.agents[ISOLATED].id.clone();
     site.lab.set(ISOLATED, &Faults { drop_from: (1..ISOLATED).collect(), ..Faults::default() });
@@ -175,8 +179,9 @@ fn partially_isolated_host_does_not_affect_peers() {
 
 /// MySQL bans other addresses after 100 connections without a login.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn tcp_check_connects_from_loopback() {
-    let Some(site) = Site::new(1) else { return };
+    let site = Site::new(1);
     site.lab.filter(0, "tcp dport 8390 ip saddr != 127.0.0.1 drop");
     let invite = site.ca.invite(&site.world, &["--role", "db"]);
     let args = ["--join", &invite, "--metrics", "0.0.0.0:8390"];

@@ -1,7 +1,7 @@
 //! Tests with incorrect wall clocks, using libfaketime (Debian package `libfaketime`). The
 //! monotonic clock is unaffected, as on a real machine.
 
-use super::site::{Site, skipped};
+use super::site::Site;
 use crate::common::ifrit;
 use std::{fs, path::PathBuf, process::Command};
 
@@ -12,16 +12,6 @@ fn library() -> Option<PathBuf> {
     dirs.find_map(|dir| {
         Some(dir.join("faketime/libfaketimeMT.so.1")).filter(|library| library.exists())
     })
-}
-
-/// Creates a site whose agents have all joined, or reports the test as skipped and returns `None`
-/// if libfaketime is missing.
-fn site(hosts: usize) -> Option<Site> {
-    if library().is_none() {
-        skipped("libfaketime is not installed");
-        return None;
-    }
-    Site::joined(hosts)
 }
 
 /// Sets a host's clock, e.g. to "+2h" or "@1970-01-01 00:00:40".
@@ -39,7 +29,7 @@ fn clock_of(site: &Site, host: usize) -> PathBuf {
 fn agent(site: &Site, host: usize) -> Command {
     let mut agent = ifrit();
     agent
-        .env("LD_PRELOAD", library().unwrap())
+        .env("LD_PRELOAD", library().expect("libfaketime is not installed"))
         .env("FAKETIME_TIMESTAMP_FILE", clock_of(site, host));
     for switch in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "DONT_FAKE_MONOTONIC"] {
         agent.env(switch, "1");
@@ -48,6 +38,7 @@ fn agent(site: &Site, host: usize) -> Command {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
 fn only_agents_with_skewed_clocks_report_skew() {
     const CLOCKS: [(&str, &str); 6] = [
         // The CA's clock is behind, so that certificates are valid on all hosts.
@@ -58,7 +49,7 @@ fn only_agents_with_skewed_clocks_report_skew() {
         ("+1h", "behind"),
         ("+5h", "ahead"),
     ];
-    let Some(mut site) = site(CLOCKS.len()) else { return };
+    let mut site = Site::joined(CLOCKS.len());
     for host in 0..CLOCKS.len() {
         site.stop(host);
     }
@@ -78,8 +69,9 @@ fn only_agents_with_skewed_clocks_report_skew() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
 fn host_booted_in_1970_rejoins_once_clock_is_set() {
-    let Some(mut site) = site(3) else { return };
+    let mut site = Site::joined(3);
     site.agents[2].process.kill();
     for observer in 0..2 {
         site.agents[observer].wait_for_state(&site.world, &site.agents[2].id, "down");

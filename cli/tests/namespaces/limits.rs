@@ -11,10 +11,10 @@ const RUN_TIME: Duration = Duration::from_millis(5);
 const STOP_TIME: Duration = Duration::from_millis(95);
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root, ip and nft"]
 fn paused_hosts_recover() {
     const HOSTS: usize = 5;
-    let Some(mut site) = Site::joined(HOSTS) else { return };
+    let mut site = Site::joined(HOSTS);
     site.watch(0);
     let signal = |site: &Site, host: usize, signal: &str| site.agents[host].process.signal(signal);
     for _ in 0..LONG.as_millis() / (RUN_TIME + STOP_TIME).as_millis() {
@@ -47,9 +47,10 @@ fn paused_hosts_recover() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn agent_survives_file_descriptor_exhaustion() {
     const FILES: usize = 40;
-    let Some(mut site) = Site::joined(3) else { return };
+    let mut site = Site::joined(3);
     let mut limited = Command::new("sh");
     limited
         .args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\"")])

@@ -1,6 +1,5 @@
 //! Production failure scenarios, run against real processes in network namespaces. Requires root,
-//! `ip` and `nft`. Without them the tests report that they were skipped, or fail if
-//! `IFRIT_REQUIRE_NAMESPACES` is set.
+//! `ip` and `nft`.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 mod addresses;

@@ -6,8 +6,9 @@ use crate::common::{Agent, ifrit};
 use std::process::Command;
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn agent_restarted_alone_has_no_live_peers() {
-    let Some(mut site) = Site::joined(4) else { return };
+    let mut site = Site::joined(4);
     for agent in 0..4 {
         site.stop(agent);
     }
@@ -24,8 +25,9 @@ fn agent_restarted_alone_has_no_live_peers() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn members_restart_without_dns() {
-    let Some(mut site) = Site::joined(3) else { return };
+    let mut site = Site::joined(3);
     site.stop(2);
     site.lab.break_dns(2);
     site.start(2, 2, &["--seed-addr", "seed-1.example:8301", "--seed-addr", "seed-2.example:8301"]);
@@ -33,8 +35,9 @@ fn members_restart_without_dns() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn all_members_can_leave_and_rejoin_together() {
-    let Some(mut site) = Site::joined(6) else { return };
+    let mut site = Site::joined(6);
     for _ in 0..2 {
         for agent in &site.agents {
             site.world.run(&["leave", "--dir", agent.dir()]);
@@ -50,8 +53,9 @@ fn all_members_can_leave_and_rejoin_together() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn duplicate_identity_is_reported_without_removals() {
-    let Some(mut site) = Site::joined(4) else { return };
+    let mut site = Site::joined(4);
     site.watch(0);
     let copied =
         Command::new("cp").args(["-a", site.agents[2].dir()]).arg(site.world.path("copy")).status();
@@ -67,10 +71,10 @@ fn duplicate_identity_is_reported_without_removals() {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root, ip and nft"]
 fn newcomers_find_live_members_after_many_have_left() {
     const CROWD: u16 = 18; // more than the number of contacts that the CA hands out
-    let Some(mut site) = Site::joined(2) else { return };
+    let mut site = Site::joined(2);
     let invite = site.ca.invite(&site.world, &["--uses", &CROWD.to_string()]);
     let start = |number: u16| {
         let listen = format!("{}:{}", ip(0), 9000 + number);
@@ -89,8 +93,9 @@ fn newcomers_find_live_members_after_many_have_left() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn agent_waiting_for_ca_handles_sigterm() {
-    let Some(mut site) = Site::joined(1) else { return };
+    let mut site = Site::joined(1);
     let invite = site.ca.invite(&site.world, &[]);
     site.ca.stop();
     // Run as PID 1, as in a container: PID 1 receives only the signals for which it has a handler.

@@ -3,7 +3,7 @@
 use super::hosts::{HUB, Lab, unavailable_reason};
 use crate::common::{Agent, Ca, Process, World, ifrit, wait_with_context};
 use serde_json::Value;
-use std::{env, io::Write, process::Command};
+use std::process::Command;
 
 /// A test network. The field order determines the drop order.
 pub(crate) struct Site {
@@ -17,18 +17,16 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Creates a site with a running CA and no agents. Reports the test as skipped and returns
-    /// `None` if namespaces are unavailable.
-    pub(crate) fn new(hosts: usize) -> Option<Self> {
+    /// Creates a site with a running CA and no agents. Panics if namespaces are unavailable.
+    pub(crate) fn new(hosts: usize) -> Self {
         // Use few rings for fast crash detection, and a long patience to tolerate a busy machine.
         Self::with_params(hosts, &["--members", "8", "--preset", "local", "--patience", "4s"])
     }
 
     /// Like [`Self::new`], but with custom `ca init` flags.
-    pub(crate) fn with_params(hosts: usize, network: &[&str]) -> Option<Self> {
+    pub(crate) fn with_params(hosts: usize, network: &[&str]) -> Self {
         if let Some(reason) = unavailable_reason() {
-            skipped(&format!("network namespaces or nft are unavailable: {reason}"));
-            return None;
+            panic!("network namespaces need root, ip and nft: {reason}");
         }
         let (lab, world) = (Lab::new(hosts), World::new());
         let dir = world.path("ca").to_str().unwrap().to_owned();
@@ -41,17 +39,17 @@ impl Site {
             world,
         };
         site.serve();
-        Some(site)
+        site
     }
 
     /// Creates a site with one agent per host and waits until their views converge.
-    pub(crate) fn joined(hosts: usize) -> Option<Self> {
-        let mut site = Self::new(hosts)?;
+    pub(crate) fn joined(hosts: usize) -> Self {
+        let mut site = Self::new(hosts);
         for host in 0..hosts {
             site.join(host, &[]);
         }
         site.wait_all_live();
-        Some(site)
+        site
     }
 
     pub(crate) fn serve(&mut self) {
@@ -142,12 +140,4 @@ impl Site {
         let events = self.events().into_iter();
         events.filter(|(_, event)| event["event"] == "down").collect()
     }
-}
-
-/// Reports that a test is skipped, or panics if `IFRIT_REQUIRE_NAMESPACES` is set.
-pub(crate) fn skipped(reason: &str) {
-    assert!(env::var_os("IFRIT_REQUIRE_NAMESPACES").is_none(), "{reason}");
-    // Write to stderr directly, because the test harness captures `eprintln!`.
-    let mut stderr = std::io::stderr();
-    writeln!(stderr, "SKIPPED, NOT TESTED: {reason}").unwrap();
 }

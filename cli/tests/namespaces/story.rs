@@ -25,9 +25,9 @@ struct Story {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs root, ip and nft"]
 fn five_hosts_survive_network_faults() {
-    let Some(site) = Site::new(HOSTS) else { return };
+    let site = Site::new(HOSTS);
     let mut story = step("five hosts join", || Story::begin(site));
     step("20 % loss", || story.loss());
     step("50 ms round trips", || story.delay());

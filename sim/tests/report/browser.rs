@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -34,21 +33,12 @@ pub(crate) enum Scheme {
 pub(crate) struct Browser(PathBuf);
 
 impl Browser {
-    /// Returns the first browser found in `PATH`. Prints a notice if there is none.
-    pub(crate) fn find() -> Option<Self> {
+    /// Returns the first browser found in `PATH`. Panics if there is none.
+    pub(crate) fn find() -> Self {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let names = ["chromium", "chromium-browser", "google-chrome"];
         let mut all = std::env::split_paths(&path).flat_map(|dir| names.map(|name| dir.join(name)));
-        let found = all.find(|file| file.is_file());
-        if found.is_none() {
-            assert!(
-                std::env::var_os("IFRIT_REQUIRE_PROGRAMS").is_none(),
-                "Chromium is not installed"
-            );
-            // Unlike `eprintln!`, a direct write is not captured by the test harness.
-            _ = writeln!(std::io::stderr(), "SKIPPED, NOT TESTED: Chromium is not installed");
-        }
-        found.map(Self)
+        Self(all.find(|file| file.is_file()).expect("Chromium is not installed"))
     }
 
     fn run(&self, scheme: Scheme, args: &[String], url: &str) -> Vec<u8> {

@@ -129,15 +129,16 @@ fn check_rendering(browser: &Browser, name: &str, page: &str) {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs chromium"]
 fn page_is_legible_in_light_and_dark_mode() {
-    let Some(browser) = Browser::find() else { return };
+    let browser = Browser::find();
     check_rendering(&browser, "made-up", &ifrit_sim::report_page(&synthetic::trace()));
 }
 
 #[test]
+#[ignore = "needs chromium"]
 fn page_prints_in_landscape() {
-    let Some(browser) = Browser::find() else { return };
+    let browser = Browser::find();
     let dir = tempfile::tempdir().expect("failed to create a temporary directory");
     let file = dir.path().join("page.html");
     fs::write(&file, ifrit_sim::report_page(&synthetic::trace()))
@@ -172,7 +173,7 @@ fn trace_of(file: &str, text: &str, members: usize) -> Trace {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs chromium"]
 fn false_accuser_trace_is_accurate() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/liar.toml");
     let text = fs::read_to_string(file).expect("failed to read the scenario");
@@ -200,12 +201,12 @@ fn false_accuser_trace_is_accurate() {
         wrong.first() == Some(&60.0) && wrong.last() < Some(&68.0),
         "views should be wrong only just after the crash: {wrong:?}"
     );
-    let Some(browser) = Browser::find() else { return };
+    let browser = Browser::find();
     check_rendering(&browser, "liar", &ifrit_sim::report_page(&trace));
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
+#[ignore = "needs chromium"]
 fn partition_trace_is_accurate() {
     let trace = trace_of("partition.toml", PARTITION, 30);
     let at = |second: usize| &trace.samples[second - 1];
@@ -231,6 +232,6 @@ fn partition_trace_is_accurate() {
         trace.observers.cells.iter().all(|row| row[19] == 518),
         "15 of 29 entries should be wrong"
     );
-    let Some(browser) = Browser::find() else { return };
+    let browser = Browser::find();
     check_rendering(&browser, "partition", &ifrit_sim::report_page(&trace));
 }

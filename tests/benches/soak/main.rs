@@ -180,7 +180,7 @@ fn main() -> ExitCode {
     if let Some(child) = args.child {
         return child.run();
     }
-    let Some(mut soak) = Soak::begin(&args) else { return ExitCode::FAILURE };
+    let mut soak = Soak::begin(&args);
     let (began, mut faults) = (Instant::now(), Vec::new());
     while began.elapsed() < args.span {
         if faults.is_empty() {
@@ -255,10 +255,10 @@ fn embed(site: &Site, host: usize, name: &str) -> (String, Process) {
 }
 
 impl Soak {
-    fn begin(args: &Args) -> Option<Self> {
+    fn begin(args: &Args) -> Self {
         let (agents, members) = (usize::from(args.agents), (args.agents + 2).to_string());
         let mut site =
-            Site::with_params(agents + 2, &["--members", &members, "--cert-lifetime", "40m"])?;
+            Site::with_params(agents + 2, &["--members", &members, "--cert-lifetime", "40m"]);
         let cgroups: Vec<_> = (0..agents).map(|agent| Cgroup::new(agent, CPU_LIMIT)).collect();
         for (host, cgroup) in cgroups.iter().enumerate() {
             let agent = launch(&site, cgroup, host);
@@ -284,7 +284,7 @@ impl Soak {
         };
         soak.recover();
         soak.check_reports(&[], None);
-        Some(soak)
+        soak
     }
 
     fn below(&mut self, bound: usize) -> usize {

@@ -2,26 +2,9 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_client::Handlers;
-use std::{
-    io::Write,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-};
-
-/// Returns `true` if this machine supports IPv6, and prints a notice otherwise.
-fn has_ipv6() -> bool {
-    let found = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
-    if !found {
-        assert!(std::env::var_os("IFRIT_REQUIRE_NAMESPACES").is_none(), "IPv6 is not available");
-        // Unlike `eprintln!`, a direct write is not captured by the test harness.
-        let _ = writeln!(std::io::stderr(), "SKIPPED: IPv6 is not available on this machine");
-    }
-    found
-}
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
-    if !has_ipv6() {
-        return;
-    }
     let mut cluster = Cluster::new();
     let any_port = SocketAddr::from((Ipv6Addr::LOCALHOST, 0));
     for _ in 0..3 {
@@ -47,9 +30,6 @@ pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
 }
 
 pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
-    if !has_ipv6() {
-        return;
-    }
     let mut cluster = Cluster::new();
     let (wildcard, loopback) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
     // The dual-stack member first dials an IPv4 member that does not know it, and is then dialled

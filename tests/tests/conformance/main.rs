@@ -32,17 +32,18 @@ mod values;
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,
 /// so that the variants of a scenario that waits for a timer wait at the same time.
 macro_rules! on_both_drivers {
-    ($($module:ident :: $scenario:ident),* $(,)?) => {$(
+    ($($(#[$attribute:meta])* $module:ident :: $scenario:ident),* $(,)?) => {$(
         mod $scenario {
             use crate::driver::*;
-            on_both_drivers!(@test tokio_driver, OnTokio<false>, $module::$scenario);
-            on_both_drivers!(@test smol_driver, OnSmol<false>, $module::$scenario);
-            on_both_drivers!(@test tokio_single_runtime, OnTokio<true>, $module::$scenario);
-            on_both_drivers!(@test smol_single_runtime, OnSmol<true>, $module::$scenario);
+            on_both_drivers!(@test tokio_driver, OnTokio<false>, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test smol_driver, OnSmol<false>, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test tokio_single_runtime, OnTokio<true>, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol<true>, $(#[$attribute])* $module::$scenario);
         }
     )*};
-    (@test $mode:ident, $driver:ty, $module:ident :: $scenario:ident) => {
+    (@test $mode:ident, $driver:ty, $(#[$attribute:meta])* $module:ident :: $scenario:ident) => {
         #[test]
+        $(#[$attribute])*
         fn $mode() {
             <$driver>::run(crate::$module::$scenario::<$driver>());
         }
@@ -107,7 +108,9 @@ on_both_drivers![
     observed::registry_exports_agent_metrics_while_member_runs,
     observed::log_lines_identify_member,
     addresses::members_join_whichever_advertised_address_works,
+    #[ignore = "needs IPv6"]
     addresses::members_connect_over_ipv6,
+    #[ignore = "needs IPv6"]
     addresses::dual_stack_socket_connects_to_ipv4_members,
     network::members_join_and_converge,
     network::request_is_delivered_with_sender_id,
