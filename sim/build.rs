@@ -21,8 +21,11 @@ fn table(
     let mut rows = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "toml" || extension == "rs") {
-            let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let is_source =
+            path.extension().is_some_and(|extension| extension == "toml" || extension == "rs");
+        // Editors and archivers leave hidden files with the same extension.
+        if is_source && !stem.starts_with('.') {
             rows.extend(row(&stem, &fs::read_to_string(&path)?));
         }
     }

@@ -27,7 +27,7 @@ jobs:
         stages:
           - format supply deploy lint versions compare crates no_std
           - bugs
-          - test slow
+          - test layers slow
           - sims
     steps:
       - uses: actions/checkout@v5

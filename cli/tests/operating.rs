@@ -6,7 +6,7 @@ use crate::common::{World, ifrit, json_lines};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
 };
 
@@ -18,20 +18,35 @@ fn guide() -> String {
     fs::read_to_string(crate_dir().join("OPERATING.md")).unwrap()
 }
 
-fn files_below(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
-}
+/// The guides and deployment files that name commands, variables or metrics.
+const PAGES: &[&str] = &[
+    "MIGRATING.md",
+    "OPERATING.md",
+    "SERVICES.md",
+    "deploy/discovery/dnsmasq.conf",
+    "deploy/discovery/haproxy.cfg",
+    "deploy/discovery/nginx.conf",
+    "deploy/discovery/prometheus.yml",
+    "deploy/discovery/resolved.conf",
+    "deploy/discovery/traefik.yml",
+    "deploy/discovery/unbound.conf",
+    "deploy/docker/Dockerfile",
+    "deploy/docker/compose.yaml",
+    "deploy/kubernetes/ca.yaml",
+    "deploy/kubernetes/kustomization.yaml",
+    "deploy/kubernetes/trust.toml",
+    "deploy/kubernetes/web.yaml",
+    "deploy/package",
+    "deploy/systemd/ifrit-agent.service",
+    "deploy/systemd/ifrit-ca.service",
+    "deploy/systemd/ifrit-drain.service",
+    "deploy/systemd/postinst",
+    "deploy/systemd/preinst",
+];
 
-/// Returns the name and contents of the guides and of each file in `deploy/`.
-fn pages() -> Vec<(String, String)> {
-    let files = files_below(&crate_dir().join("deploy"));
-    assert!(files.len() >= 6, "{files:?}");
-    let named =
-        files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
-    let guides = ["OPERATING.md", "SERVICES.md", "MIGRATING.md"]
-        .map(|name| (name.to_owned(), fs::read_to_string(crate_dir().join(name)).unwrap()));
-    named.chain(guides).collect()
+/// Returns the name and contents of each of the [`PAGES`].
+fn pages() -> impl Iterator<Item = (&'static str, String)> {
+    PAGES.iter().map(|name| (*name, fs::read_to_string(crate_dir().join(name)).unwrap()))
 }
 
 /// Returns every word in `text` that starts with `prefix`.

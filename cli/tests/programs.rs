@@ -42,9 +42,16 @@ fn configure(site: &Site, name: &str, listen: u16) -> PathBuf {
 #[test]
 fn guide_shows_the_tested_files() {
     let guide = fs::read_to_string(shipped("SERVICES.md")).unwrap();
-    for file in fs::read_dir(shipped("deploy/discovery")).unwrap() {
-        let name = file.unwrap().file_name().into_string().unwrap();
-        let text = recipe(&name, &[]);
+    for name in [
+        "dnsmasq.conf",
+        "haproxy.cfg",
+        "nginx.conf",
+        "prometheus.yml",
+        "resolved.conf",
+        "traefik.yml",
+        "unbound.conf",
+    ] {
+        let text = recipe(name, &[]);
         assert!(guide.contains(&format!("\n{text}```")), "SERVICES.md differs from {name}");
     }
 }

@@ -2,29 +2,7 @@
 //! `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;
-use std::{fs, path::Path};
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is inside the workspace")
-}
-
-fn read(path: impl AsRef<Path>) -> String {
-    fs::read_to_string(root().join(path)).expect("repository file is readable")
-}
-
-/// Returns the concatenated contents of all Rust files under `dir`.
-fn sources(dir: impl AsRef<Path>) -> String {
-    let entries = fs::read_dir(root().join(dir)).expect("directory is readable");
-    let texts = entries.map(|entry| {
-        let path = entry.expect("directory entry is readable").path();
-        if path.is_dir() {
-            return sources(path);
-        }
-        let is_rust = path.extension().is_some_and(|name| name == "rs");
-        if is_rust { read(path) } else { String::new() }
-    });
-    texts.collect()
-}
+use ifrit_tests::{read, root, sources};
 
 /// Returns each flaw with the kind and name of every item that covers it.
 fn table() -> Vec<(String, Vec<(String, String)>)> {

@@ -1,31 +1,7 @@
 //! Checks that the documentation matches the repository.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is inside the workspace")
-}
-
-fn read(path: impl AsRef<Path>) -> String {
-    let path = root().join(path);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Returns the concatenated contents of all Rust files under `dir`.
-fn sources(dir: &Path) -> String {
-    let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let paths = entries.map(|entry| entry.expect("directory entry is readable").path());
-    let text = |path: PathBuf| match path.extension() {
-        _ if path.is_dir() => sources(&path),
-        Some(extension) if extension == "rs" => read(path),
-        _ => String::new(),
-    };
-    paths.map(text).collect()
-}
+use ifrit_tests::{read, root, sources};
+use std::{path::Path, process::Command};
 
 /// Returns the first Rust code block in a Markdown document.
 fn rust_block(markdown: &str) -> &str {
@@ -109,7 +85,7 @@ pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
 fn every_wire_tag_has_tested_example() {
     let page = read("core/WIRE.md");
     let examples = examples(&page);
-    let sources = sources(&root().join("core/src")) + &sources(&root().join("node/src"));
+    let sources = sources("core/src") + &sources("node/src");
     for (name, _) in &examples {
         assert!(
             sources.contains(&format!("\"{name}\"")),
@@ -173,9 +149,7 @@ fn is_heading(line: &str, anchor: &str) -> bool {
 #[test]
 fn rule_table_references_existing_modules_and_tests() {
     let core = read("core/RULES.md");
-    let tests = sources(&root().join("core/src"))
-        + &sources(&root().join("sim/tests"))
-        + &sources(&root().join("tests/tests"));
+    let tests = sources("core/src") + &sources("sim/tests") + &sources("tests/tests");
     let rows: Vec<Vec<&str>> = core
         .lines()
         .filter(|line| line.starts_with("| R"))

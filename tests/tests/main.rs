@@ -1,4 +1,4 @@
-//! Cross-crate tests and repository checks. They form a single binary, so that they are linked once
+//! Cross-crate tests. They form a single binary, so that they are linked once
 //! and run in parallel.
 
 mod attacks;
@@ -8,6 +8,4 @@ mod docs;
 mod golden;
 mod golden_messages;
 mod regressions;
-mod supply;
-mod tidy;
 mod vectors;

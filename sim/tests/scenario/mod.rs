@@ -11,8 +11,5 @@ use std::path::PathBuf;
 /// Returns the paths of all scenarios in this crate, sorted.
 fn files() -> Vec<PathBuf> {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let mut files: Vec<_> =
-        std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    files
+    ifrit_sim::scenario::BUNDLED.iter().map(|(name, _)| dir.join(format!("{name}.toml"))).collect()
 }

@@ -1,0 +1,6 @@
+//! Lints for the structure of the workspace. They say nothing about the product's behaviour, so they
+//! run only on request: `cargo test --workspace --test lint`.
+
+mod clippy;
+mod imports;
+mod supply;
