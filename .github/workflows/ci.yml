@@ -36,6 +36,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ strategy.job-index }}
       - name: Install prerequisites
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
