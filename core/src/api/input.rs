@@ -228,7 +228,7 @@ pub enum Command {
     /// build recognises.
     // Must stay last: recordings contain the index of each variant, whatever the features.
     #[doc(hidden)]
-    #[cfg(feature = "testing")]
+    #[cfg(all(feature = "testing", debug_assertions))]
     SetProtocolMinor(u16),
 }
 

@@ -56,14 +56,14 @@ impl Handshakes {
     }
 
     /// Overrides the advertised minor version. Used by mixed-version tests.
-    #[cfg(feature = "testing")]
+    #[cfg(all(feature = "testing", debug_assertions))]
     pub(crate) fn set_minor(&mut self, minor: u16) {
         self.minor = minor;
     }
 
     /// Returns `true` if this member sends frames of a later version, which happens only in tests.
     pub(crate) fn speaks_later_version(&self) -> bool {
-        cfg!(feature = "testing") && self.minor > MINOR
+        cfg!(all(feature = "testing", debug_assertions)) && self.minor > MINOR
     }
 
     pub(crate) fn minor(&self, peer: &MemberId) -> Option<u16> {

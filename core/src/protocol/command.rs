@@ -90,7 +90,7 @@ impl Protocol {
             | Command::SetTags(_)
             | Command::SetAddrs(_)
             | Command::SetSeeds(_) => Ok(()),
-            #[cfg(feature = "testing")]
+            #[cfg(all(feature = "testing", debug_assertions))]
             Command::SetProtocolMinor(_) => Ok(()),
         }
     }
@@ -142,7 +142,7 @@ impl Protocol {
                 let (values, mut context) = self.values(now.mono);
                 values.request_confirmations(&mut context);
             }
-            #[cfg(feature = "testing")]
+            #[cfg(all(feature = "testing", debug_assertions))]
             Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),
         }
         Ok(())

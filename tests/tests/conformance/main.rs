@@ -141,7 +141,9 @@ on_both_drivers![
     streams::cancelled_finish_still_completes,
     streams::cancelled_recv_loses_no_messages,
     streams::oversized_message_is_not_sent,
+    #[cfg(debug_assertions)]
     streams::close_mid_message_is_reported_as_truncation,
+    #[cfg(debug_assertions)]
     streams::oversized_length_prefix_ends_stream_immediately,
     streams::stuck_stream_handlers_are_bounded,
     streams::open_stream_to_unknown_or_down_member_fails_fast,

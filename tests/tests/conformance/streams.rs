@@ -391,12 +391,14 @@ pub(crate) async fn oversized_message_is_not_sent<D: Driver>() {
 }
 
 /// Replies with the result of its first `recv`.
+#[cfg(debug_assertions)]
 async fn report_first_recv(mut stream: MessageStream) {
     let report = format!("{:?}", stream.recv().await);
     stream.send(report).await.ok();
     stream.finish().await.ok();
 }
 
+#[cfg(debug_assertions)]
 pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for broken in [&[0, 0][..], &[0, 0, 0, 9, 1, 2, 3]] {
@@ -409,6 +411,7 @@ pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
+#[cfg(debug_assertions)]
 pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for length in [STREAM_MESSAGE_MAX as u32 + 1, u32::MAX] {

@@ -1,23 +1,25 @@
 //! Checks which crates each package links. Licences, bans and sources are checked by cargo-deny
 //! (`deny.toml`).
 
-use std::process::Command;
+use std::{collections::BTreeSet, process::Command};
+
+/// Runs `cargo tree`, and returns one line for each crate: its name, version and features.
+fn cargo_tree(args: &[&str]) -> String {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--color", "never", "--prefix", "none", "--format", "{p} {f}"])
+        .args(args)
+        .current_dir(ifrit_tests::root())
+        .output()
+        .expect("failed to run cargo");
+    assert!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
+
+    String::from_utf8_lossy(&output.stdout).replace(" (*)", "")
+}
 
 /// Returns the crates that a user of `package` links with `features`. Features enabled by other
 /// workspace members do not count.
 fn tree(package: &str, features: &str) -> Vec<String> {
-    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"])
-        .args(["--package", package, "--features", features])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("failed to run cargo");
-    assert!(
-        output.status.success(),
-        "cargo tree failed: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    let tree = String::from_utf8_lossy(&output.stdout);
+    let tree = cargo_tree(&["--edges", "normal", "--package", package, "--features", features]);
     assert!(
         !tree.split([' ', ',', '\n']).any(|feature| feature == "testing"),
         "{package} enables test hooks: {tree}"
@@ -86,4 +88,15 @@ fn default_features_link_no_database_or_metrics() {
     );
     assert!(links("ifrit-ca", "", "redb") && links("ifrit", "", "redb"));
     assert!(links("ifrit-tokio", "metrics", "prometheus-client"));
+}
+
+/// A crate that gains a feature in tests is compiled twice, and so is everything that depends on it.
+#[test]
+fn tests_reuse_the_build_of_the_binaries() {
+    let for_binaries = cargo_tree(&["--workspace", "--edges", "no-dev"]);
+    let for_tests = cargo_tree(&["--workspace"]);
+
+    let for_tests: BTreeSet<_> = for_tests.lines().collect();
+    let rebuilt: BTreeSet<_> = for_binaries.lines().filter(|line| !for_tests.contains(line)).collect();
+    assert!(rebuilt.is_empty(), "add the tests' features to tests/Cargo.toml: {rebuilt:#?}");
 }

@@ -159,7 +159,7 @@ impl StreamSender {
     /// # Cancel safety
     /// This method is not cancel safe: if it is cancelled, the data may still be sent, but never in
     /// part.
-    #[cfg(feature = "testing")]
+    #[cfg(all(feature = "testing", debug_assertions))]
     pub async fn send_raw(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_pending(cx)).await?;
         self.call(|done| StreamCall::SendRaw(message.into(), done))?;

@@ -145,7 +145,7 @@ pub(crate) enum StreamCall {
     Abort,
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
-    #[cfg(feature = "testing")]
+    #[cfg(all(feature = "testing", debug_assertions))]
     SendRaw(Bytes, StreamReply<()>),
     Finish(StreamReply<()>),
     Receive(oneshot::Sender<Batch>),

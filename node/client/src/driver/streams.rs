@@ -163,7 +163,7 @@ impl StreamMux {
                 waiters.send = Some(done);
                 waiters.on_sent(stream.send(message));
             }
-            #[cfg(feature = "testing")]
+            #[cfg(all(feature = "testing", debug_assertions))]
             StreamCall::SendRaw(bytes, done) => {
                 waiters.send = Some(done);
                 waiters.on_sent(stream.send_raw(bytes));

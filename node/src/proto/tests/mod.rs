@@ -269,6 +269,7 @@ fn seed_retry_resolves_name_again_and_tries_all_addresses() {
 }
 
 #[test]
+#[cfg(debug_assertions)]
 fn different_minor_versions_interoperate() {
     let mut world = World::joined(3);
     let set_minor = |world: &mut World, n, minor| {
