@@ -14,7 +14,7 @@
 //! ```
 //!
 //! To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run
-//! `cargo run -p ifrit-tokio --example first -- DIR`:
+//! `cargo run --example first -- DIR`:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/first.rs")]

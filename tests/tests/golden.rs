@@ -4,7 +4,7 @@
 //! make a transcript unreadable, and the guarantee (R17) is probabilistic. `sim/tests/rules` and
 //! the scenarios cover them.
 //!
-//! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff
+//! `UPDATE=1 cargo test --test repository golden::` regenerates the transcripts. Review the diff
 //! before committing.
 
 use crate::golden_messages::Messages;

@@ -2,7 +2,7 @@
 //! output byte for byte. A difference means that the format has changed, which affects every member
 //! of a running network. Commit such a change only if it is intentional.
 //!
-//! `UPDATE=1 cargo test -p ifrit-tests vectors::` regenerates the vectors. The `no_std` check also
+//! `UPDATE=1 cargo test --test repository vectors::` regenerates the vectors. The `no_std` check also
 //! uses them.
 
 use ifrit_core::{

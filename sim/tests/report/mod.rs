@@ -9,7 +9,7 @@ use ifrit_sim::{
     scenario::Scenario,
     trace::{ReadError, SubjectState, Trace, TraceRecorder},
 };
-use std::{fs, path::Path};
+use std::fs;
 
 fn json(trace: &Trace) -> String {
     let mut text = Vec::new();
@@ -58,7 +58,7 @@ fn summary_matches_golden_file() {
     assert!(!text.contains('\u{1b}'), "escape sequences from the trace should be removed");
     let long: Vec<_> = text.lines().filter(|line| line.chars().count() > 80).collect();
     assert!(long.is_empty(), "longer than 80 columns: {long:#?}");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/report/summary.txt");
+    let path = ifrit_tests::root().join("sim/tests/report/summary.txt");
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&path, &text).unwrap();
     }
@@ -175,7 +175,7 @@ fn trace_of(file: &str, text: &str, members: usize) -> Trace {
 #[test]
 #[ignore = "needs chromium"]
 fn false_accuser_trace_is_accurate() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/liar.toml");
+    let file = ifrit_tests::root().join("sim/scenarios/liar.toml");
     let text = fs::read_to_string(file).expect("failed to read the scenario");
     let trace = trace_of("sim/scenarios/liar.toml", &text, 40);
     let attackers: Vec<_> = trace.members.iter().filter(|summary| summary.lies.is_some()).collect();

@@ -6,6 +6,7 @@ mod accusers;
 mod floods;
 mod others;
 mod own_records;
+mod params;
 mod probes;
 mod silent;
 mod values;

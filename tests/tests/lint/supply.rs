@@ -97,6 +97,7 @@ fn tests_reuse_the_build_of_the_binaries() {
     let for_tests = cargo_tree(&["--workspace"]);
 
     let for_tests: BTreeSet<_> = for_tests.lines().collect();
-    let rebuilt: BTreeSet<_> = for_binaries.lines().filter(|line| !for_tests.contains(line)).collect();
+    let rebuilt: BTreeSet<_> =
+        for_binaries.lines().filter(|line| !for_tests.contains(line)).collect();
     assert!(rebuilt.is_empty(), "add the tests' features to tests/Cargo.toml: {rebuilt:#?}");
 }

@@ -1,8 +1,6 @@
 //! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and
 //! adversaries.
 
-#[cfg(test)]
-mod features;
 mod themes;
 
 use crate::{

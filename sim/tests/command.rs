@@ -1,4 +1,5 @@
 //! The `ifrit-sim` command: exit codes, JSON lines, and reproducible digests across processes.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
 use std::{
@@ -47,9 +48,8 @@ fn same_seed_gives_same_digest_across_processes() {
 fn readme_commands_record_and_replay_a_scenario() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
-    let commands = readme
-        .lines()
-        .filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
+    let commands =
+        readme.lines().filter_map(|line| line.strip_prefix("cargo run --bin ifrit-sim -- "));
     let dir = tempfile::tempdir().unwrap();
     let mut printed = String::new();
     for command in commands {
@@ -149,9 +149,8 @@ fn succeeds_in(dir: &tempfile::TempDir, args: &str) -> String {
 fn bundled_scenarios_are_listed_and_run_in_any_directory() {
     let dir = tempfile::tempdir().unwrap();
     let list = succeeds_in(&dir, "list");
-    let names = super::files().into_iter().map(|file| file.with_extension(""));
-    for name in names.map(|file| file.file_name().unwrap().to_str().unwrap().to_owned()) {
-        assert!(list.contains(&name), "{name}: {list}");
+    for (name, _) in ifrit_sim::scenario::BUNDLED {
+        assert!(list.contains(name), "{name}: {list}");
     }
     assert!(ifrit_sim::adversary::STRATEGIES.iter().all(|strategy| list.contains(strategy.name)));
     succeeds_in(&dir, "run crash --members 8 --seed 1");

@@ -1,10 +1,13 @@
-//! Scenario features, which a sweep uses to report its coverage.
+//! The generated scenarios that CI runs cover every feature.
 
-use crate::{
-    scenario::{Action, Scenario, Selector},
-    world::quic::Stack,
+use ifrit_core::{
+    NetworkId,
+    params::{NetworkParams, Preset},
 };
-use ifrit_core::params::Preset;
+use ifrit_sim::{
+    scenario::{Action, Scenario, Selector},
+    world::Stack,
+};
 
 /// A feature name, and a predicate that tests a scenario for the feature.
 type Feature = (&'static str, fn(&Scenario) -> bool);
@@ -28,8 +31,8 @@ const FEATURES: &[Feature] = &[
     ("wills", |scenario| has(scenario, |action| matches!(action, Action::Kill(_)))),
     ("revocation", |scenario| has(scenario, |action| matches!(action, Action::Revoke { .. }))),
     ("root rotation", |scenario| has(scenario, |action| matches!(action, Action::Rotate(_)))),
-    ("at most 3 rings", |scenario| scenario.network().is_ok_and(|network| network.rings <= 3)),
-    ("35 rings", |scenario| scenario.network().is_ok_and(|network| network.rings == 35)),
+    ("at most 3 rings", |scenario| network(scenario).rings <= 3),
+    ("35 rings", |scenario| network(scenario).rings == 35),
     ("clock skew", |scenario| has(scenario, |action| matches!(action, Action::Skew { .. }))),
     ("short lease and certificates", |scenario| scenario.network_params.lease.is_some()),
     ("twins", |scenario| has(scenario, |action| matches!(action, Action::Twin { .. }))),
@@ -53,7 +56,7 @@ fn attackers(scenario: &Scenario) -> usize {
 }
 
 fn has_long_pause(scenario: &Scenario) -> bool {
-    let Ok(patience) = scenario.network().map(|network| network.patience()) else { return false };
+    let patience = network(scenario).patience();
     has(
         scenario,
         |action| matches!(action, Action::Pause { span, .. } if (patience * 9 / 10..=patience).contains(span)),
@@ -72,18 +75,17 @@ fn has_more_dead(scenario: &Scenario) -> bool {
     dead * 2 > all
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn network(scenario: &Scenario) -> NetworkParams {
+    NetworkParams::new(NetworkId([0; 32]), &scenario.network_spec()).unwrap()
+}
 
-    #[test]
-    fn ci_seeds_cover_every_feature_several_times() {
-        let parse =
-            |seed| Scenario::parse("generated", &crate::scenario::generate(seed), None).unwrap();
-        let scenarios: Vec<_> = (0..256).map(parse).collect();
-        for (name, has) in FEATURES {
-            let count = scenarios.iter().filter(|scenario| has(scenario)).count();
-            assert!(count >= 5, "{name}: {count}");
-        }
+#[test]
+fn ci_seeds_cover_every_feature_several_times() {
+    let parse =
+        |seed| Scenario::parse("generated", &ifrit_sim::scenario::generate(seed), None).unwrap();
+    let scenarios: Vec<_> = (0..256).map(parse).collect();
+    for (name, has) in FEATURES {
+        let count = scenarios.iter().filter(|scenario| has(scenario)).count();
+        assert!(count >= 5, "{name}: {count}");
     }
 }
