@@ -1,62 +1,99 @@
 //! Abstracts over the differences between the drivers.
 
-use futures_util::{FutureExt, pin_mut, select_biased};
+use futures_util::{
+    FutureExt,
+    future::{Either, LocalBoxFuture, select},
+};
 use ifrit_client::{Builder, driver::Runtime};
-use std::{future::Future, net::SocketAddr, time::Duration};
+use std::{cell::Cell, future::Future, net::SocketAddr, time::Duration};
 
 /// Timeout for each test step; generous even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Where the members' event loops run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Threading {
+    /// Each on its own thread, which is the default.
+    Dedicated,
+    /// On the application's runtime.
+    SingleRuntime,
+}
+
+thread_local! {
+    /// The mode of the test on this thread. A type parameter would compile every scenario twice as often.
+    static THREADING: Cell<Option<Threading>> = const { Cell::new(None) };
+}
+
+/// Futures are boxed, so that the runtimes' generic code is not compiled again for each of them.
 pub(crate) trait Driver: Sized {
     type Runtime: Runtime;
     const RUNTIME: Self::Runtime;
-    /// Whether event loops share the application's runtime instead of having their own threads.
-    const IS_SINGLE_RUNTIME: bool;
+
+    fn block_on(test: LocalBoxFuture<'_, ()>);
 
     /// Runs a test on the driver's runtime.
-    fn run<T>(test: impl Future<Output = T>) -> T;
+    fn run(test: impl Future<Output = ()>) {
+        Self::run_with(Threading::Dedicated, test);
+    }
+
+    fn run_with(threading: Threading, test: impl Future<Output = ()>) {
+        THREADING.set(Some(threading));
+        Self::block_on(test.boxed_local());
+    }
 
     /// Returns a builder bound to loopback, so that tests also run on machines without a network.
     fn builder() -> Builder<Self::Runtime> {
+        let threading = THREADING.get().expect("builders are created on the test's thread");
         Builder::new(Self::RUNTIME)
-            .single_runtime(Self::IS_SINGLE_RUNTIME)
+            .single_runtime(threading == Threading::SingleRuntime)
             .bind(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 
     /// Awaits `future`, and panics with `what` in the message if it times out.
-    async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
+    fn within<'a, T: 'a>(
+        what: &'a str,
+        future: impl Future<Output = T> + 'a,
+    ) -> LocalBoxFuture<'a, T> {
+        let timeout = Self::timeout();
+        race(what, future.boxed_local(), timeout).boxed_local()
+    }
+
+    fn timeout() -> LocalBoxFuture<'static, ()> {
         let runtime = Self::RUNTIME;
-        let limit = runtime.sleep_until(runtime.now() + TIMEOUT).fuse();
-        let future = future.fuse();
-        pin_mut!(limit, future);
-        select_biased! {
-            result = future => result,
-            () = limit => panic!("{what}: timed out after {TIMEOUT:?}"),
-        }
+        async move { runtime.sleep(TIMEOUT).await }.boxed_local()
     }
 }
 
-pub(crate) struct OnTokio<const IS_SINGLE_RUNTIME: bool>;
+async fn race<T>(
+    what: &str,
+    future: LocalBoxFuture<'_, T>,
+    timeout: LocalBoxFuture<'static, ()>,
+) -> T {
+    match select(future, timeout).await {
+        Either::Left((output, _)) => output,
+        Either::Right(_) => panic!("{what}: timed out after {TIMEOUT:?}"),
+    }
+}
 
-impl<const IS_SINGLE_RUNTIME: bool> Driver for OnTokio<IS_SINGLE_RUNTIME> {
-    const IS_SINGLE_RUNTIME: bool = IS_SINGLE_RUNTIME;
+pub(crate) struct OnTokio;
+
+impl Driver for OnTokio {
     type Runtime = ifrit_tokio::Tokio;
     const RUNTIME: Self::Runtime = ifrit_tokio::Tokio;
 
-    fn run<T>(test: impl Future<Output = T>) -> T {
+    fn block_on(test: LocalBoxFuture<'_, ()>) {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.expect("runtime is created").block_on(test)
+        runtime.expect("runtime is created").block_on(test);
     }
 }
 
-pub(crate) struct OnSmol<const IS_SINGLE_RUNTIME: bool>;
+pub(crate) struct OnSmol;
 
-impl<const IS_SINGLE_RUNTIME: bool> Driver for OnSmol<IS_SINGLE_RUNTIME> {
-    const IS_SINGLE_RUNTIME: bool = IS_SINGLE_RUNTIME;
+impl Driver for OnSmol {
     type Runtime = ifrit_smol::Smol;
     const RUNTIME: Self::Runtime = ifrit_smol::Smol::new();
 
-    fn run<T>(test: impl Future<Output = T>) -> T {
-        smol::block_on(test)
+    fn block_on(test: LocalBoxFuture<'_, ()>) {
+        smol::block_on(test);
     }
 }

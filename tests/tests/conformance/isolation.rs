@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::Cluster,
-    driver::{Driver, OnSmol, OnTokio},
+    driver::{Driver, OnSmol, OnTokio, Threading},
     streams::{hold_open, open},
 };
 use futures_util::{StreamExt, future::BoxFuture};
@@ -14,7 +14,7 @@ use std::{process::Command, sync::mpsc, thread, time::Duration};
 fn blocked_runtime_stays_live<D: Driver>(
     block_on: impl FnOnce(BoxFuture<'static, ()>) + Send + 'static,
 ) {
-    type Peers = OnTokio<false>;
+    type Peers = OnTokio;
     Peers::run(async {
         let mut cluster = Cluster::joined::<Peers>(3).await;
         let index = cluster.enrol();
@@ -45,7 +45,7 @@ fn blocked_runtime_stays_live<D: Driver>(
 
 #[test]
 fn blocked_tokio_runtime_stays_live() {
-    blocked_runtime_stays_live::<OnTokio<false>>(|application| {
+    blocked_runtime_stays_live::<OnTokio>(|application| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("runtime is created").block_on(application);
     });
@@ -61,7 +61,7 @@ fn blocked_smol_executor_stays_live() {
         let printed = String::from_utf8_lossy(&output.stdout);
         return assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
     }
-    blocked_runtime_stays_live::<OnSmol<false>>(|application| {
+    blocked_runtime_stays_live::<OnSmol>(|application| {
         smol::block_on(smol::spawn(application));
     });
 }
@@ -87,10 +87,10 @@ fn smol_handlers_run_on_the_executor_of_the_application() {
 
 #[test]
 fn stalled_member_reports_it() {
-    OnTokio::<false>::run(stall::<OnTokio<false>>());
-    OnTokio::<true>::run(stall::<OnTokio<true>>());
+    OnTokio::run(stall::<OnTokio>());
+    OnTokio::run_with(Threading::SingleRuntime, stall::<OnTokio>());
     // Blocking smol's global executor would stall other tests.
-    OnSmol::<false>::run(stall::<OnSmol<false>>());
+    OnSmol::run(stall::<OnSmol>());
 }
 
 #[expect(clippy::disallowed_methods, reason = "the stall is what is being tested")]
@@ -109,7 +109,7 @@ async fn stall<D: Driver>() {
 
 #[test]
 fn stream_is_reset_if_its_handlers_runtime_shuts_down() {
-    type D = OnTokio<false>;
+    type D = OnTokio;
     let application = tokio::runtime::Runtime::new().expect("runtime is created");
     D::run(async {
         let mut cluster = Cluster::joined::<D>(1).await;

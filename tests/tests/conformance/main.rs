@@ -35,17 +35,17 @@ macro_rules! on_both_drivers {
     ($($(#[$attribute:meta])* $module:ident :: $scenario:ident),* $(,)?) => {$(
         mod $scenario {
             use crate::driver::*;
-            on_both_drivers!(@test tokio_driver, OnTokio<false>, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test smol_driver, OnSmol<false>, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test tokio_single_runtime, OnTokio<true>, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test smol_single_runtime, OnSmol<true>, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test smol_driver, OnSmol, Dedicated, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test tokio_single_runtime, OnTokio, SingleRuntime, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#[$attribute])* $module::$scenario);
         }
     )*};
-    (@test $mode:ident, $driver:ty, $(#[$attribute:meta])* $module:ident :: $scenario:ident) => {
+    (@test $mode:ident, $driver:ty, $threading:ident, $(#[$attribute:meta])* $module:ident :: $scenario:ident) => {
         #[test]
         $(#[$attribute])*
         fn $mode() {
-            <$driver>::run(crate::$module::$scenario::<$driver>());
+            <$driver>::run_with(Threading::$threading, crate::$module::$scenario::<$driver>());
         }
     };
 }

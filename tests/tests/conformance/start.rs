@@ -13,13 +13,12 @@ const MEMBERS: usize = 64;
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn concurrent_start_converges_without_false_positives() {
-    OnTokio::<false>::run(async {
+    OnTokio::run(async {
         let mut cluster = Cluster::with_spec(&NetworkSpec::default());
-        let first = cluster.add::<OnTokio<false>>(|builder| builder).await;
+        let first = cluster.add::<OnTokio>(|builder| builder).await;
         let others = (1..MEMBERS).map(|_| {
-            let builder = OnTokio::<false>::builder()
-                .identity(cluster.identity())
-                .seed_addr(first.local_addr());
+            let builder =
+                OnTokio::builder().identity(cluster.identity()).seed_addr(first.local_addr());
             async move {
                 let member = builder.start().await.expect("member starts");
                 (member.events(), member)
@@ -30,12 +29,12 @@ fn concurrent_start_converges_without_false_positives() {
             events.push(subscription);
             cluster.members.push(member);
         }
-        cluster.converge::<OnTokio<false>>().await;
+        cluster.converge::<OnTokio>().await;
         // Any Down event is a false positive, even if the member later recovers.
         let received =
             events.iter_mut().flat_map(|events| std::iter::from_fn(|| events.try_next()));
         let wrong = |event: &Event| matches!(event, Event::Down { .. } | Event::Lagged { .. });
         assert_eq!(received.filter(wrong).count(), 0);
-        cluster.stop::<OnTokio<false>>().await;
+        cluster.stop::<OnTokio>().await;
     });
 }
