@@ -25,6 +25,15 @@ fn demo_runs_all_steps_and_cleans_up() {
 
 #[test]
 fn ctrl_c_stops_demo_cleanly() {
+    assert_signal_stops_demo_cleanly("-INT");
+}
+
+#[test]
+fn closed_terminal_stops_demo_cleanly() {
+    assert_signal_stops_demo_cleanly("-HUP");
+}
+
+fn assert_signal_stops_demo_cleanly(signal: &str) {
     let world = World::new();
     let mut demo = Process::start(&world, "demo", &["demo", "--members", "12", "--json"]);
     wait_with_context(
@@ -32,7 +41,7 @@ fn ctrl_c_stops_demo_cleanly() {
         || (!demo.lines().is_empty()).then_some(()),
         || demo.output().concat(),
     );
-    demo.signal("-INT");
+    demo.signal(signal);
     demo.expect_failure(1, &["interrupted"]);
     let last = demo.lines().pop().expect("no output");
     assert_eq!(last["ok"], false);

@@ -19,8 +19,9 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let mut subscriptions: Vec<_> = network.running().map(subscribe).collect();
 
-    let Lie { attacker, victim, accusation } = loop {
-        let lie = Lie::forge(network).await?;
+    let [victim] = network.pick();
+    let Lie { attacker, accusation, .. } = loop {
+        let lie = Lie::forge(&victim, network).await?;
         if lie.deliver(network).await? {
             break lie;
         }
@@ -55,25 +56,23 @@ struct Lie {
 }
 
 impl Lie {
-    /// Picks two running members of which one monitors the other, and signs an accusation with the
-    /// monitor's key.
-    ///
-    /// The victim's list of monitors is no place to pick from: a crashed member stays on it for a
-    /// while after it was reported down.
-    async fn forge(network: &mut Network) -> anyhow::Result<Self> {
-        loop {
-            let [attacker, victim] = network.pick();
-            let report = victim.client.explain(victim.id()).await?.and_then(|report| report.now);
-            let report = report.with_context(|| format!("{victim} is not in its own view"))?;
-            let monitor = report.monitors.into_iter().find(|(_, id)| *id == attacker.id());
-            let Some((ring, accuser)) = monitor else { continue };
+    /// Signs an accusation against `victim` with the key of one of its monitors.
+    async fn forge(victim: &Peer, network: &Network) -> anyhow::Result<Self> {
+        let report = victim.client.explain(victim.id()).await?.and_then(|report| report.now);
+        let report = report.with_context(|| format!("{victim} is not in its own view"))?;
 
-            let Identity { root, mut signer, .. } = load_identity(&attacker.dir)?;
-            let epoch = report.suspicion.member.epoch;
-            let fields = AccusationFields { accused: victim.id(), epoch, ring, accuser };
-            let accusation = fields.sign(&root.params, &mut signer);
-            return Ok(Self { attacker, victim, accusation });
-        }
+        // A crashed member remains a monitor for a while after it was reported down.
+        let mut running_monitors = report.monitors.iter().filter_map(|(ring, monitor)| {
+            Some((*ring, network.running().find(|member| member.id() == *monitor)?))
+        });
+        let (ring, attacker) =
+            running_monitors.next().with_context(|| format!("nobody monitors {victim}"))?;
+
+        let Identity { root, mut signer, .. } = load_identity(&attacker.dir)?;
+        let epoch = report.suspicion.member.epoch;
+        let fields = AccusationFields { accused: victim.id(), epoch, ring, accuser: attacker.id() };
+        let accusation = fields.sign(&root.params, &mut signer);
+        Ok(Self { attacker: attacker.clone(), victim: victim.clone(), accusation })
     }
 
     /// Sends the accusation over all of the attacker's links. Returns `true` once the victim has
@@ -121,13 +120,11 @@ mod tests {
     async fn crashed_monitor_is_never_the_attacker() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
         let mut network = joined_network(&dir).await?;
-        let [crashed] = network.pick();
-        network.crash(crashed.id()).await?;
+        let [victim] = network.pick();
+        let crashed = Lie::forge(&victim, &network).await?.attacker.id();
 
-        // The crashed member is still the monitor on a third of the rings.
-        for _ in 0..32 {
-            assert_ne!(Lie::forge(&mut network).await?.attacker.id(), crashed.id());
-        }
+        network.crash(crashed).await?;
+        assert_ne!(Lie::forge(&victim, &network).await?.attacker.id(), crashed);
 
         network.tear_down().await;
         Ok(())
@@ -137,11 +134,14 @@ mod tests {
     async fn stale_accusation_is_not_awaited_forever() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
         let mut network = joined_network(&dir).await?;
-        let lie = Lie::forge(&mut network).await?;
+        let [victim] = network.pick();
+        let lie = Lie::forge(&victim, &network).await?;
 
         let epoch = lie.accusation.epoch;
-        lie.victim.client.set_tag("note", "new").await?;
-        lie.victim.client.wait_for(move |view| view.epoch() > epoch).await?;
+        victim.client.set_tag("note", "new").await?;
+        victim.client.wait_for(move |view| view.epoch() > epoch).await?;
+        // R3: a member still reacts to accusations against its previous note for Δ.
+        tokio::time::sleep(victim.client.network().delta() * 2).await;
         assert!(!lie.deliver(&network).await?);
 
         network.tear_down().await;

@@ -16,7 +16,10 @@ use network::Network;
 use std::{path::Path, time::Duration};
 use steps::Step;
 use timeline::Timeline;
-use tokio::time::timeout;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::timeout,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,13 +32,13 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 8,
         value_parser = clap::value_parser!(u16).range(4..=64))]
     pub(crate) members: u16,
-    /// Random seed that selects the members that crash, misbehave and leave [default: random]
+    /// Random seed that selects the members that crash, are falsely accused and leave [default: random]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
 }
 
-/// Timeout for each step, generous enough for a slow machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for each step, generous enough for the largest demo on a slow, busy machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Grace period for blocking tasks, such as an enrolment, at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,11 +60,13 @@ pub(crate) fn run(args: &DemoArgs, out: Out) -> anyhow::Result<()> {
 async fn run_demo(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let members = usize::from(args.members);
     let mut stop = Signals::new()?;
+    let mut hangup = signal(SignalKind::hangup()).context("failed to listen for SIGHUP")?;
     let timeline = Timeline::new(out, members)?;
     let mut network = Network::new(dir, members, args.seed);
     let result = tokio::select! {
         result = run_steps(&timeline, &mut network) => result,
         () = stop.next() => Err(anyhow!("interrupted")),
+        _ = hangup.recv() => Err(anyhow!("interrupted")),
     };
     network.tear_down().await;
     timeline.close(result.is_ok(), members)?;

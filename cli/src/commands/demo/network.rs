@@ -17,6 +17,10 @@ use std::{
 /// Validity period of the invite, far longer than a demo run.
 const INVITE_LIFETIME: Duration = Duration::from_secs(600);
 
+/// Number of members that enrol at a time. They share the CPU with the CA, so with many more, their
+/// requests would time out on a busy machine.
+const START_BATCH: usize = 4;
+
 pub(super) struct Network {
     dir: PathBuf,
     size: usize,
@@ -57,7 +61,11 @@ impl Network {
     pub(super) async fn start_all(&mut self) -> anyhow::Result<()> {
         let start = |index| Peer::start(&self.dir, peer::name(index), &self.invite);
         self.running.push(start(0).await?);
-        self.running.extend(try_join_all((1..self.size).map(start)).await?);
+
+        for first in (1..self.size).step_by(START_BATCH) {
+            let batch = (first..self.size).take(START_BATCH);
+            self.running.extend(try_join_all(batch.map(start)).await?);
+        }
         Ok(())
     }
 
