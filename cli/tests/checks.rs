@@ -142,6 +142,7 @@ fn consuls_keys_work_or_get_advice() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn one_refused_connection_at_any_address_removes_an_instance() {
     let (world, listener) = (World::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let port = listener.local_addr().unwrap().port();

@@ -62,6 +62,9 @@ fn copy(name: &str) -> TempDir {
     let copy = copy.expect("temp dir is created");
     for entry in fs::read_dir(fixture(name)).expect("fixture exists") {
         let entry = entry.expect("directory entry is readable");
+        if !entry.path().is_file() {
+            continue;
+        }
         let to = copy.path().join(entry.file_name());
         fs::copy(entry.path(), &to).expect("file is copied");
         fs::set_permissions(to, PermissionsExt::from_mode(0o600)).expect("mode is set");

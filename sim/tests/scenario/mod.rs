@@ -11,6 +11,10 @@ use std::path::PathBuf;
 
 /// Returns the paths of the bundled scenarios, sorted.
 fn files() -> Vec<PathBuf> {
-    let dir = ifrit_tests::root().join("sim/scenarios");
-    ifrit_sim::scenario::BUNDLED.iter().map(|(name, _)| dir.join(format!("{name}.toml"))).collect()
+    ifrit_tests::files("sim/scenarios", "toml")
+}
+
+#[test]
+fn every_scenario_file_is_bundled() {
+    assert_eq!(ifrit_sim::scenario::BUNDLED.len(), files().len());
 }

@@ -11,6 +11,9 @@ fn corpus_replays_without_panic() {
         let mut count = 0;
         for file in files {
             let path = file.expect("directory entry is readable").path();
+            if !path.is_file() {
+                continue;
+            }
             let bytes = fs::read(&path).expect("corpus file is readable");
             assert!(catch_unwind(|| run(&bytes)).is_ok(), "{name} panicked on {}", path.display());
             count += 1;

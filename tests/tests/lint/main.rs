@@ -2,5 +2,6 @@
 //! run only on request: `cargo test --workspace --test lint`.
 
 mod clippy;
+mod deploy;
 mod imports;
 mod supply;

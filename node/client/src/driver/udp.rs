@@ -173,6 +173,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs IPv6"]
     fn probes_use_another_socket_only_while_congested() {
         let (mut udp, peer) = (bind("[::]:0", 1), UdpSocket::bind("127.0.0.1:0").unwrap());
         for is_congested in [false, true] {
@@ -187,32 +188,36 @@ mod tests {
 
     #[test]
     fn reply_uses_local_address_of_request() {
-        for wildcard in ["0.0.0.0:0", "[::]:0"] {
-            let mut udp = bind(wildcard, 1_000);
-            let port = udp.socket.local_addr().unwrap().port();
-            let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
-            // Sending from an address that is not assigned to this host drops that datagram but has
-            // no other effect.
-            let to = peer.local_addr().unwrap();
-            udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
-            for target in ["127.0.0.7", "127.0.0.8"] {
-                let target = SocketAddr::new(target.parse().unwrap(), port);
-                peer.send_to(b"question", target).unwrap();
-                let (to, local) = loop {
-                    if let Some((from, local, _)) = udp.receive() {
-                        break (from, local);
-                    }
-                };
-                assert_eq!(
-                    (to, local),
-                    (peer.local_addr().unwrap(), Some(target.ip())),
-                    "{wildcard}"
-                );
-                udp.send(Path { to, local }, b"answer", None);
-                assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, target), "{wildcard}");
-            }
-            assert!(udp.socket.batch_max() > 1 || !cfg!(target_os = "linux"), "{wildcard}");
+        assert_reply_uses_local_address("0.0.0.0:0");
+    }
+
+    #[test]
+    #[ignore = "needs IPv6"]
+    fn dual_stack_reply_uses_local_address_of_request() {
+        assert_reply_uses_local_address("[::]:0");
+    }
+
+    fn assert_reply_uses_local_address(wildcard: &str) {
+        let mut udp = bind(wildcard, 1_000);
+        let port = udp.socket.local_addr().unwrap().port();
+        let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
+        // Sending from an address that is not assigned to this host drops that datagram but has
+        // no other effect.
+        let to = peer.local_addr().unwrap();
+        udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
+        for target in ["127.0.0.7", "127.0.0.8"] {
+            let target = SocketAddr::new(target.parse().unwrap(), port);
+            peer.send_to(b"question", target).unwrap();
+            let (to, local) = loop {
+                if let Some((from, local, _)) = udp.receive() {
+                    break (from, local);
+                }
+            };
+            assert_eq!((to, local), (peer.local_addr().unwrap(), Some(target.ip())), "{wildcard}");
+            udp.send(Path { to, local }, b"answer", None);
+            assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, target), "{wildcard}");
         }
+        assert!(udp.socket.batch_max() > 1 || !cfg!(target_os = "linux"), "{wildcard}");
     }
 
     #[test]
