@@ -455,7 +455,8 @@ pub(crate) fn wait_with_context<T>(
             "timed out after {TIMEOUT:?} waiting until {description}\n{}",
             context()
         );
-        pause(Duration::from_millis(30));
+        // Many conditions start a process, which takes CPU time from the agents under test.
+        pause((started.elapsed() / 4).clamp(Duration::from_millis(30), Duration::from_millis(200)));
     }
 }
 

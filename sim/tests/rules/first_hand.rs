@@ -45,8 +45,19 @@ fn accuse(world: &mut World, victim: usize) {
 /// The paused members also lose whatever is sent to them, as with a full socket buffer.
 #[test]
 fn r29_no_correct_member_goes_down_without_gossip_under_pauses_and_loss() {
+    pause_without_gossip(520);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn r29_no_correct_member_goes_down_whenever_its_pause_begins() {
+    pause_without_gossip(40);
+}
+
+/// Pauses accused members at every multiple of `step_ms` during their test.
+fn pause_without_gossip(step_ms: usize) {
     let (victims, crashed) = ([0, 1, 2, 3], 4);
-    for offset in (0..2600).step_by(40) {
+    for offset in (0..2600).step_by(step_ms) {
         let mut world = converged(16, 7, offset);
         world.run_for(s(3));
         world.net.conditions.loss_ppm = 200_000;

@@ -23,7 +23,17 @@ fn partition_and_heal(world: &mut World, groups: &[Vec<usize>], span: Duration) 
 
 #[test]
 fn even_split_heals_at_several_sizes() {
-    for members in [2, 4, 10, 20] {
+    assert_even_split_heals(&[2, 4, 10]);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn even_split_of_twenty_members_heals() {
+    assert_even_split_heals(&[20]);
+}
+
+fn assert_even_split_heals(sizes: &[usize]) {
+    for &members in sizes {
         for seed in 1..=4 {
             let rings = if seed % 2 == 0 { 3 } else { 23 };
             let mut world = converged(members, rings, seed);

@@ -31,20 +31,22 @@ mod values;
 
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,
 /// so that the variants of a scenario that waits for a timer wait at the same time.
+///
+/// An attribute before a scenario applies to all variants, and one after it to the single-runtime variants.
 macro_rules! on_both_drivers {
-    ($($(#[$attribute:meta])* $module:ident :: $scenario:ident),* $(,)?) => {$(
+    ($($(#[$all:meta])* $module:ident :: $scenario:ident $(#[$single:meta])?),* $(,)?) => {$(
         mod $scenario {
-            use crate::driver::*;
-            on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test smol_driver, OnSmol, Dedicated, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test tokio_single_runtime, OnTokio, SingleRuntime, $(#[$attribute])* $module::$scenario);
-            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#[$attribute])* $module::$scenario);
+            on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#[$all])* $module::$scenario);
+            on_both_drivers!(@test smol_driver, OnSmol, Dedicated, $(#[$all])* $module::$scenario);
+            on_both_drivers!(@test tokio_single_runtime, OnTokio, SingleRuntime, $(#[$all])* $(#[$single])? $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#[$all])* $(#[$single])? $module::$scenario);
         }
     )*};
     (@test $mode:ident, $driver:ty, $threading:ident, $(#[$attribute:meta])* $module:ident :: $scenario:ident) => {
         #[test]
         $(#[$attribute])*
         fn $mode() {
+            use crate::driver::*;
             <$driver>::run_with(Threading::$threading, crate::$module::$scenario::<$driver>());
         }
     };
@@ -54,13 +56,13 @@ on_both_drivers![
     broadcast::broadcast_is_delivered_once_in_author_order,
     broadcast::late_joiner_can_ask_for_history,
     broadcast::restarted_author_broadcasts_in_new_run,
-    broadcast::broadcast_backpressure_loses_no_messages,
+    broadcast::broadcast_backpressure_loses_no_messages #[ignore = "slow; run by .ci/run"],
     broadcast::broadcast_handler_runs_sequentially_despite_panics,
     completion::broadcast_followed_by_leave_or_stop_is_delivered,
     completion::leave_waits_for_running_handlers,
     completion::handler_that_leaves_runs_to_its_end_and_responds,
     completion::stop_reports_work_that_was_cut_off,
-    completion::large_responses_are_never_dropped,
+    completion::large_responses_are_never_dropped #[ignore = "slow; run by .ci/run"],
     completion::cancellation_drops_handler_and_frees_quota,
     completion::returning_stream_handler_finishes_its_stream,
     completion::clean_restart_does_not_redeliver_broadcasts,
@@ -78,7 +80,7 @@ on_both_drivers![
     components::restart_tries_previous_port_and_is_visible,
     components::host_name_is_resolved_and_advertised,
     components::own_tags_are_read_back_and_changed_singly,
-    messages::ten_thousand_messages_arrive_in_order,
+    messages::ten_thousand_messages_arrive_in_order #[ignore = "slow; run by .ci/run"],
     messages::message_reaches_every_member_neighbour_or_not,
     messages::slow_message_handler_blocks_sender_but_not_requests,
     messages::undeliverable_message_is_an_error,
@@ -118,7 +120,7 @@ on_both_drivers![
     network::request_handler_panic_is_isolated,
     network::busy_member_rejects_requests_and_stays_live,
     network::request_by_address_returns_responder_id,
-    network::ten_thousand_concurrent_requests_succeed,
+    network::ten_thousand_concurrent_requests_succeed #[ignore = "slow; run by .ci/run"],
     network::dropped_requests_are_all_cancelled,
     network::request_without_handler_fails,
     network::crashed_member_is_marked_down_everywhere,
@@ -136,7 +138,7 @@ on_both_drivers![
     streams::stream_handler_panic_is_reported_and_isolated,
     streams::stream_without_handler_is_reset,
     streams::stalled_reader_blocks_only_its_own_stream,
-    streams::thousands_of_concurrent_streams_work,
+    streams::thousands_of_concurrent_streams_work #[ignore = "slow; run by .ci/run"],
     streams::cancelled_send_is_all_or_nothing,
     streams::cancelled_finish_still_completes,
     streams::cancelled_recv_loses_no_messages,
@@ -145,12 +147,12 @@ on_both_drivers![
     streams::close_mid_message_is_reported_as_truncation,
     #[cfg(debug_assertions)]
     streams::oversized_length_prefix_ends_stream_immediately,
-    streams::stuck_stream_handlers_are_bounded,
+    streams::stuck_stream_handlers_are_bounded #[ignore = "slow; run by .ci/run"],
     streams::open_stream_to_unknown_or_down_member_fails_fast,
     streams::streams_end_when_either_member_stops,
     streams::stream_does_not_keep_member_running,
     connections::messages_pass_through_stream_and_sink,
-    connections::bytes_arrive_in_order_until_either_side_closes,
+    connections::bytes_arrive_in_order_until_either_side_closes #[ignore = "slow; run by .ci/run"],
     connections::message_and_byte_reads_can_be_interleaved,
     connections::reset_during_write_reports_code,
     connections::unread_connection_does_not_delay_others,
