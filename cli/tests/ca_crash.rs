@@ -1,7 +1,7 @@
 //! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment
 //! or issue a duplicate certificate.
 //!
-//! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` overrides the number of kills. Add
+//! `IFRIT_KILLS=500 cargo test --test command ca_crash::` overrides the number of kills. Add
 //! `--nocapture` to print statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 

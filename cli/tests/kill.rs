@@ -1,7 +1,7 @@
 //! Sends SIGKILL at random times. The agent must always restart with the same identity and never
 //! reuse an epoch.
 //!
-//! `KILLS=500 SEED=7 cargo test -p ifrit kill:: -- --nocapture` overrides the number and timing of
+//! `KILLS=500 SEED=7 cargo test --test command kill:: -- --nocapture` overrides the number and timing of
 //! the kills and prints statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 

@@ -66,7 +66,7 @@ mod tests {
 opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it is ready and answers lookups. Programs that embed a member export
 the same metrics: see `Client::metrics`.
 
-A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test -p ifrit metrics_page`.
+A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
 
 | name | type | unit | labels | |
 |---|---|---|---|---|
