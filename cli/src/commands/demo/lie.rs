@@ -137,11 +137,12 @@ mod tests {
         let [victim] = network.pick();
         let lie = Lie::forge(&victim, &network).await?;
 
-        let epoch = lie.accusation.epoch;
-        victim.client.set_tag("note", "new").await?;
-        victim.client.wait_for(move |view| view.epoch() > epoch).await?;
-        // R3: a member still reacts to accusations against its previous note for Δ.
-        tokio::time::sleep(victim.client.network().delta() * 2).await;
+        // R3: a member still reacts to an accusation against its previous note.
+        for value in ["first", "second"] {
+            let epoch = victim.client.query(|node| node.view().epoch()).await?;
+            victim.client.set_tag("note", value).await?;
+            victim.client.wait_for(move |view| view.epoch() > epoch).await?;
+        }
         assert!(!lie.deliver(&network).await?);
 
         network.tear_down().await;
