@@ -117,7 +117,7 @@ fn ca_database_keeps_members_revocations_and_invites() {
         ca.enrol(&invite.secret, &csr, None, "test", written).expect("invite admits a member");
 
         let identity =
-            load_identity(&fixture(&format!("{version}/member"))).expect("identity loads");
+            load_identity(copy(&format!("{version}/member")).path()).expect("identity loads");
         let (csr, later) =
             (generate_csr(&identity.signer), written + Duration::from_secs(200 * 86_400));
         let before = ca.issued().expect("count is readable");

@@ -5,6 +5,7 @@ use futures_util::{
     future::{Either, LocalBoxFuture, select},
 };
 use ifrit_client::{Builder, driver::Runtime};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{cell::Cell, future::Future, net::SocketAddr, time::Duration};
 
 /// Timeout for each test step; generous even on a busy machine.
@@ -37,6 +38,7 @@ pub(crate) trait Driver: Sized {
     }
 
     fn run_with(threading: Threading, test: impl Future<Output = ()>) {
+        raise_open_file_limit();
         THREADING.set(Some(threading));
         Self::block_on(test.boxed_local());
     }
@@ -62,6 +64,13 @@ pub(crate) trait Driver: Sized {
         let runtime = Self::RUNTIME;
         async move { runtime.sleep(TIMEOUT).await }.boxed_local()
     }
+}
+
+/// Concurrent tests share this process, and need more than the usual soft limit of 1024 open files.
+fn raise_open_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
+        .expect("the soft limit can be raised to the hard limit");
 }
 
 async fn race<T>(
