@@ -247,16 +247,18 @@ pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
 pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
+    let (ended, ends) = async_channel::bounded(4 * STREAMS_PER_PEER);
     let mut others = Vec::new();
     for _ in 0..2 {
-        others.push(
-            cluster
-                .add::<D>(|builder| {
-                    builder.handlers(Handlers::new().on_stream(|_, stream| echo(stream)))
-                })
-                .await
-                .id(),
-        );
+        let ended = ended.clone();
+        let handlers = Handlers::new().on_stream(move |_, stream| {
+            let ended = ended.clone();
+            async move {
+                echo(stream).await;
+                _ = ended.try_send(());
+            }
+        });
+        others.push(cluster.add::<D>(|builder| builder.handlers(handlers)).await.id());
     }
     cluster.converge::<D>().await;
     let opens = others.iter().flat_map(|to| (0..STREAMS_PER_PEER).map(|_| opener.open_stream(*to)));
@@ -271,6 +273,10 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     });
     D::within("echoes", join_all(exchanges)).await;
     drop(streams);
+    // An opener that has stopped would not retransmit the resets.
+    for _ in 0..others.len() * STREAMS_PER_PEER {
+        D::within("end of a handler", ends.recv()).await.expect("channel is open");
+    }
     let reopen = async { while opener.open_stream(others[0]).await.is_err() {} };
     D::within("capacity for another stream", reopen).await;
     cluster.converge::<D>().await;
