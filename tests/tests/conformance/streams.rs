@@ -9,8 +9,7 @@ use futures_util::{
     future::{join, join_all},
 };
 use ifrit_client::{
-    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Handlers,
-    MessageStream,
+    CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, Client, Handlers, MessageStream,
 };
 use ifrit_core::{MemberId, view::State};
 use ifrit_node::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, StreamError, internals::STREAMS_PER_PEER};
@@ -437,7 +436,7 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
         };
         assert_eq!(
             D::within("send failure", stopped).await,
-            StreamError::Reset { code: CODE_TOO_LARGE }
+            StreamError::Reset { code: ifrit_client::CODE_TOO_LARGE }
         );
     }
     cluster.stop::<D>().await;
