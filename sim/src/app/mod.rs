@@ -177,11 +177,12 @@ impl Network {
     pub fn new(seed: u64) -> Self {
         let rng = CounterRng::new(seed);
         let spec = NetworkSpec { members: EXPECTED_MEMBERS, ..crate::world::default_spec() };
+        let pki = Pki::new(&spec, Crypto::Real, rng).shared();
         Self {
             seed,
             rng,
-            pki: Pki::new(&spec, Crypto::Real, rng).shared(),
-            wire: Arc::new(Mutex::new(Wire::new(seed))),
+            wire: Arc::new(Mutex::new(Wire::new(seed, *pki.params()))),
+            pki,
             origin: Instant::now(),
             members: Vec::new(),
             test: paused_runtime(),
@@ -305,6 +306,31 @@ impl Network {
         self.members[member].client = None;
         let runtime = self.members[member].runtime.take();
         self.checked(|| drop(runtime));
+    }
+
+    /// Crashes a member, and gives it a new port for its next [start](Self::restart).
+    pub fn change_address(&mut self, member: usize) {
+        self.crash(member);
+        let addr = &mut self.members[member].addr;
+        addr.set_port(addr.port() + 1);
+    }
+
+    /// Crashes a member, and empties its [directory](Virtual::dir). It keeps its identity.
+    ///
+    /// # Panics
+    /// Panics if the directory cannot be removed.
+    pub fn erase_disk(&mut self, member: usize) {
+        self.crash(member);
+        let runtime = self.runtime(member);
+        if runtime.dir().exists() {
+            std::fs::remove_dir_all(runtime.dir()).expect("failed to remove the member's directory");
+        }
+    }
+
+    /// Drops all further packets of a member's current connections, without telling either end, as a
+    /// firewall does that has lost its state. Probes and new connections work.
+    pub fn sever(&mut self, member: usize) {
+        lock(&self.wire).sever(member);
     }
 
     /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its

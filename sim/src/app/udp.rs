@@ -6,8 +6,9 @@ use crate::{
     world::net::{Conditions, Latency},
 };
 use ifrit_client::driver::{Datagrams, ReadBuffer};
+use ifrit_core::params::NetworkParams;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     task::Waker,
@@ -16,6 +17,17 @@ use std::{
 
 /// Port assigned when a member binds to port 0.
 pub(super) const PORT: u16 = 7000;
+
+/// Size of the smallest QUIC packet with a short header. Dial probes are smaller.
+const QUIC_PACKET_MIN: usize = 25;
+
+/// One direction of an established QUIC connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Flow {
+    source: usize,
+    destination: usize,
+    connection_id: [u8; 4],
+}
 
 /// All sockets and in-flight packets.
 #[derive(Debug)]
@@ -34,6 +46,10 @@ pub(super) struct Wire {
     /// decisions.
     sent: BTreeMap<(usize, usize), u64>,
     total: u64,
+    network: NetworkParams,
+    /// The flows that have carried a packet, and those among them whose packets are dropped.
+    flows: BTreeSet<Flow>,
+    severed: BTreeSet<Flow>,
     /// Hash of all delivered packets and their arrival times.
     pub(super) digest: u64,
 }
@@ -70,7 +86,7 @@ fn member_at(addr: &SocketAddr) -> Option<usize> {
 }
 
 impl Wire {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, network: NetworkParams) -> Self {
         let latency = Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5));
         let rng = CounterRng::new(seed);
         Self {
@@ -82,6 +98,9 @@ impl Wire {
             in_flight: BTreeMap::new(),
             sent: BTreeMap::new(),
             total: 0,
+            network,
+            flows: BTreeSet::new(),
+            severed: BTreeSet::new(),
             digest: seed,
         }
     }
@@ -110,12 +129,33 @@ impl Wire {
         for bytes in bytes.chunks(segment) {
             let n = self.sent.entry((source, destination)).or_default();
             *n += 1;
+            let n = *n;
             self.total += 1;
-            if !self.conditions.loses(source, destination, *n) {
-                let at = self.now + self.conditions.transit_time(source, destination, *n);
+
+            let flow = self.flow(source, destination, bytes);
+            self.flows.extend(flow);
+            let is_severed = flow.is_some_and(|flow| self.severed.contains(&flow));
+
+            if !is_severed && !self.conditions.loses(source, destination, n) {
+                let at = self.now + self.conditions.transit_time(source, destination, n);
                 self.in_flight.insert((at, self.total), Packet { from, to, bytes: bytes.to_vec() });
             }
         }
+    }
+
+    /// Returns the flow of a QUIC packet with a short header, or `None` for any other packet.
+    fn flow(&self, source: usize, destination: usize, packet: &[u8]) -> Option<Flow> {
+        const LONG_HEADER: u8 = 0x80;
+
+        let &[flags, connection_id @ ..] = packet.first_chunk::<5>()?;
+        let is_quic = packet.len() >= QUIC_PACKET_MIN && !self.network.is_packet(packet);
+        (is_quic && flags & LONG_HEADER == 0).then_some(Flow { source, destination, connection_id })
+    }
+
+    /// Drops all further packets of the connections that `member` has now.
+    pub(super) fn sever(&mut self, member: usize) {
+        let is_affected = |flow: &&Flow| flow.source == member || flow.destination == member;
+        self.severed.extend(self.flows.iter().filter(is_affected));
     }
 
     /// Advances time by one tick and delivers all packets that are due.

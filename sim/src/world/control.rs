@@ -146,6 +146,19 @@ impl World {
         self.start(node);
     }
 
+    /// Moves a stopped member to a new port. Packets to its old address are lost without a response.
+    /// Members that have it as a seed find it there, as they would through a host name.
+    pub fn change_address(&mut self, node: usize) {
+        let addr = &mut self.processes[node].addr;
+        self.by_addr.remove(addr);
+        addr.set_port(addr.port() + 1);
+        self.by_addr.insert(*addr, node);
+
+        for peer in 0..self.len() {
+            self.net.sever(node, peer);
+        }
+    }
+
     /// Returns the current contents of a member's disk.
     pub fn disk(&self, node: usize) -> PersistedState {
         self.processes[node].disk.read(&self.identity(node))

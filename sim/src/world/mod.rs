@@ -109,6 +109,8 @@ pub struct Setup {
     pub is_sharing: bool,
     /// Whether bare cores can send packets without a link (R27).
     pub has_packets: bool,
+    /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
+    pub has_idle_timeout: bool,
 }
 
 impl Setup {
@@ -129,6 +131,7 @@ impl Setup {
             stack: Stack::Core,
             is_sharing: true,
             has_packets: true,
+            has_idle_timeout: true,
         }
     }
 
@@ -220,12 +223,13 @@ impl World {
         let store: Arc<dyn RecordInterner> =
             if setup.is_sharing { Arc::new(RecordStore::default()) } else { Arc::new(NoInterning) };
         let empty_view = SharedView::empty(*pki.params(), store);
+        let net = Net::new(conditions, members, setup.has_idle_timeout);
         let mut world = Self {
             setup,
             pki,
             rng,
             schedule: Schedule::new(members),
-            net: Net::new(conditions, members),
+            net,
             processes: Vec::new(),
             by_id: HashMap::new(),
             by_addr: HashMap::new(),

@@ -22,7 +22,7 @@ use ifrit_core::{
     MemberId, Mono,
     internals::{DATAGRAM_PING, DATAGRAM_QUIET_PING},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 // Sizes on the wire, measured on quinn-proto with 4-byte connection ids, including UDP and IPv4
 // headers.
@@ -94,10 +94,13 @@ pub struct Net {
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
     /// injection.
     dials: BTreeMap<(usize, usize), u64>,
+    /// The links whose packets are dropped, as the lower member, the higher member and the generation.
+    severed: BTreeSet<(usize, usize, u32)>,
+    has_idle_timeout: bool,
 }
 
 impl Net {
-    pub(super) fn new(conditions: Conditions, members: usize) -> Self {
+    pub(super) fn new(conditions: Conditions, members: usize, has_idle_timeout: bool) -> Self {
         let endpoints = (0..members).map(|_| Endpoint::default()).collect();
         Self {
             conditions,
@@ -105,7 +108,22 @@ impl Net {
             endpoints,
             generations: BTreeMap::new(),
             dials: BTreeMap::new(),
+            severed: BTreeSet::new(),
+            has_idle_timeout,
         }
+    }
+
+    /// Drops all further packets of the current link between two members, without telling either,
+    /// as a firewall does that has forgotten the connection. A new link works.
+    pub fn sever(&mut self, one: usize, other: usize) {
+        let (low, high) = (one.min(other), one.max(other));
+        if let Some(generation) = self.generations.get(&(low, high)) {
+            self.severed.insert((low, high, *generation));
+        }
+    }
+
+    fn is_severed(&self, node: usize, link: Link) -> bool {
+        self.severed.contains(&(node.min(link.peer), node.max(link.peer), link.generation))
     }
 
     /// Returns the members to which `node` has a link.
@@ -151,7 +169,9 @@ impl Net {
     ) {
         let now = schedule.now();
         self.endpoints[node].links.insert(link.peer, LinkEnd::new(link.generation, now));
-        if !core::mem::replace(&mut self.endpoints[node].is_check_scheduled, true) {
+        if self.has_idle_timeout
+            && !core::mem::replace(&mut self.endpoints[node].is_check_scheduled, true)
+        {
             schedule_link_event(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck);
         }
         self.endpoints[node].dialing.remove(peer_id);
@@ -264,6 +284,9 @@ impl Net {
         packet: Packet,
     ) -> Option<(Packet, Option<Duration>)> {
         let now = schedule.now();
+        if self.is_severed(node, link) {
+            return None;
+        }
         if let Some((generation, at)) = self.endpoints[node].connecting.get(&link.peer).copied()
             && generation == link.generation
         {
