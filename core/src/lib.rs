@@ -197,7 +197,7 @@ pub use self::{
             Action, DisconnectReason, Misbehaviour, Notification, Persist, SendError, Unreported,
             WaitReason,
         },
-        config::{Config, ConfigError, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
+        config::{Config, ConfigError, LocalIdentity, PersistedState, Seeds},
         input::{Command, Inbox, Input, Lane, OwnedInput, Refused, SetValue},
     },
     limits::{

@@ -160,12 +160,9 @@ pub(crate) const RETURN_SILENCE: u32 = 4;
 /// (R30). The budget of R28 bounds the traffic.
 pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
 
-/// Time after a member's return during which going down again counts as flapping (R31).
+/// Time after a member's return during which going down again is reported as flapping (R31).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);
 
-/// Members that go down together are not damped if they are more than one in this many (R31),
-/// because the network or the observer is the likely cause.
-pub(crate) const OUTAGE_DOWN_SHARE: usize = 10;
 /// Initial backoff between dials to a member (R12). Doubles up to [`DIAL_BACKOFF_MAX`].
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum backoff between dials to a member (R12).

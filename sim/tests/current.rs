@@ -118,7 +118,7 @@ enum Step {
     Isolate,
     /// Drops the member's packets to some peers.
     Mute,
-    /// Isolates the member twice, which puts it on probation (R31).
+    /// Isolates the member twice.
     Flap,
     Pause,
     Heal,

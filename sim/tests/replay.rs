@@ -3,8 +3,7 @@
 
 use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
-    Action, Command, Config, Input, LocalIdentity, PersistedState, RecoveryPolicy, RngSeed, Seeds,
-    TAGS_MAX,
+    Action, Command, Config, Input, LocalIdentity, PersistedState, RngSeed, Seeds, TAGS_MAX,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
 };
@@ -257,7 +256,6 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
         addrs: vec![],
         tags: vec![],
         seeds: Seeds::named(0),
-        recovery: RecoveryPolicy::default(),
         verifier: world.pki().verifier(),
     };
     let signer = world.pki().signer(&world.scalar(0));

@@ -521,14 +521,14 @@ fn r31_flapping() {
     let mut transcript = Transcript::new(
         &world,
         "R31: a flapping member",
-        "C pauses twice for longer than the patience. The first time, it is listed again as soon as it answers. The second
-         time, each observer waits for 30 s.",
+        "C pauses twice for longer than the patience. Each time, it is listed again as soon as it answers. The second
+         time, each observer also reports that it is flapping.",
     );
     for _ in 0..2 {
         transcript.annotate(&world, "C pauses for 6 s");
         world.pause(2, s(6));
         world.run_for(s(6));
-        assert!(world.run_until_condition(s(40), |world| world.all_see(2, State::Live)).is_some());
+        assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Live)).is_some());
         world.run_for(s(5));
     }
     golden("r31-flapping", &transcript.finish(&world));

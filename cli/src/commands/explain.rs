@@ -80,12 +80,6 @@ fn describe(row: &ExplainRow) -> String {
     if let Some(ms) = row.down_in_ms {
         field("timer", format!("goes down in {} unless it answers or rebuts", format_ms(ms)));
     }
-    if let Some(ms) = row.stays_down_ms {
-        field(
-            "timer",
-            format!("answers again, but is flapping: stays down for another {}", format_ms(ms)),
-        );
-    }
     section(
         &mut lines,
         "monitored by",

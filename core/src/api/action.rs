@@ -196,6 +196,12 @@ pub enum Notification {
         /// The signed accusation that caused the test.
         accusation: Arc<Accusation>,
     },
+    /// The member that was just reported down had returned less than ten minutes earlier, without
+    /// a restart (R31). It is listed again as soon as it answers.
+    Flapping {
+        /// The member.
+        member: MemberId,
+    },
     /// A member does not answer the local member's probes, but no monitor has accused it for a
     /// detection bound (R30). It is treated as live, outside the accuracy guarantee.
     Unreachable {
@@ -449,6 +455,7 @@ impl Notification {
         match self {
             Self::Up { member, .. }
             | Self::Rebutted { member, .. }
+            | Self::Flapping { member }
             | Self::Unreachable { member }
             | Self::ValuesMissing { member }
             | Self::Died { member, .. }

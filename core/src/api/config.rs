@@ -9,7 +9,7 @@ use crate::{
     wire::Frame,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use core::{net::SocketAddr, time::Duration};
+use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 /// The network and this member's settings.
@@ -27,8 +27,6 @@ pub struct Config {
     /// dialled in order to be probed, so accuracy also requires that the handshake completes within
     /// the patience. Defaults to `true`.
     pub has_packets: bool,
-    /// Policy for members that keep going down (R31).
-    pub recovery: RecoveryPolicy,
     /// The signature verifier.
     pub verifier: Arc<dyn Verifier>,
 }
@@ -68,7 +66,6 @@ impl Config {
             tags: Vec::new(),
             seeds: Seeds::named(0),
             has_packets: true,
-            recovery: RecoveryPolicy::default(),
             verifier: Arc::new(P256Verifier),
         }
     }
@@ -117,22 +114,6 @@ impl Config {
 /// Converts IPv4-mapped addresses, which a peer with an IPv4 socket could not dial, to IPv4.
 pub(crate) fn canonicalise(addrs: &mut [SocketAddr]) {
     addrs.iter_mut().for_each(|addr| addr.set_ip(addr.ip().to_canonical()));
-}
-
-/// Policy for the *probation* of a member that has gone down twice in ten minutes (R31): the time for
-/// which it must fail no test before the local member lists it again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecoveryPolicy {
-    /// Initial probation period, doubled on each relapse.
-    pub first: Duration,
-    /// Maximum probation period.
-    pub longest: Duration,
-}
-
-impl Default for RecoveryPolicy {
-    fn default() -> Self {
-        Self { first: Duration::from_secs(30), longest: Duration::from_secs(3600) }
-    }
 }
 
 /// This member's certificate and key.

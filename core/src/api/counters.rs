@@ -238,6 +238,7 @@ counts! {
         pub restarted: u64,
         pub stalled: u64,
         pub overloaded: u64,
+        pub flapping: u64,
     }
 }
 
@@ -271,6 +272,7 @@ impl NotificationCounts {
             Notification::Restarted { .. } => &mut self.restarted,
             Notification::Stalled { .. } => &mut self.stalled,
             Notification::Overloaded { .. } => &mut self.overloaded,
+            Notification::Flapping { .. } => &mut self.flapping,
             Notification::Message { .. }
             | Notification::Sent { .. }
             | Notification::Unreachable { .. }

@@ -10,7 +10,6 @@
 //!        Up, Down ◄─────┘  └─ passed, failed ┘
 //! ```
 
-mod damping;
 pub(crate) mod packet;
 mod prober;
 mod responder;
@@ -22,13 +21,10 @@ pub(crate) use subject::Verdict;
 
 use crate::{
     MemberId, Mono, Now, Rng, Wall,
-    api::{
-        action::{Action, Notification},
-        config::RecoveryPolicy,
-    },
+    api::action::{Action, Notification},
     codes::DATAGRAM_PACKET,
     intake::trust::Trust,
-    limits::{BULK, OUTAGE_DOWN_SHARE, TESTS_PER_SECOND, YOUNG_RUN},
+    limits::{BULK, TESTS_PER_SECOND, YOUNG_RUN},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
@@ -95,14 +91,9 @@ pub(crate) struct Liveness {
 #[derive(Debug)]
 struct Shared {
     started: Now,
-    recovery: RecoveryPolicy,
     /// The members that are known but not up.
     unlisted: BTreeSet<MemberId>,
     starts: TokenBucket,
-    /// Members that went down within the last detection bound and have not returned.
-    recent_downs: BTreeSet<(Mono, MemberId)>,
-    /// Members that went down together with so many others that the cause was not theirs (R31).
-    in_outage: BTreeSet<MemberId>,
     /// Last time at which a new member turned out to have crashed, or the observer missed accusations.
     last_unsettled: Mono,
     /// Last time at which the observer had joined and was not slowed down (R34).
@@ -162,36 +153,14 @@ impl Shared {
             && members.len() - self.unlisted.len() > 1
             && monitors.any(|monitor| !self.unlisted.contains(&members.id(monitor)))
     }
-
-    fn on_up(&mut self, member: MemberId, down_since: Mono) {
-        self.unlisted.remove(&member);
-        self.in_outage.remove(&member);
-        self.recent_downs.remove(&(down_since, member));
-    }
-
-    fn on_down(&mut self, member: MemberId, ctx: &Context<'_>) {
-        let now = ctx.now.mono;
-        let oldest = now - ctx.members.params().detection;
-        self.recent_downs = self.recent_downs.split_off(&(oldest, MemberId([0; 32])));
-        self.recent_downs.insert((now, member));
-        self.unlisted.insert(member);
-        let others = (ctx.members.len() - self.unlisted.len()).saturating_sub(1);
-        if self.recent_downs.len() > others.div_ceil(OUTAGE_DOWN_SHARE) {
-            let members = self.recent_downs.iter().map(|(_, id)| *id);
-            self.in_outage.extend(members.filter(|id| self.unlisted.contains(id)));
-        }
-    }
 }
 
 impl Liveness {
-    pub(crate) fn new(recovery: RecoveryPolicy, now: Now) -> Self {
+    pub(crate) fn new(now: Now) -> Self {
         let shared = Shared {
             started: now,
-            recovery,
             unlisted: BTreeSet::new(),
             starts: TokenBucket::default(),
-            recent_downs: BTreeSet::new(),
-            in_outage: BTreeSet::new(),
             last_unsettled: now.mono,
             last_full_speed: now.mono,
             notifications: Vec::new(),
@@ -209,9 +178,9 @@ impl Liveness {
         self.subjects.get(id).map(Subject::verdict)
     }
 
-    /// See [`Subject::timers`].
-    pub(crate) fn timers(&self, id: &MemberId, params: &Params) -> (Option<Mono>, Option<Mono>) {
-        self.subjects.get(id).map(|subject| subject.timers(params)).unwrap_or_default()
+    /// Returns the time at which a listed member is reported down, unless it answers or rebuts.
+    pub(crate) fn down_at(&self, id: &MemberId, params: &Params) -> Option<Mono> {
+        self.subjects.get(id)?.down_at(params)
     }
 
     /// Returns the known members that are not up.
@@ -317,7 +286,6 @@ impl Liveness {
         subject.prober().cancel();
         self.removed.insert(*id, core::mem::take(subject.prober()));
         self.shared.unlisted.remove(id);
-        self.shared.in_outage.remove(id);
     }
 
     /// Starts, continues and ends the tests that are due.
@@ -355,7 +323,11 @@ impl Liveness {
         self.timers.extend(subject.next().map(|at| (at, id)));
         if subject.verdict().0 != Verdict::Up {
             self.shared.unlisted.insert(id);
-        } else if subject.is_default(now) {
+            return;
+        }
+
+        self.shared.unlisted.remove(&id);
+        if subject.is_default(now) {
             self.subjects.remove(&id);
         }
     }

@@ -2,13 +2,12 @@
 
 use super::{
     Context, Shared,
-    damping::Damping,
     prober::{Failed, Matched, Prober},
 };
 use crate::{
-    MemberId, Mono,
+    Mono,
     api::action::Notification,
-    limits::{RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
+    limits::{FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
@@ -26,9 +25,6 @@ pub(crate) enum Verdict {
     Up,
     /// The member was accused and has failed a test.
     Down,
-    /// The member was down and has answered. Unless it fails a test before this time, its next pass
-    /// lists it (R31).
-    Probation(Mono),
 }
 
 #[derive(Debug)]
@@ -44,7 +40,8 @@ pub(super) struct Subject {
     accusation: Option<Arc<Accusation>>,
     /// Time at which a member that never answers may be listed as unreachable (R30).
     fallback_at: Option<Mono>,
-    damping: Damping,
+    /// Time at which the member last returned after being down in its current run (R31).
+    returned: Option<Mono>,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
     /// Whether the member has restarted since it was last listed.
@@ -62,7 +59,7 @@ impl Subject {
             test_at: None,
             accusation: None,
             fallback_at: None,
-            damping: Damping::default(),
+            returned: None,
             is_accused: false,
             has_restarted: false,
             is_new: verdict == Verdict::Unconfirmed,
@@ -79,20 +76,14 @@ impl Subject {
 
     /// Returns the time at which [`Subject::poll`] is due.
     pub(super) fn next(&self) -> Option<Mono> {
-        let probation =
-            if let Verdict::Probation(until) = self.verdict { Some(until) } else { None };
-        let idle = || [self.test_at, self.fallback_at, probation].into_iter().flatten().min();
+        let idle = || [self.test_at, self.fallback_at].into_iter().flatten().min();
         self.prober.next().or_else(idle)
     }
 
-    /// Returns the times at which a listed member fails its next test, and at which a probation ends.
-    pub(super) fn timers(&self, params: &Params) -> (Option<Mono>, Option<Mono>) {
+    /// Returns the time at which a listed member fails its next test.
+    pub(super) fn down_at(&self, params: &Params) -> Option<Mono> {
         let scheduled = || Some(self.test_at? + params.test_duration());
-        match self.verdict {
-            Verdict::Up => (self.prober.fails_at(params).or_else(scheduled), None),
-            Verdict::Probation(until) => (None, Some(until)),
-            Verdict::Unconfirmed | Verdict::Silent | Verdict::Down => (None, None),
-        }
+        self.prober.fails_at(params).or_else(scheduled).filter(|_| self.is_listed())
     }
 
     /// Returns `true` if the member is up, and nothing else about it needs to be remembered.
@@ -101,12 +92,17 @@ impl Subject {
             && !self.is_accused
             && self.test_at.is_none()
             && self.prober.is_idle(now)
-            && !self.damping.is_remembered(now)
+            && !self.has_just_returned(now)
     }
 
-    /// Returns `true` if the member is tested because of accusations, rather than to find it alive.
-    fn is_presumed_alive(&self) -> bool {
-        matches!(self.verdict, Verdict::Up | Verdict::Probation(_))
+    /// Returns `true` if the member is up. It is then tested because of accusations, rather than to
+    /// find it alive.
+    fn is_listed(&self) -> bool {
+        self.verdict == Verdict::Up
+    }
+
+    fn has_just_returned(&self, now: Mono) -> bool {
+        self.returned.is_some_and(|at| now.since(at) <= FLAP_MEMORY)
     }
 
     /// Returns `true` if the member has not been listed since it became known or last left.
@@ -114,9 +110,9 @@ impl Subject {
         matches!(self.verdict, Verdict::Unconfirmed | Verdict::Silent)
     }
 
-    /// Returns `true` if the member was reported down in its current run, and not in an outage (R31).
-    fn may_be_lossy(&self, member: &MemberId, shared: &Shared) -> bool {
-        self.verdict == Verdict::Down && !self.has_restarted && !shared.in_outage.contains(member)
+    /// Returns `true` if the member was reported down in its current run (R31).
+    fn may_be_lossy(&self) -> bool {
+        self.verdict == Verdict::Down && !self.has_restarted
     }
 
     /// Handles a note that replaces `previous`, or the member's first note.
@@ -144,15 +140,16 @@ impl Subject {
             }
             let prober = core::mem::take(&mut self.prober);
             *self = Self { is_new: false, ..Self::new(Verdict::Unconfirmed, now, prober) };
-            shared.in_outage.remove(&member);
             return;
         }
-        if self.verdict == Verdict::Up {
+        if has_restarted {
+            self.returned = None;
+        }
+        if self.is_listed() {
             if is_newer && core::mem::take(&mut self.is_accused) {
                 shared.notify(Notification::Rebutted { member, epoch });
             }
             if has_restarted {
-                self.damping = Damping::default();
                 shared.notify(Notification::Restarted { member });
             }
             if previous.is_some_and(|old| old.addrs() != note.addrs() || old.tags() != note.tags())
@@ -163,25 +160,21 @@ impl Subject {
         }
         if has_restarted {
             self.has_restarted |= !self.is_unconfirmed() || !was_running;
-            self.damping = Damping::default();
             // A new run may have a shorter wait, but restarting must not postpone it.
             self.fallback_at = self.fallback_at.min(Some(now + ctx.members.params().detection));
-            if let Verdict::Probation(_) = self.verdict {
-                self.verdict = Verdict::Down;
-            }
         }
         if !was_running && shared.is_young(ix, ctx) {
             self.list(note, shared, now);
-        } else if (is_newer || !was_running) && !self.is_presumed_alive() {
+        } else if (is_newer || !was_running) && !self.is_listed() {
             self.test_at = Some(now);
-            let bounds = if self.may_be_lossy(&member, shared) { RETURN_SILENCE } else { 1 };
+            let bounds = if self.may_be_lossy() { RETURN_SILENCE } else { 1 };
             self.fallback_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
         }
     }
 
     /// Tests an unlisted member at once, because it has been heard from over a link.
     pub(super) fn on_contact(&mut self, now: Mono) {
-        if !self.is_presumed_alive() && self.prober.is_quiet() {
+        if !self.is_listed() && self.prober.is_quiet() {
             self.prober.cancel();
             self.test_at = Some(now);
         }
@@ -200,7 +193,7 @@ impl Subject {
         if members.peer(ix).note.leaving() {
             return;
         }
-        let delay = if self.is_presumed_alive() {
+        let delay = if self.is_listed() {
             self.accusation = members.evidence(ix, now).cloned().or_else(|| self.accusation.take());
             self.accusation.as_ref().map(|_| members.params().push_time)
         } else if members.is_live(ix) {
@@ -247,19 +240,15 @@ impl Subject {
             } else {
                 self.fallback_at = Some(now + members.params().rebuttal_timeout);
             }
-        } else {
-            // The probation has ended, but the last answer may be an hour old.
-            self.damping.on_served();
-            (self.verdict, self.test_at, self.fallback_at) = (Verdict::Down, Some(now), Some(now));
         }
     }
 
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
-        let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_presumed_alive());
-        let earlier = self.accusation.as_ref().filter(|_| self.is_presumed_alive());
+        let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_listed());
+        let earlier = self.accusation.as_ref().filter(|_| self.is_listed());
         let accusation = evidence.or(earlier);
-        if note.leaving() || self.is_presumed_alive() && accusation.is_none() {
+        if note.leaving() || self.is_listed() && accusation.is_none() {
             return;
         }
         let ready = self.prober.ready_at(accusation.is_some(), note, ctx);
@@ -282,12 +271,17 @@ impl Subject {
             return;
         };
         self.accusation = None;
-        if core::mem::replace(&mut self.verdict, Verdict::Down) == Verdict::Up {
-            mark!(R29Down);
-            (self.since, self.is_accused) = (ctx.now.mono, false);
-            self.damping.on_down(&shared.recovery, self.since);
-            shared.on_down(accusation.accused, ctx);
-            shared.notify(Notification::Down { accusation });
+        if core::mem::replace(&mut self.verdict, Verdict::Down) != Verdict::Up {
+            return;
+        }
+
+        mark!(R29Down);
+        let member = accusation.accused;
+        self.since = ctx.now.mono;
+        self.is_accused = false;
+        shared.notify(Notification::Down { accusation });
+        if self.has_just_returned(ctx.now.mono) {
+            shared.notify(Notification::Flapping { member });
         }
     }
 
@@ -299,8 +293,9 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        let is_lossy = self.may_be_lossy(&ctx.members.id(ix), shared);
-        if self.prober.on_answer(probe, if is_lossy { RETURN_ANSWERS } else { 1 }) {
+        let needed = if self.may_be_lossy() { RETURN_ANSWERS } else { 1 };
+        planted!(OneAnswerReturns => let needed = 1);
+        if self.prober.on_answer(probe, needed) {
             mark!(R28Passed);
             self.on_alive(ix, shared, ctx);
         }
@@ -308,17 +303,10 @@ impl Subject {
 
     fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (members, now) = (ctx.members, ctx.now.mono);
-        if self.verdict == Verdict::Down && shared.in_outage.contains(&members.id(ix)) {
-            self.damping = Damping::default();
-            self.verdict = Verdict::Unconfirmed;
+        if !self.is_listed() {
+            self.list(&members.peer(ix).note, shared, now);
         }
-        match (self.verdict, self.damping.probation()) {
-            (Verdict::Unconfirmed | Verdict::Silent, _) | (Verdict::Down, Duration::ZERO) => {
-                self.list(&members.peer(ix).note, shared, now)
-            }
-            (Verdict::Down, probation) => self.verdict = Verdict::Probation(now + probation),
-            (Verdict::Up | Verdict::Probation(_), _) => {}
-        }
+
         self.fallback_at = None;
         let accusation = members.evidence(ix, now).or(self.accusation.as_ref());
         self.test_at = accusation.map(|_| now + members.params().ping_interval());
@@ -328,10 +316,10 @@ impl Subject {
     /// **Reports a member up** (R30).
     fn list(&mut self, note: &Note, shared: &mut Shared, now: Mono) {
         let member = note.id();
-        if !self.is_unconfirmed() && !self.has_restarted {
-            self.damping.on_returned(now);
+        if self.may_be_lossy() {
+            self.returned = Some(now);
         }
-        shared.on_up(member, self.since);
+
         self.is_new = false;
         (self.verdict, self.since, self.fallback_at) = (Verdict::Up, now, None);
         shared.notify(Notification::Up { member, epoch: note.epoch() });

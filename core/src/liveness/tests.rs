@@ -32,7 +32,7 @@ impl Observer {
         let mut members = world(&network);
         members.changes().take_unreviewed();
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
-        let (liveness, rng) = (Liveness::new(Default::default(), now(0)), RngSeed([1; 32]).rng());
+        let (liveness, rng) = (Liveness::new(now(0)), RngSeed([1; 32]).rng());
         Self { liveness, members, network, out, rng, ms: 0, silent: BTreeSet::new(), probes: 0 }
     }
 
@@ -95,16 +95,6 @@ impl Observer {
             assert!(self.ms < deadline, "still {:?}", self.verdict(member));
             self.run(1);
         }
-    }
-
-    /// Makes a member go down for the second time, so that its return needs a probation.
-    fn relapse(&mut self, member: u8) {
-        self.accuse(member, 0);
-        self.wait_for(member, |verdict| verdict == Verdict::Down);
-        self.silent.clear();
-        self.wait_for(member, |verdict| verdict == Verdict::Up);
-        self.silent.insert(id(member));
-        self.wait_for(member, |verdict| verdict == Verdict::Down);
     }
 }
 
@@ -204,32 +194,19 @@ fn r30_member_is_unconfirmed_until_it_fails_a_test() {
 }
 
 #[test]
-fn r31_later_outage_does_not_end_damping() {
+fn r31_flapping_member_is_reported_and_returns_at_once() {
     let mut observer = Observer::new();
-    observer.relapse(1);
-    observer.run(60);
-    for other in [2, 3, 4] {
-        observer.accuse(other, 0);
-    }
-    observer.wait_for(4, |verdict| verdict == Verdict::Down);
-    observer.silent.clear();
-    observer.wait_for(1, |verdict| verdict != Verdict::Down);
-    assert!(matches!(observer.verdict(1), Verdict::Probation(_)));
-}
+    let flapping = Notification::Flapping { member: id(1) };
+    observer.accuse(1, 0);
 
-#[test]
-fn r31_probation_ends_with_a_test() {
-    for has_crashed in [false, true] {
-        let mut observer = Observer::new();
-        observer.relapse(1);
+    for is_relapse in [false, true, true] {
+        observer.silent.insert(id(1));
+        observer.wait_for(1, |verdict| verdict == Verdict::Down);
+        assert_eq!(observer.liveness.take_notifications().contains(&flapping), is_relapse);
+
         observer.silent.clear();
-        observer.wait_for(1, |verdict| verdict != Verdict::Down);
-        observer.run(28);
-        observer.silent.extend(has_crashed.then_some(id(1)));
-        observer.liveness.take_notifications();
-        observer.run(30);
-        let notifications = observer.liveness.take_notifications();
-        assert_eq!(notifications.is_empty(), has_crashed, "{notifications:?}");
+        observer.run(6);
+        assert_eq!(observer.verdict(1), Verdict::Up);
     }
 }
 

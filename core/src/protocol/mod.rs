@@ -196,7 +196,7 @@ impl Protocol {
     ) -> Result<Self, ConfigError> {
         let configured = config.root.clone();
         let (certificate, revoked) = config.check(&me, &stored, now)?;
-        let Config { root, addrs, tags, seeds, has_packets, recovery, verifier } = config;
+        let Config { root, addrs, tags, seeds, has_packets, verifier } = config;
         let (id, network, mono) = (certificate.id, root.params, now.mono);
         let new_root = (root != configured).then(|| root_notification(&configured, &root));
         if network != configured.params {
@@ -219,7 +219,7 @@ impl Protocol {
             trust: Trust::new(root, verifier, store),
             membership,
             detector: Detector::new(id, is_reachable, mono),
-            liveness: Liveness::new(recovery, now),
+            liveness: Liveness::new(now),
             responder: Responder::default(),
             has_packets,
             has_view: false,

@@ -136,8 +136,6 @@ pub struct Explanation {
     pub suspicion: Suspicion,
     /// Time at which the member is reported down, unless it answers a probe or rebuts (R29).
     pub down_at: Option<Mono>,
-    /// Time until which the member stays down although it answers, because it is flapping (R31).
-    pub probation_until: Option<Mono>,
     /// The member's monitors: its closest live predecessor on each enabled ring.
     pub monitors: Vec<(u8, MemberId)>,
     /// The member's minor protocol version, or `None` if it is not connected.
@@ -423,9 +421,9 @@ impl View<'_> {
             })
             .collect();
         let minor = self.0.handshakes.minor(id);
-        let (down_at, probation_until) = self.0.liveness.timers(id, members.params());
+        let down_at = self.0.liveness.down_at(id, members.params());
         let suspicion = self.suspicion_of(ix);
-        Some(Explanation { suspicion, down_at, probation_until, monitors, minor })
+        Some(Explanation { suspicion, down_at, monitors, minor })
     }
 
     /// Returns the accusations against a member, or `None` if it is unknown. Cheaper than
@@ -549,7 +547,7 @@ impl View<'_> {
             Verdict::Up => State::Live,
             Verdict::Unconfirmed => State::Remembered,
             Verdict::Silent if members.is_live(ix) => State::Remembered,
-            Verdict::Silent | Verdict::Down | Verdict::Probation(_) => State::Down,
+            Verdict::Silent | Verdict::Down => State::Down,
         }
     }
 }

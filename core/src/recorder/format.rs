@@ -4,7 +4,7 @@ use super::digest::ShortDigest;
 use crate::{
     Now, RngSeed,
     api::{
-        config::{Config, PersistedState, RecoveryPolicy, Seeds},
+        config::{Config, PersistedState, Seeds},
         input::Input,
     },
     codes::HASH_TRACE,
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub const MAGIC: [u8; 8] = *b"ifrit tr";
 /// Trace format version, which also covers the encoding of events and digests. Readers reject all
 /// other versions.
-pub(super) const VERSION: u8 = 8;
+pub(super) const VERSION: u8 = 9;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;
@@ -42,7 +42,6 @@ pub(super) struct Header<'a> {
     pub(super) tags: &'a [u8],
     pub(super) seeds: Seeds,
     pub(super) has_packets: bool,
-    pub(super) recovery: RecoveryPolicy,
     pub(super) certificate: &'a [u8],
     pub(super) epoch_ceiling: u64,
     pub(super) records: &'a [u8],
@@ -65,7 +64,6 @@ impl<'a> Header<'a> {
             tags: &config.tags,
             seeds: config.seeds,
             has_packets: config.has_packets,
-            recovery: config.recovery,
             certificate,
             epoch_ceiling: stored.epoch_ceiling,
             records: &stored.records,

@@ -211,7 +211,6 @@ impl<'a> Run<'a> {
             tags,
             seeds: header.seeds,
             has_packets: header.has_packets,
-            recovery: header.recovery,
             verifier,
         };
         let me =

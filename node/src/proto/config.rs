@@ -8,7 +8,7 @@ use crate::{
         invite::Admission,
     },
 };
-use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, SEEDS_MAX};
+use ifrit_core::{ConfigError, PersistedState, RngSeed, SEEDS_MAX};
 use std::{net::SocketAddr, time::Duration};
 
 /// Configuration for creating a [`Node`](crate::Node). Start from
@@ -46,8 +46,6 @@ pub struct NodeConfig {
     pub seed: RngSeed,
     /// Resource limits, which each member chooses independently.
     pub limits: Limits,
-    /// Policy for members that keep going down (R31).
-    pub recovery: RecoveryPolicy,
 }
 
 impl NodeConfig {
@@ -68,7 +66,6 @@ impl NodeConfig {
             gossip_interval: None,
             seed: RngSeed(random()),
             limits: Limits::default(),
-            recovery: RecoveryPolicy::default(),
         }
     }
 }

@@ -225,7 +225,6 @@ impl Node {
             addrs: config.addrs,
             tags: config.tags,
             seeds: seeds.count(),
-            recovery: config.recovery,
             verifier: Arc::new(RingVerifier),
         };
         let (protocol, recorder) =

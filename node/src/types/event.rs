@@ -71,6 +71,12 @@ pub enum Event {
         #[serde(flatten)]
         reason: DownReason,
     },
+    /// The member that was just reported down had returned less than ten minutes earlier, without a
+    /// restart. It is listed again as soon as it answers.
+    Flapping {
+        /// The member.
+        member: Member,
+    },
     /// A member has left.
     Left {
         /// The member.
@@ -291,6 +297,9 @@ impl Event {
             Notification::Died { member: id, cause } => {
                 Self::Down { member: member(id, State::Down), reason: DownReason::Cause(*cause) }
             }
+            Notification::Flapping { member: id } => {
+                Self::Flapping { member: member(id, State::Down) }
+            }
             Notification::Left { member: id } => Self::Left { member: member(id, State::Left) },
             Notification::Expired { member: id } => {
                 Self::Expired { member: member(id, State::Expired) }
@@ -352,6 +361,7 @@ impl Event {
             | Self::Rebutted { member }
             | Self::Cleared { member }
             | Self::Down { member, .. }
+            | Self::Flapping { member }
             | Self::Left { member }
             | Self::Expired { member }
             | Self::Revoked { member }
@@ -413,6 +423,12 @@ impl fmt::Display for Event {
             }
             Self::Cleared { member } => write!(f, "{} is no longer accused", name(member)),
             Self::Down { member, reason } => write!(f, "{} is down, {reason}", name(member)),
+            Self::Flapping { member } => write!(
+                f,
+                "{} is flapping: it is down again within ten minutes of its return; check its \
+                 machine for pauses and packet loss, or increase the network's patience",
+                name(member)
+            ),
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),

@@ -323,7 +323,8 @@ impl Network {
         self.crash(member);
         let runtime = self.runtime(member);
         if runtime.dir().exists() {
-            std::fs::remove_dir_all(runtime.dir()).expect("failed to remove the member's directory");
+            std::fs::remove_dir_all(runtime.dir())
+                .expect("failed to remove the member's directory");
         }
     }
 

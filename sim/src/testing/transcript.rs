@@ -262,6 +262,7 @@ impl Transcript {
                 )
             }
             Notification::Cleared { member } => format!("{} is no longer accused", name(member)),
+            Notification::Flapping { member } => format!("{} is flapping", name(member)),
             Notification::Unreachable { member } => format!("{} is unreachable", name(member)),
             Notification::Died { member, cause } => format!("{} is down: {cause}", name(member)),
             Notification::Left { member } => format!("{} has left", name(member)),

@@ -13,8 +13,8 @@ use super::{
 use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
-    Command, Config, Input, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
-    Seeds, SetValue, Wall, crypto::P256Signer, internals::SharedView,
+    Command, Config, Input, LocalIdentity, Mono, Now, PersistedState, RngSeed, Seeds, SetValue,
+    Wall, crypto::P256Signer, internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, pki::Identity};
 
@@ -80,7 +80,6 @@ impl World {
                 addrs: vec![*addr],
                 tags: Vec::new(),
                 seeds: Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16")),
-                recovery: RecoveryPolicy::default(),
                 verifier: self.pki.verifier(),
             },
             identity: LocalIdentity {

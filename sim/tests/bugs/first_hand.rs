@@ -16,7 +16,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::AnyNonce, "replayed_answer", replayed_answer),
     (Bug::OneVolley, "pause_during_test", pause_during_test),
     (Bug::UpUntested, "join_after_crash", join_after_crash),
-    (Bug::NoDamping, "second_long_pause", second_long_pause),
+    (Bug::OneAnswerReturns, "lossy_member", lossy_member),
 ];
 
 /// Sends nothing over links, and replaces every packet with the first one.
@@ -67,17 +67,14 @@ fn join_after_crash() -> Result<(), String> {
     check(!seen.any(|seen| is_up(&seen.notice)), "newcomer listed the crashed member")
 }
 
-/// R31: a member returns promptly after its first removal, and only after a probation after its
-/// second.
-fn second_long_pause() -> Result<(), String> {
+/// R31: a member that loses most of its packets stays down, although some of its answers arrive.
+fn lossy_member() -> Result<(), String> {
     let mut world = converged(12, 1);
-    let pause = |world: &mut World| {
-        world.pause(3, s(8));
-        world.run_for(s(8 + 15));
-        world.sees_live(0, 3)
-    };
-    check(pause(&mut world), "member did not return after its first removal")?;
-    check(!pause(&mut world), "member returned without a probation")?;
-    let has_returned = world.run_until_condition(s(30), |world| world.sees_live(0, 3));
-    check(has_returned.is_some(), "probation never ended")
+    world.net.conditions.member_loss_ppm[3] = 1_000_000;
+    world.run_for(s(10));
+    check(!world.sees_live(0, 3), "silent member is still listed")?;
+
+    world.net.conditions.member_loss_ppm[3] = 800_000;
+    let is_listed = |world: &World| (4..12).any(|observer| world.sees_live(observer, 3));
+    check(world.run_until_condition(s(60), is_listed).is_none(), "lossy member was listed again")
 }

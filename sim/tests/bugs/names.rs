@@ -78,7 +78,7 @@ names! {
         UpUntested: "R30: a member is listed without a test, however old its run",
         OneVolley: "R28: all probes of a test fall into one tolerated pause",
         AnyNonce: "R27: a replayed answer passes a test",
-        NoDamping: "R31: a flapping member is listed again at once",
+        OneAnswerReturns: "R31: one answer gets a lossy member listed again",
         StallerKept: "R16: a contact that sends nothing useful is kept",
         NoHeal: "heal: members that are skippable are never dialled",
         MixedValues: "R18: changed values are accepted without verifying the signed hash",

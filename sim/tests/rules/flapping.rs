@@ -1,4 +1,4 @@
-//! R31: observers damp a member with poor connectivity. Other members cannot make them do so.
+//! R31: a member with poor connectivity stays down, and one that has recovered returns at once.
 
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, Notification, view::State};
@@ -51,27 +51,22 @@ fn r31_lossy_member_goes_down_at_most_once() {
 }
 
 #[test]
-fn r31_flapping_is_damped_and_recovers_within_a_minute() {
-    for (members, is_one_way) in
-        [3, 4, 5, 9, 24].into_iter().flat_map(|members| [(members, false), (members, true)])
-    {
+fn r31_member_that_comes_and_goes_is_reported_each_time() {
+    for members in [3, 4, 5, 9, 24] {
         let mut world = converged(members, 23, members as u64);
         let start = world.now();
-        for _ in 0..4 {
-            if is_one_way {
-                world.partition(&[vec![1]], true);
-            } else {
-                world.net.conditions.member_loss_ppm[1] = 800_000;
-            }
+        for round in 0..4 {
+            world.partition(&[vec![1]], true);
             world.run_for(s(20));
+            assert!(world.all_see(1, State::Down), "{members} members, round {round}");
+
             world.heal();
-            world.run_for(s(20));
+            world.run_for(s(10));
+            assert!(world.all_see(1, State::Live), "{members} members, round {round}");
         }
-        world.net.conditions.member_loss_ppm[1] = 0;
-        let is_live = |world: &World| world.all_see(1, State::Live);
-        let case = format!("{members} members, one-way: {is_one_way}");
-        assert!(world.run_until_condition(s(60), is_live).is_some(), "{case}");
-        assert!(changes(&world, 1, start) <= 4, "{case}: {}", changes(&world, 1, start));
+
+        assert_eq!(changes(&world, 1, start), 8, "{members} members");
+        assert_eq!(healthy_removals(&world, start, &[1]), [], "{members} members");
     }
 }
 
@@ -79,7 +74,7 @@ fn r31_flapping_is_damped_and_recovers_within_a_minute() {
 fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
     let mut world = converged(12, 7, 1);
     let explain = |world: &World| world.member(0).view().explain(&world.id(1)).unwrap();
-    for is_relapse in [false, true] {
+    for _ in 0..2 {
         world.net.conditions.member_loss_ppm[1] = 1_000_000;
         world.run_until_condition(s(30), |world| explain(world).down_at.is_some()).unwrap();
         let accused = explain(&world);
@@ -92,19 +87,13 @@ fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
         assert_eq!(explain(&world).suspicion.member.state, State::Down);
 
         world.net.conditions.member_loss_ppm[1] = 0;
-        if is_relapse {
-            world.run_until_condition(s(30), |it| explain(it).probation_until.is_some()).unwrap();
-            let remaining = explain(&world).probation_until.unwrap().since(world.clocks(0).mono);
-            world.run_for(remaining - s(1));
-            assert_eq!(explain(&world).suspicion.member.state, State::Down);
-        }
         world.converge_within(s(30));
         world.run_for(world.params().ping_interval() * 2);
     }
 }
 
 #[test]
-fn r31_repeated_network_outages_damp_no_members() {
+fn r31_members_return_after_each_network_outage() {
     for members in [2, 3, 5, 9] {
         let mut world = converged(members, 23, 1);
         for _ in 0..3 {
@@ -117,7 +106,7 @@ fn r31_repeated_network_outages_damp_no_members() {
 }
 
 #[test]
-fn r31_accusations_alone_damp_no_members() {
+fn r31_accusations_alone_cause_no_flapping() {
     let mut world = converged(20, 7, 4);
     let attackers: Vec<_> = (0..5).map(|ring| (ring, world.along(ring, 3, -1))).collect();
     // With more than t accusers the victim must rebut forever (R17).
@@ -134,7 +123,7 @@ fn r31_accusations_alone_damp_no_members() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r31_restart_and_heal_damp_no_members() {
+fn r31_members_return_after_each_heal_and_restart() {
     let halves = |n: usize| vec![(0..n / 2).collect::<Vec<_>>()];
     let cases = [
         (2, 3, halves(2)),

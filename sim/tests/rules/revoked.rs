@@ -124,7 +124,6 @@ pub(crate) fn start_again(
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: ifrit_core::Seeds::named(0),
-        recovery: Default::default(),
         verifier: network.verifier(),
     };
     let signer = network.signer(&world.scalar(node));

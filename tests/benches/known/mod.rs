@@ -2,8 +2,8 @@
 
 use super::counting;
 use ifrit_core::{
-    Action, Config, Input, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
-    RecoveryPolicy, RngSeed, Seeds, Wall,
+    Action, Config, Input, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RngSeed,
+    Seeds, Wall,
     crypto::{Verifier, hash},
     records::{Mask, NoteFields},
 };
@@ -49,7 +49,6 @@ pub(crate) fn member(
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: Seeds::named(seeds),
-        recovery: RecoveryPolicy::default(),
         verifier,
     };
     let identity = LocalIdentity { certificate: me.certificate, signer: pki.signer(&me.scalar) };

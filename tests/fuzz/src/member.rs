@@ -7,7 +7,7 @@ use crate::{
 };
 use ifrit_core::{
     Action, Command, Config, FRAME_MAX, Input, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
-    PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
+    PersistedState, Protocol, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
     internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
     recorder::{Recorder, replay},
@@ -101,7 +101,6 @@ fn start(
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: Seeds::named(seeds),
-        recovery: RecoveryPolicy::default(),
         verifier: Arc::new(FakeVerifier),
     };
     let signer =

@@ -2,8 +2,7 @@
 
 use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
-    Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed,
-    Seeds,
+    Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RngSeed, Seeds,
     internals::{WalkRequest, WalkResponse},
     params::NetworkParams,
     recorder::replay,
@@ -113,7 +112,6 @@ fn check_saved_view(bytes: &[u8]) {
             addrs: Vec::new(),
             tags: Vec::new(),
             seeds: Seeds::named(1),
-            recovery: RecoveryPolicy::default(),
             verifier: Arc::new(FakeVerifier),
         };
         let identity = LocalIdentity {

@@ -4,7 +4,7 @@ use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     Action, Config, Input, LocalIdentity, MemberId, Mono, NetworkId, Now, PersistedState, Protocol,
-    RecoveryPolicy, RngSeed, Seeds,
+    RngSeed, Seeds,
     certificate::{Certificate, Root},
     crypto::{P256Signer, P256Verifier, Signed, Signer},
     params::{NetworkParams, NetworkSpec},
@@ -81,7 +81,6 @@ fn members(signer: P256Signer) -> Proof {
         has_packets: false,
         tags: vec![],
         seeds: Seeds::named(0),
-        recovery: RecoveryPolicy::default(),
         verifier: Arc::new(P256Verifier),
     };
     let me = LocalIdentity { certificate: MEMBER.to_vec(), signer: Box::new(signer) };

@@ -3,7 +3,7 @@
 
 use ifrit_core::{
     Action, Config, Input, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now,
-    PersistedState, Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
+    PersistedState, Protocol, Refused, RngSeed, Seeds, Wall,
     crypto::{P256Signer, Signer, hash},
     params::NetworkSpec,
     records::{self, Accusation, Mask, Note, NoteFields},
@@ -84,7 +84,6 @@ impl Victim {
             addrs: Vec::new(),
             tags: Vec::new(),
             seeds: Seeds::named(seeds),
-            recovery: RecoveryPolicy::default(),
             verifier: Arc::new(RingVerifier),
         };
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };

@@ -161,7 +161,11 @@ fn detail(event: &Event) -> Option<String> {
         Event::Slow { rtt_ms, .. } => {
             format!("round-trip time of {rtt_ms} ms is too high for this network's Delta")
         }
-        Event::TimingChanged { .. } | Event::NoteFlood { .. } | Event::Stalled { .. } | Event::Overloaded { .. } => event.to_string(),
+        Event::TimingChanged { .. }
+        | Event::Flapping { .. }
+        | Event::NoteFlood { .. }
+        | Event::Stalled { .. }
+        | Event::Overloaded { .. } => event.to_string(),
         Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
         Event::SeedsUnreachable => "no seed is reachable; retrying".to_owned(),
         Event::Lagged { missed } => {

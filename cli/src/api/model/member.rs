@@ -98,7 +98,7 @@ pub(crate) struct ExplainRow {
     pub(crate) member: MemberRow,
     /// Number of rings in the network.
     pub(crate) rings: u8,
-    /// Remaining probation, during which a flapping member stays down although it answers (R31).
+    /// Always null. Version 0.2.0 kept a flapping member down for this long.
     pub(crate) stays_down_ms: Option<u64>,
     /// Time until the member goes down, unless it answers a probe or sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
@@ -129,7 +129,7 @@ impl ExplainRow {
         Self {
             member: MemberRow::new(&explanation.suspicion.member, view, now),
             rings,
-            stays_down_ms: explanation.probation_until.map(|until| ms(until, now)),
+            stays_down_ms: None,
             down_in_ms: explanation.down_at.map(|at| ms(at, now)),
             monitors: explanation.monitors.iter().map(monitor).collect(),
             accusations: explanation

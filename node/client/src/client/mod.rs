@@ -46,7 +46,7 @@ pub use crate::driver::{
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
-    MemberId, RecoveryPolicy, SendError,
+    MemberId, SendError,
     certificate::{Grant, GrantError},
     crypto::Signature,
     records::Cause,

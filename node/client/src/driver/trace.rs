@@ -196,8 +196,7 @@ mod tests {
     use super::*;
     use crate::driver::testing;
     use ifrit_core::{
-        Action, Command, Config, Input, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
-        RngSeed, Seeds,
+        Action, Command, Config, Input, Mono, Now, PersistedState, Protocol, RngSeed, Seeds,
         recorder::{Ended, replay},
     };
     use ifrit_node::pki::RingVerifier;
@@ -234,7 +233,6 @@ mod tests {
             addrs: vec![],
             tags: vec![],
             seeds: Seeds::named(0),
-            recovery: RecoveryPolicy::default(),
             verifier,
         };
         let started = Recorder::start(

@@ -5,7 +5,6 @@ mod startup;
 use self::startup::{JoinMethod, StateSource};
 use super::{Client, Handlers, ValueUpdate, error::StartError};
 use crate::driver::Runtime;
-use ifrit_core::RecoveryPolicy;
 use ifrit_node::{Health, Limits, ServiceDefinition, Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
@@ -32,7 +31,6 @@ pub struct Builder<R> {
     broadcast_history: bool,
     record: Option<PathBuf>,
     limits: Limits,
-    recovery: RecoveryPolicy,
 }
 
 impl<R: Runtime> Builder<R> {
@@ -56,7 +54,6 @@ impl<R: Runtime> Builder<R> {
             broadcast_history: false,
             record: None,
             limits: Limits::default(),
-            recovery: RecoveryPolicy::default(),
         }
     }
 
@@ -282,12 +279,6 @@ impl<R: Runtime> Builder<R> {
     /// Replaces the default limits on queues, handlers and connections.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
-        self
-    }
-
-    /// Sets how long a member that keeps going down must stay healthy before it is listed again (R31).
-    pub fn recovery(mut self, recovery: RecoveryPolicy) -> Self {
-        self.recovery = recovery;
         self
     }
 

@@ -130,7 +130,6 @@ impl<R: Runtime> Builder<R> {
             gossip_interval: self.gossip_interval,
             broadcast_history: self.broadcast_history,
             limits,
-            recovery: self.recovery,
             ..loaded.into_config(identity)
         };
         let make = if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };

@@ -124,8 +124,7 @@ fn certificate_with_modified_fields_is_rejected() {
 #[test]
 fn r14_open_network_rejects_revocations() {
     use ifrit_core::{
-        Command, Config, Input, Mono, Now, PersistedState, Protocol, RecoveryPolicy, Refused,
-        RngSeed, Seeds,
+        Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed, Seeds,
         records::{RevocationEntry, RevocationFields},
     };
     let (root, pem) = network();
@@ -136,7 +135,6 @@ fn r14_open_network_rejects_revocations() {
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: Seeds::named(0),
-        recovery: RecoveryPolicy::default(),
         verifier: std::sync::Arc::new(RingVerifier),
     };
     let now = Now { mono: Mono(0), wall: NOW };
