@@ -280,15 +280,12 @@ pub(crate) const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
 /// Time for which a newly received certificate is attached to pushed notes, because peers may not
 /// have it yet.
 pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
-/// Maximum interval between attempts to reach a member that is skippable: half the time allowed for
-/// healing. An unanswered dial costs six padded packets, or 7.4 kB.
-pub(crate) const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time after a skippable member returns, in multiples of Δ, during which every member dials two other
-/// skippable members per Δ.
-pub(crate) const HEAL_DELTAS: u32 = 8;
-/// Number of members that dial a given skippable member in each heal interval: enough that they are not
-/// all Byzantine.
-pub(crate) const HEAL_DIALERS: u64 = 8;
+/// Maximum number of lost members that one member probes per round of healing (R16). It covers a whole
+/// cluster of this size, and limits the traffic of a member that has lost all others to 8 kB/s per address.
+pub(crate) const HEAL_BATCH_MAX: usize = 128;
+/// Number of members that keep dialling a seed that is not a live member, on average and per retry
+/// interval (R16). It is unlikely that none of them does so within the recovery bound.
+pub(crate) const SEED_DIALERS: usize = 8;
 /// Maximum total size in bytes of one member's values, including keys (R18). Every member stores
 /// them, so serve larger data through requests and publish only its version.
 pub const VALUES_MAX: usize = 16 * 1024;

@@ -550,7 +550,7 @@ pub struct Params {
     pub detection: Duration,
     /// Interval between attempts to reach members that are down.
     pub heal_period: Duration,
-    /// Initial backoff between dials to a seed. Doubles up to 60 s.
+    /// Initial backoff between dials to a seed. Doubles up to the [`heal_period`](Self::heal_period).
     pub seed_backoff: Duration,
     /// Batching window for announcements (R7).
     pub batch_window: Duration,
@@ -593,7 +593,7 @@ impl Params {
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
             detection: Duration::ZERO,
-            heal_period: delta * 2,
+            heal_period: delta * 4,
             seed_backoff: delta.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
             hop: times.hop,

@@ -161,7 +161,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         time(
             "seed_wait_ms",
             params.seed_backoff,
-            "backoff between attempts to reach a seed, doubling up to 60 s",
+            "backoff between attempts to reach a seed, doubling up to the heal period",
         ),
         time(
             "heal_period_ms",

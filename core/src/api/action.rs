@@ -60,8 +60,8 @@ pub enum Action {
         /// Index of the seed.
         seed: u16,
     },
-    /// Close a link, and discard any frames that have not been delivered. No response is needed:
-    /// the core has already dropped its state for the link.
+    /// Close the link to a member or cancel the dial to it, and discard any frames that have not been
+    /// delivered. No response is needed: the core has already dropped its state for the link.
     Disconnect {
         /// The peer.
         member: MemberId,
@@ -112,6 +112,10 @@ pub enum DisconnectReason {
     Leaving,
     /// Both sides have agreed to close the link, and all their messages have been answered (R26).
     Drained,
+    /// The link has stopped delivering, or its peer is down (R38).
+    Unresponsive,
+    /// The link or dial is for an earlier run or address of the member (R38).
+    Outdated,
 }
 
 /// The reason a member is waiting.
@@ -381,7 +385,7 @@ pub enum SendError {
     /// [`MESSAGE_DIAL_TIMEOUT`](crate::limits::MESSAGE_DIAL_TIMEOUT).
     #[error("the member is unreachable; the message was not delivered")]
     Unreachable,
-    /// The recipient's inbox is closed, or the sender is not live in the recipient's view.
+    /// The recipient's inbox is closed, or the sender has left, expired or been revoked.
     #[error("the member refused the message: it accepts no messages, or none from this member")]
     Refused,
     /// The link was lost, or the recipient went down, before it responded.

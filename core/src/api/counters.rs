@@ -293,6 +293,8 @@ counts! {
         pub expired: u64,
         pub crowded: u64,
         pub leaving: u64,
+        pub unresponsive: u64,
+        pub outdated: u64,
     }
 }
 
@@ -304,6 +306,8 @@ impl DisconnectCounts {
             DisconnectReason::Expired => &mut self.expired,
             DisconnectReason::Crowded => &mut self.crowded,
             DisconnectReason::Leaving => &mut self.leaving,
+            DisconnectReason::Unresponsive => &mut self.unresponsive,
+            DisconnectReason::Outdated => &mut self.outdated,
         };
         *count += 1;
     }

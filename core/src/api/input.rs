@@ -148,7 +148,9 @@ pub enum Input<'a> {
     /// notices that its timers are late. Send it before the input that woke the loop. On Linux, it
     /// is the increase of the second field of `/proc/thread-self/schedstat`. Never rejected.
     RunQueueDelay(Duration),
-    /// The link carries other traffic, so it is not idle for the next 16Δ. Optional. Never rejected.
+    /// The link carries other traffic, or is about to. It is then not idle for the next 16Δ, and is
+    /// checked if it has been silent (R38). Repeat this about once per Δ, and start no new exchange while
+    /// the link [is stale](crate::view::View::is_link_stale). Optional. Never rejected.
     LinkUsed {
         /// The peer.
         member: MemberId,

@@ -4,8 +4,8 @@
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
 //! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Substitutes.** If none of its contacts responds, a member falls back on peers that dialled it
-//! and on a sample of the other members that it knows. This helps if all members in its saved view
+//! **Substitutes.** If none of its contacts responds, a member falls back on any peer with a link: those
+//! that dialled it, and the members of its view that answered a probe. This helps if all members in its saved view
 //! have since left, or if its seed crashes during the first exchange. Substitutes are treated like
 //! referred members, so the join stays unconfirmed.
 
@@ -82,11 +82,19 @@ pub(crate) enum Phase {
 }
 
 impl Bootstrap {
+    /// Returns `true` if no view has been synced yet.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.synced.is_empty() && !self.referred.is_any_synced()
+    }
+
+    /// Returns `true` if the member cannot join until another member responds.
+    fn is_stuck(&self) -> bool {
+        self.is_searching() && !self.is_only_member()
+    }
+
     /// Advances through the first two phases. Returns `true` once the view is ready to be probed.
     pub(crate) fn poll_sync(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
-        let has_synced = !self.synced.is_empty() || self.referred.is_any_synced();
-        let has_tried_all =
-            || (has_synced || self.is_only_member()) && self.is_settled(exchange, now);
+        let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
         let delta = exchange.members.slow_delta();
         // Contacts that crash or stall, and are then dialled again, must not hold back the view.
         let is_overdue = self.first_synced.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
@@ -222,45 +230,26 @@ impl Bootstrap {
         Some(ContactStep::Compare)
     }
 
-    /// Finds more contacts when none responds. Samples further members from the previous view,
-    /// since most may have left. Once all of them have been tried, falls back on substitutes and
-    /// returns them.
-    pub(crate) fn find_more(
-        &mut self,
-        exchange: &Exchange<'_>,
-        rng: &mut Rng,
-        now: Mono,
-    ) -> Vec<MemberId> {
-        let mut found = Vec::new();
-        if !self.synced.is_empty() || self.next_sample > now {
-            return found;
+    /// Finds more contacts when none responds. Returns the new substitutes.
+    pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, now: Mono) -> Vec<MemberId> {
+        if !self.is_searching() || self.next_sample > now {
+            return Vec::new();
         }
-        mark!(R16More);
-        if self.pool.is_none() && self.is_settled(exchange, now) {
-            for known in self.known.values_mut() {
-                *known = Known::default();
-            }
-            found = self.use_substitutes(exchange, rng);
-        }
-        self.next_sample = now + exchange.members.delta() * 2;
-        self.sample_contacts(self.contacts, rng);
-        found
-    }
 
-    fn use_substitutes(&mut self, exchange: &Exchange<'_>, rng: &mut Rng) -> Vec<MemberId> {
-        let Exchange { members, links, .. } = exchange;
+        mark!(R16More);
+        self.next_sample = now + exchange.members.delta() * 2;
+        if !self.is_confirmed && !self.is_settled(exchange, now) {
+            return Vec::new();
+        }
+
+        let is_candidate = |id: &MemberId| !self.is_direct_contact(id);
+        let substitutes: Vec<MemberId> =
+            exchange.links.peers().copied().filter(is_candidate).collect();
         self.referred.retry();
-        let is_candidate = |id: &&MemberId| !self.is_contact(id) && **id != self.me;
-        let live = members.iter().filter(|(_, ix)| members.is_live(*ix)).map(|(id, _)| id);
-        let mut sampled: Vec<MemberId> = live.filter(is_candidate).copied().collect();
-        rng.sample(&mut sampled, self.contacts);
-        let mut others: Vec<MemberId> =
-            links.inbound_peers().filter(is_candidate).copied().collect();
-        others.extend(sampled);
-        for id in &others {
+        for id in &substitutes {
             self.referred.add(*id, id.prefix());
         }
-        others
+        substitutes
     }
 
     /// Samples more contacts from the previous view while the join is unconfirmed. Returns `true`

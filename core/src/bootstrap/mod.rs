@@ -2,31 +2,31 @@
 //!
 //! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
 //! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
-//! joined, and [`heal`] retries members that are skippable.
+//! joined, and [`heal`] finds lost members again.
 
 mod heal;
 mod join;
 mod referred;
 mod seeds;
 
-pub(crate) use heal::Heal;
+pub(crate) use heal::{Heal, lost_successors};
 pub(crate) use join::{ContactStep, Exchange, Phase};
 
 use crate::{
     MemberId, Mono, Rng,
     api::{action::Action, config},
     detector::join_burst::JoinBurst,
+    limits::SEED_DIALERS,
     links::{Dialer, LinkTable, Outbox},
     membership::{
         Ix, Membership,
         shared::{PreviousRun, Snapshot},
     },
-    params::Params,
     types::id::IdPrefix,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use referred::Referred;
-use seeds::Seeds;
+use seeds::{Backoff, Seeds};
 
 /// Time to wait for an unresponsive contact, in multiples of Δ: one for each message of a dial.
 pub(crate) const DIAL_DELTAS: u32 = 4;
@@ -174,9 +174,10 @@ impl Bootstrap {
         self.has_left_peers && !self.has_joined()
     }
 
-    /// Returns `true` if the CA or the operator has stated that there are no other members.
+    /// Returns `true` if the CA or the operator has stated that there are no other members. The operator
+    /// can do so by making a member its own only seed.
     pub(crate) fn is_only_member(&self) -> bool {
-        self.others == Some(0)
+        self.others == Some(0) || self.seeds.are_all_me()
     }
 
     /// Discards the number of other members and the confirmation, which are stale after an absence.
@@ -212,11 +213,6 @@ impl Bootstrap {
     /// Schedules an immediate poll of the contacts and seeds.
     pub(crate) fn wake(&mut self, now: Mono) {
         self.next = Some(now);
-    }
-
-    /// Schedules a poll no later than `at`.
-    pub(crate) fn wake_by(&mut self, at: Mono) {
-        self.next = Some(self.next.map_or(at, |next| next.min(at)));
     }
 
     /// Sets the time of the next poll, after a poll has completed.
@@ -273,7 +269,7 @@ impl Bootstrap {
             return false;
         }
         let is_me = member == self.me;
-        self.seeds.on_up(seed, member, is_me, now);
+        self.seeds.on_up(seed, member, is_me);
         self.wake(now);
         !is_me
     }
@@ -289,14 +285,15 @@ impl Bootstrap {
         &mut self,
         seed: u16,
         links: &LinkTable,
-        params: &Params,
+        members: &Membership,
         rng: &mut Rng,
         now: Mono,
     ) -> bool {
         if !self.seeds.exists(seed) {
             return false;
         }
-        let is_last = self.seeds.on_down(seed, params, rng, now) && links.is_empty();
+        let backoff = self.seed_backoff(members);
+        let is_last = self.seeds.on_down(seed, backoff, rng, now) && links.is_empty();
         if is_last {
             self.seeds.on_reported();
         }
@@ -304,8 +301,8 @@ impl Bootstrap {
         is_last
     }
 
-    /// Dials the seeds that are due, and returns the time at which the next seed is due. Keeps
-    /// retrying until a seed is a live member and the join is confirmed.
+    /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed that is
+    /// not a live member is retried for good, because it may have started a cluster of its own.
     pub(crate) fn dial_seeds(
         &mut self,
         members: &Membership,
@@ -316,14 +313,24 @@ impl Bootstrap {
         let is_found = |member: &MemberId| {
             out.is_connected(member) || members.ix(member).is_some_and(|ix| members.is_live(ix))
         };
-        if self.has_joined() && self.is_confirmed && self.seeds.is_any_found(is_found) {
-            return None;
-        }
-        let (due, next) = self.seeds.poll(is_found, members.params(), rng, now);
+        let backoff = self.seed_backoff(members);
+        let (due, next) = self.seeds.poll(is_found, backoff, rng, now);
         for seed in due {
             out.push(Action::DialSeed { seed });
         }
         next
+    }
+
+    fn seed_backoff(&self, members: &Membership) -> Backoff {
+        let params = members.params();
+        let max = params.heal_period.max(params.seed_backoff) * params.slowdown;
+        if !self.has_joined() || !self.is_confirmed {
+            return Backoff { first: params.seed_backoff, max };
+        }
+
+        // One link suffices to merge two clusters, so the members share the work.
+        let max = max * members.live().div_ceil(SEED_DIALERS) as u32;
+        Backoff { first: max, max }
     }
 
     // ---- links ----
@@ -377,7 +384,7 @@ impl Bootstrap {
         // needed for the join.
         let is_live = members.ix(member).is_some_and(|ix| members.is_live(ix));
         if !(self.has_joined() && is_live && (self.is_confirmed || self.synced.contains(member))) {
-            self.seeds.on_lost(member, members.params(), rng, now);
+            self.seeds.on_lost(member, self.seed_backoff(members), rng, now);
         }
         self.wake(now);
     }

@@ -1,12 +1,7 @@
 //! Seeds: addresses that the driver obtained from the CA or the operator (R16).
 
 use super::DIAL_DELTAS;
-use crate::{
-    MemberId, Mono, Rng,
-    api::config,
-    limits::{DIAL_BACKOFF_MAX, SEEDS_MAX},
-    params::Params,
-};
+use crate::{MemberId, Mono, Rng, api::config, limits::SEEDS_MAX};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -24,8 +19,17 @@ struct Seed {
     backoff: Duration,
     /// Whether at least one attempt has completed.
     was_tried: bool,
+    /// Whether the last completed attempt led to the local member.
+    is_me: bool,
     /// Time of the last dial.
     dialed: Mono,
+}
+
+/// The range of the interval between dials to one seed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backoff {
+    pub(super) first: Duration,
+    pub(super) max: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +52,7 @@ impl Seeds {
             next: now,
             backoff: Duration::ZERO,
             was_tried: false,
+            is_me: false,
             dialed: now,
         };
         self.seeds = alloc::vec![fresh; usize::from(seeds.count).min(SEEDS_MAX)];
@@ -73,20 +78,32 @@ impl Seeds {
 
     /// Handles a seed that was reached and identified as `member`. The backoff is only reset once
     /// the seed has been useful, because a seed may accept links and close them immediately.
-    pub(super) fn on_up(&mut self, seed: u16, member: MemberId, is_me: bool, now: Mono) {
+    pub(super) fn on_up(&mut self, seed: u16, member: MemberId, is_me: bool) {
         let seed = &mut self.seeds[usize::from(seed)];
         seed.state = State::Up(member);
-        if is_me {
-            seed.state = State::Idle;
-            seed.was_tried = true;
-            seed.next = now + DIAL_BACKOFF_MAX;
-        }
+        seed.is_me = is_me;
+    }
+
+    /// Returns `true` if there are seeds, and each of them is the local member.
+    pub(super) fn are_all_me(&self) -> bool {
+        !self.seeds.is_empty() && self.seeds.iter().all(|seed| seed.is_me)
     }
 
     /// Handles a failed dial to a seed. Returns `true` if no seed is reachable and this has not
     /// been reported yet.
-    pub(super) fn on_down(&mut self, seed: u16, params: &Params, rng: &mut Rng, now: Mono) -> bool {
-        self.schedule_retry(usize::from(seed), params, rng, now);
+    pub(super) fn on_down(
+        &mut self,
+        seed: u16,
+        backoff: Backoff,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> bool {
+        let seed = &mut self.seeds[usize::from(seed)];
+        seed.is_me = false;
+        // The failed dial has been sending packets all along, so its duration counts as backoff.
+        seed.schedule_retry(backoff, rng, seed.dialed);
+        seed.next = seed.next.max(now);
+
         self.seeds.iter().all(|seed| seed.was_tried && !matches!(seed.state, State::Up(_)))
             && !self.is_reported
     }
@@ -103,46 +120,35 @@ impl Seeds {
     }
 
     /// Handles the loss of the link to a seed that is still needed.
-    pub(super) fn on_lost(&mut self, member: &MemberId, params: &Params, rng: &mut Rng, now: Mono) {
+    pub(super) fn on_lost(
+        &mut self,
+        member: &MemberId,
+        backoff: Backoff,
+        rng: &mut Rng,
+        now: Mono,
+    ) {
         if let Some(at) = self.index_of(member) {
-            self.schedule_retry(at, params, rng, now);
+            self.seeds[at].schedule_retry(backoff, rng, now);
         }
-    }
-
-    /// Schedules a retry with exponential backoff and jitter, so that the newcomers refused by a
-    /// busy seed do not all retry at once.
-    fn schedule_retry(&mut self, at: usize, params: &Params, rng: &mut Rng, now: Mono) {
-        let first = params.seed_backoff.min(DIAL_BACKOFF_MAX);
-        let seed = &mut self.seeds[at];
-        seed.state = State::Idle;
-        seed.was_tried = true;
-        seed.backoff = (seed.backoff * 2).clamp(first, DIAL_BACKOFF_MAX);
-        let min_delay = seed.backoff / 8;
-        let jitter = rng.below((seed.backoff - min_delay).as_nanos() as u64);
-        seed.next = now + min_delay + Duration::from_nanos(jitter);
-    }
-
-    /// Returns `true` if any seed is a member that satisfies `is_found`.
-    pub(super) fn is_any_found(&self, is_found: impl Fn(&MemberId) -> bool) -> bool {
-        self.seeds.iter().any(|seed| matches!(&seed.state, State::Up(member) if is_found(member)))
     }
 
     /// Returns the seeds to dial now, and the time at which the next seed is due.
     pub(super) fn poll(
         &mut self,
         is_found: impl Fn(&MemberId) -> bool,
-        params: &Params,
+        backoff: Backoff,
         rng: &mut Rng,
         now: Mono,
     ) -> (Vec<u16>, Option<Mono>) {
         let (mut due, mut next) = (Vec::new(), None);
-        for at in 0..self.seeds.len() {
-            if matches!(&self.seeds[at].state, State::Up(member) if !is_found(member)) {
-                // The link was refused locally (for example because of the certificate's validity
-                // period), or the seed went down.
-                self.schedule_retry(at, params, rng, now);
+        for (at, seed) in self.seeds.iter_mut().enumerate() {
+            // The seed went down, its link was refused locally, or its name may have other addresses by now.
+            if matches!(&seed.state, State::Up(member) if seed.is_me || !is_found(member)) {
+                seed.schedule_retry(backoff, rng, now);
             }
-            let seed = &mut self.seeds[at];
+            // The cluster may have shrunk since the retry was scheduled.
+            seed.next = seed.next.min(now + backoff.max);
+
             if seed.state != State::Idle {
                 continue;
             }
@@ -152,7 +158,7 @@ impl Seeds {
                 }
                 seed.state = State::Dialing;
                 seed.dialed = now;
-                seed.backoff = seed.backoff.max(params.seed_backoff);
+                seed.backoff = seed.backoff.max(backoff.first);
                 due.push(at as u16);
             } else {
                 next = Some(next.map_or(seed.next, |next: Mono| next.min(seed.next)));
@@ -173,10 +179,21 @@ impl Seeds {
         self.seeds.iter().all(|seed| match &seed.state {
             State::Up(member) => !waits_for(member),
             State::Idle => seed.was_tried,
-            State::Dialing => {
-                now.since(seed.dialed) >= delta * DIAL_DELTAS
-                    || seed.was_tried && seed.backoff >= DIAL_BACKOFF_MAX / 8
-            }
+            State::Dialing => seed.was_tried || now.since(seed.dialed) >= delta * DIAL_DELTAS,
         })
+    }
+}
+
+impl Seed {
+    /// Schedules a retry with exponential backoff and jitter, so that the newcomers refused by a
+    /// busy seed do not all retry at once.
+    fn schedule_retry(&mut self, Backoff { first, max }: Backoff, rng: &mut Rng, since: Mono) {
+        self.state = State::Idle;
+        self.was_tried = true;
+        self.backoff = (self.backoff * 2).clamp(first, max);
+
+        let min_delay = self.backoff / 8;
+        let jitter = rng.below((self.backoff - min_delay).as_nanos() as u64);
+        self.next = since + min_delay + Duration::from_nanos(jitter);
     }
 }

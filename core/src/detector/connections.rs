@@ -38,6 +38,15 @@ impl Detector {
         self.schedule.next = now;
     }
 
+    /// Stops waiting for the dial backoff of a member, which may be dialled again at `at`.
+    pub(crate) fn on_dial_allowed(&mut self, member: &MemberId, at: Mono) {
+        self.update_target(member, |target| {
+            if target.rate_limited.is_some() {
+                target.next = target.next.min(at);
+            }
+        });
+    }
+
     /// Sets whether this member advertises addresses at which peers can dial it.
     pub(crate) fn set_reachable(&mut self, is_reachable: bool) {
         self.schedule.is_reachable = is_reachable;

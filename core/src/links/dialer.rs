@@ -6,9 +6,10 @@ use crate::{
     api::action::Action,
     limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN},
     membership::Membership,
+    records::note::Note,
     util::id_map::IdMap,
 };
-use core::time::Duration;
+use core::{net::SocketAddr, time::Duration};
 
 /// Per-member dial state.
 #[derive(Debug, Default)]
@@ -26,6 +27,10 @@ struct Dial {
     next: Mono,
     backoff: Duration,
     attempts: usize,
+    /// The address of the last dial.
+    addr: Option<SocketAddr>,
+    /// The address at which the member has answered a probe since the last dial.
+    answered_at: Option<SocketAddr>,
     /// Whether the last dial failed.
     has_failed: bool,
     /// Whether the dial started before the member's current note arrived, in which case its result
@@ -45,6 +50,8 @@ impl Dial {
             next,
             backoff,
             attempts: 0,
+            addr: None,
+            answered_at: None,
             has_failed: false,
             stale: false,
             has_restarted: false,
@@ -89,8 +96,13 @@ impl Dialer {
         if addrs.is_empty() || self.is_stopped {
             return false;
         }
-        let Some(attempt) = self.begin(member, now) else { return false };
-        let (addr, is_down) = (addrs[attempt % addrs.len()], members.is_timed_out(&member));
+        let Some(dial) = self.begin(member, now) else { return false };
+
+        let answered_at = dial.answered_at.take().filter(|addr| addrs.contains(addr));
+        let addr = answered_at.unwrap_or(addrs[(dial.attempts - 1) % addrs.len()]);
+        dial.addr = Some(addr);
+
+        let is_down = answered_at.is_none() && members.is_timed_out(&member);
         out.push(Action::Dial { member, addr, is_down });
         true
     }
@@ -99,9 +111,8 @@ impl Dialer {
         self.is_stopped = true;
     }
 
-    /// Requests a dial if the backoff allows it. Returns the attempt number, which selects the
-    /// address to try.
-    fn begin(&mut self, member: MemberId, now: Mono) -> Option<usize> {
+    /// Requests a dial if the backoff allows it.
+    fn begin(&mut self, member: MemberId, now: Mono) -> Option<&mut Dial> {
         let dial = self.members.get_or_insert_with(member, || Dial::new(now));
         planted!(Redials => dial.next = now);
         if dial.stage != Stage::Idle || dial.next > now {
@@ -114,7 +125,7 @@ impl Dialer {
         dial.next = now + dial.backoff;
         dial.backoff = (dial.backoff * 2).min(DIAL_BACKOFF_MAX);
         dial.attempts += 1;
-        Some(dial.attempts - 1)
+        Some(dial)
     }
 
     /// Marks a requested dial as started. Returns `false` if no dial was requested.
@@ -192,6 +203,29 @@ impl Dialer {
             if !core::mem::replace(&mut dial.has_restarted, true) {
                 dial.reset_backoff();
             }
+        }
+    }
+
+    /// Gives up a dial to an address that `note` no longer lists. Returns `true` if there was one.
+    pub(crate) fn cancel_if_moved(&mut self, note: &Note) -> bool {
+        let Some(dial) = self.members.get_mut(&note.id()) else { return false };
+        let has_moved =
+            dial.stage != Stage::Idle && dial.addr.is_some_and(|it| !note.addrs().contains(&it));
+        if has_moved {
+            dial.stage = Stage::Idle;
+        }
+        has_moved
+    }
+
+    /// Handles a signed answer from `addr`, which ends the backoff. The next dial uses that address,
+    /// which cannot be a third party's: only the member has seen the probe's nonce.
+    pub(crate) fn on_answer(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
+        if let Some(dial) = self.members.get_mut(&member) {
+            dial.answered_at = Some(addr);
+            dial.has_failed = false;
+            dial.reset_backoff();
+        } else {
+            self.members.insert(member, Dial { answered_at: Some(addr), ..Dial::new(now) });
         }
     }
 

@@ -24,9 +24,13 @@ use core::time::Duration;
 /// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
 pub(crate) const KEEP_DELTAS: u32 = 16;
 
-/// Silence after which a link gets a keep-alive at the next sweep, at most 18 s later. This exceeds the
+/// Silence after which a link is checked at the next sweep, at most 18 s later (R38). This exceeds the
 /// default ping intervals, and precedes a transport's idle timeout of a minute, which would not drain it.
 const KEEP_ALIVE: Duration = Duration::from_secs(36);
+
+/// Silence, in multiples of Δ, after which a link is *stale*: it must pass a check before it carries
+/// new application traffic (R38). This is shorter than the recovery bound.
+const STALE_DELTAS: u32 = 8;
 
 /// Connected members and the state of their links.
 #[derive(Debug, Default)]
@@ -47,14 +51,16 @@ struct LinkState {
     last_useful: Mono,
     /// Time at which a frame was last received from the peer.
     last_received: Mono,
-    /// Time of the last datagram in either direction.
-    last_datagram: Mono,
+    /// Time at which anything was last received from the peer, including acknowledgements.
+    last_heard: Mono,
+    /// The peer's run, once it has sent its own note.
+    run: Option<u64>,
     /// Time of the last application traffic, if any.
     last_message: Option<Mono>,
 }
 
 impl LinkState {
-    /// Returns `true` if this member must keep the link alive and close it. The peer is responsible
+    /// Returns `true` if this member must close the link once it is idle. The peer is responsible
     /// for an inbound link, unless the application may have opened it.
     fn is_owned(&self) -> bool {
         self.dialed || self.last_message.is_some()
@@ -78,7 +84,8 @@ impl LinkTable {
             opened,
             last_useful: opened,
             last_received: opened,
-            last_datagram: opened,
+            last_heard: opened,
+            run: None,
             last_message: None,
         };
         self.links.insert(member, link);
@@ -106,25 +113,58 @@ impl LinkTable {
         self.links.keys()
     }
 
-    /// Returns the members with an inbound link.
-    pub(crate) fn inbound_peers(&self) -> impl Iterator<Item = &MemberId> {
-        self.links.iter().filter(|(_, link)| !link.dialed).map(|(id, _)| id)
-    }
-
     /// Returns the certificate that the peer presented in the handshake, or its renewal.
     pub(crate) fn certificate(&self, member: &MemberId) -> Option<&Arc<Certificate>> {
         self.links.get(member).map(|link| &link.certificate)
     }
 
-    /// Records activity from the peer. Returns `true` if the peer is connected.
-    pub(crate) fn on_received(&mut self, member: &MemberId, now: Mono) -> bool {
-        let link = self.links.get_mut(member);
-        link.map(|link| link.last_received = now).is_some()
+    /// Records a frame from the peer.
+    pub(crate) fn on_frame(&mut self, member: &MemberId, now: Mono) {
+        if let Some(link) = self.links.get_mut(member) {
+            link.last_received = now;
+        }
     }
 
-    /// Records a datagram in either direction. Returns `true` if the peer is connected.
-    pub(crate) fn on_datagram(&mut self, member: &MemberId, now: Mono) -> bool {
-        self.links.get_mut(member).map(|link| link.last_datagram = now).is_some()
+    /// Records that anything has arrived from the peer. Returns `true` if the peer is connected.
+    pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
+        self.links.get_mut(member).map(|link| link.last_heard = now).is_some()
+    }
+
+    /// Returns `true` if the peer is connected, and the link must be checked before it is used (R38).
+    pub(crate) fn is_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
+        self.is_silent(member, delta * STALE_DELTAS, now)
+    }
+
+    /// Returns `true` if a link that is in use should be checked, so that it never becomes stale.
+    pub(crate) fn is_half_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
+        self.is_silent(member, delta * STALE_DELTAS / 2, now)
+    }
+
+    /// Returns `true` if even an unused link should be checked.
+    pub(crate) fn needs_keep_alive(&self, member: &MemberId, now: Mono) -> bool {
+        self.is_silent(member, KEEP_ALIVE, now)
+    }
+
+    fn is_silent(&self, member: &MemberId, span: Duration, now: Mono) -> bool {
+        self.links.get(member).is_some_and(|link| link.last_heard + span <= now)
+    }
+
+    /// Returns the run of the process at the other end, if the peer is connected and has named it.
+    pub(crate) fn run(&self, member: &MemberId) -> Option<u64> {
+        self.links.get(member)?.run
+    }
+
+    /// Records the run in a note that the peer has sent about itself. A process can begin a new run
+    /// without restarting (R15).
+    pub(crate) fn set_run(&mut self, member: &MemberId, run: u64) {
+        if let Some(link) = self.links.get_mut(member) {
+            link.run = link.run.max(Some(run));
+        }
+    }
+
+    /// Returns `true` if the peer is connected, and its certificate has not expired.
+    pub(crate) fn is_certified(&self, member: &MemberId, now: Mono) -> bool {
+        self.links.get(member).is_some_and(|link| now < link.expires)
     }
 
     /// Records application traffic, which keeps the link from being closed as idle.
@@ -201,14 +241,6 @@ impl LinkTable {
             .filter(is_evictable)
             .min_by_key(|(_, link)| link.last_message.max(Some(link.last_useful)))
             .map(|(id, _)| *id)
-    }
-
-    /// Returns the owned links that need a keep-alive.
-    pub(crate) fn silent(&self, now: Mono) -> Vec<MemberId> {
-        let is_silent = |(_, link): &(_, &LinkState)| {
-            link.is_owned() && link.last_received.max(link.last_datagram) + KEEP_ALIVE <= now
-        };
-        self.links.iter().filter(is_silent).map(|(id, _)| *id).collect()
     }
 
     /// Returns the owned links that are past their minimum lifetime and no longer needed.

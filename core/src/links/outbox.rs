@@ -86,9 +86,14 @@ impl Outbox {
     /// Registers a link so that frames can be sent over it.
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
-        // R26: frames for an earlier link would shift the responses on this one.
+        // Frames for an earlier link would shift the responses on this one (R26), and the request to
+        // close that link would close this one.
         self.queue.retain(|out| {
-            let is_stale = matches!(out, Action::Frame { to, lane: Lane::App, .. } if *to == peer);
+            let is_stale = match out {
+                Action::Frame { to, lane: Lane::App, .. }
+                | Action::Disconnect { member: to, .. } => *to == peer,
+                _ => false,
+            };
             self.bytes -= if is_stale { cost(out) } else { 0 };
             !is_stale
         });

@@ -10,12 +10,14 @@
 //!        Up, Down ◄─────┘  └─ passed, failed ┘
 //! ```
 
+mod link_checks;
 pub(crate) mod packet;
 mod prober;
 mod responder;
 mod schedule;
 mod subject;
 
+pub(crate) use link_checks::LinkChecks;
 pub(crate) use responder::Responder;
 pub(crate) use subject::Verdict;
 
@@ -248,14 +250,14 @@ impl Liveness {
         }
     }
 
-    /// Verifies an answer to an outstanding probe. Returns its signer, and whether the probe was sent
-    /// to an address.
+    /// Verifies an answer to an outstanding probe. Returns its signer, and the address to which the
+    /// probe was sent unless it used the link.
     pub(crate) fn on_answer(
         &mut self,
         answer: &Answer<'_>,
         trust: &mut Trust,
         ctx: &Context<'_>,
-    ) -> Option<(MemberId, bool)> {
+    ) -> Option<(MemberId, Option<SocketAddr>)> {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let (id, peer) = (ctx.members.id(ix), ctx.members.peer(ix));
         let probe = self.subjects.get_mut(&id)?.prober().take_probe(&answer.nonce)?;
@@ -264,7 +266,7 @@ impl Liveness {
             return None;
         }
         self.update(id, ctx.now.mono, |subject, shared| subject.on_answer(ix, probe, shared, ctx));
-        Some((id, probe.addr.is_some()))
+        Some((id, probe.addr))
     }
 
     /// Restarts the wait for members that do not answer (R30), because the observer has been stalled

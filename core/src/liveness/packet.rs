@@ -4,7 +4,7 @@
 //! nonces, and each answer carries the path from its nonce to that root.
 
 use crate::{
-    MemberId,
+    MemberId, Rng,
     codes::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, HASH_ANSWER_LEAF, HASH_ANSWER_NODE},
     crypto::{ShortHash, Signed, Signer, hash},
     limits::ANSWER_BATCH_MAX,
@@ -123,6 +123,10 @@ pub(crate) fn answers(
         out
     };
     challenges.iter().enumerate().map(answer).collect()
+}
+
+pub(crate) fn nonce(rng: &mut Rng) -> Nonce {
+    (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
 }
 
 /// Encodes a probe.

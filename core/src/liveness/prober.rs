@@ -161,8 +161,7 @@ impl Prober {
             return;
         }
         for (path, index) in paths {
-            let nonce = (u128::from(ctx.rng.next_u64()) << 64 | u128::from(ctx.rng.next_u64()))
-                .to_be_bytes();
+            let nonce = packet::nonce(ctx.rng);
             test.outstanding.push((nonce, test.rounds_sent, index));
             path.send(
                 packet::probe(&id, &Challenge { nonce, run: test.run }, ctx.network),

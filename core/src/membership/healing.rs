@@ -5,8 +5,6 @@ use core::time::Duration;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Healing {
-    /// Time at which a skippable member was last reached.
-    reconnected: Option<Mono>,
     /// Time at which a skippable member last signed a note, and the earliest time at which any
     /// recently returned member became skippable.
     returned: Option<(Mono, Mono)>,
@@ -24,16 +22,6 @@ impl Healing {
     /// Returns the earliest time at which any recently returned member became skippable.
     pub(super) fn recently_returned(&self, span: Duration, now: Mono) -> Option<Mono> {
         self.returned.filter(|(at, _)| now.since(*at) <= span).map(|(_, since)| since)
-    }
-
-    /// Records successful contact with a member that is skippable in the local view (R6).
-    pub(crate) fn on_reconnected(&mut self, now: Mono) {
-        self.reconnected = Some(now);
-    }
-
-    /// Returns `true` if a skippable member was reached within the last `span`.
-    pub(crate) fn has_reconnected(&self, span: Duration, now: Mono) -> bool {
-        self.reconnected.is_some_and(|at| now.since(at) <= span)
     }
 }
 

@@ -189,14 +189,6 @@ impl Membership {
         (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
     }
 
-    pub(crate) fn healing(&self) -> &Healing {
-        &self.healing
-    }
-
-    pub(crate) fn on_reconnected(&mut self, now: Mono) {
-        self.healing.on_reconnected(now);
-    }
-
     pub(crate) fn live(&self) -> usize {
         self.live
     }

@@ -62,15 +62,31 @@ impl Messages {
         self.unknown
     }
 
-    pub(crate) fn has_capacity(&self, to: &MemberId, out: &Outbox) -> bool {
+    pub(crate) fn has_capacity(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
         // A response may arrive before `Input::Written`, and a full lane would drop frames.
-        self.outgoing.has_capacity(to, *to == self.me || self.is_open(to, out))
+        self.outgoing.has_capacity(to, *to == self.me || self.can_transmit(to, is_stale, out))
             && out.queued(to, Lane::App) < MESSAGE_WINDOW
     }
 
     /// Returns `true` if there is a link to `peer` that takes new messages.
     pub(crate) fn is_open(&self, peer: &MemberId, out: &Outbox) -> bool {
         out.is_connected(peer) && !self.outgoing.is_draining(peer)
+    }
+
+    /// Returns `true` if a message to `to` is sent at once, and `false` if it is queued.
+    ///
+    /// A stale link must be checked first (R38), unless it has messages in flight: the queue and the
+    /// link would then hold more than one window between them.
+    pub(crate) fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
+        let needs_check = is_stale && !self.outgoing.has_in_flight(to);
+        self.is_open(to, out) && !needs_check && !self.outgoing.has_queued(to)
+    }
+
+    /// Sends the queued messages over a link that has just come up, or has shown that it works.
+    pub(crate) fn on_link_working(&mut self, peer: MemberId, out: &mut Outbox) {
+        if self.outgoing.has_queued(&peer) && self.is_open(&peer, out) {
+            self.outgoing.transmit_queued(peer, out);
+        }
     }
 
     /// Returns `true` if closing the link to `peer` would lose a message in either direction.

@@ -17,7 +17,7 @@ use alloc::{
 
 #[derive(Debug, Default)]
 pub(crate) struct OutgoingMessages {
-    /// Messages that are waiting for a link.
+    /// Messages that are waiting for a link, or for the check of one.
     queued: BTreeMap<MemberId, Queue>,
     /// Total cost of `queued`.
     queued_cost: usize,
@@ -152,7 +152,7 @@ impl OutgoingMessages {
         }
     }
 
-    pub(crate) fn on_link_up(&mut self, to: MemberId, out: &mut Outbox) {
+    pub(crate) fn transmit_queued(&mut self, to: MemberId, out: &mut Outbox) {
         for (token, bytes) in self.dequeue(&to) {
             self.transmit(to, token, &bytes, out);
         }
@@ -188,6 +188,10 @@ impl OutgoingMessages {
     /// Returns the members to dial, each with the time at which its messages fail.
     pub(crate) fn to_dial(&self) -> impl Iterator<Item = (MemberId, Mono)> {
         self.queued.iter().map(|(to, queue)| (*to, queue.deadline))
+    }
+
+    pub(crate) fn has_queued(&self, to: &MemberId) -> bool {
+        self.queued.contains_key(to)
     }
 
     pub(crate) fn has_in_flight(&self, to: &MemberId) -> bool {

@@ -14,7 +14,7 @@ impl Protocol {
         if dialed {
             self.detector.on_dial_slot(now.mono);
         }
-        let certificate = match self.check_link(&member, der, now) {
+        let certificate = match self.check_certificate(&member, der, now) {
             Ok(_) if self.membership.ignores(&member) => {
                 return self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
             }
@@ -48,14 +48,10 @@ impl Protocol {
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
         self.greet(member, now.mono);
-        self.messages.outgoing().on_link_up(member, &mut self.out);
+        self.messages.on_link_working(member, &mut self.out);
         if self.values.number(&self.me) > 0 {
             // R22: the last change may have been pushed before this link existed.
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
-        }
-        if was_skippable {
-            self.membership.on_reconnected(now.mono);
-            self.heal.on_link_up(self.membership.params().heal_period);
         }
         if dialed && (was_skippable || self.bootstrap.is_known(&member)) {
             self.reconcile().start_sync(member);
@@ -67,7 +63,7 @@ impl Protocol {
 
     /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
     /// the kind of misbehaviour, or `None` if the certificate has expired (R14).
-    fn check_link(
+    fn check_certificate(
         &mut self,
         member: &MemberId,
         der: &[u8],
@@ -123,6 +119,7 @@ impl Protocol {
         if !self.links.close(member) {
             return;
         }
+        self.link_checks.end(member);
         self.out.link_down(member);
         self.messages.on_link_down(*member, &mut self.out);
         self.inboxes.on_link_down(member);
@@ -171,7 +168,7 @@ impl Protocol {
 
     pub(super) fn on_seed_down(&mut self, seed: u16, now: Mono) {
         let Self { bootstrap, links, membership, rng, .. } = self;
-        if bootstrap.on_seed_down(seed, links, membership.params(), rng, now) {
+        if bootstrap.on_seed_down(seed, links, membership, rng, now) {
             self.out.notify(Notification::SeedsUnreachable);
         }
     }

@@ -24,9 +24,10 @@ use core::time::Duration;
 impl Protocol {
     pub(super) fn on_frame(&mut self, from: MemberId, lane: Lane, bytes: &[u8], now: Now) {
         self.work.charge(from, frame_cost(bytes), self.links.len(), now.mono);
-        if !self.links.on_received(&from, now.mono) {
-            return; // the link was already closed locally
+        if !self.on_heard(from, now.mono) {
+            return;
         }
+        self.links.on_frame(&from, now.mono);
         self.counters.received.frame(bytes);
         let unpacked = unpack(bytes).ok_or(FrameError::Malformed);
         match unpacked.as_deref().map_err(|error| *error).and_then(Frame::decode) {
@@ -82,7 +83,7 @@ impl Protocol {
 
     /// Handles a ping, a pong, or a probe or answer that uses a link.
     pub(super) fn on_datagram(&mut self, from: MemberId, bytes: &[u8], now: Now) {
-        if !self.links.on_datagram(&from, now.mono) {
+        if !self.on_heard(from, now.mono) {
             return;
         }
         self.counters.received.datagram(bytes);
@@ -165,18 +166,8 @@ impl Protocol {
         if !was_notified || !self.membership.is_cut_off(&member) {
             return;
         }
-        self.on_connectivity_restored(member, now);
+        mark!(HealLinked);
         self.reconcile().start_sync(member);
-    }
-
-    /// Handles a sign of life from a connected member that is skippable in the local view. Other skippable
-    /// members may be alive too.
-    pub(super) fn on_connectivity_restored(&mut self, member: MemberId, now: Mono) {
-        let others = self.heal.on_response(&member, &self.membership, &self.out, now);
-        for other in others {
-            self.ping(other, now);
-        }
-        self.membership.on_reconnected(now);
     }
 
     /// Handles a hello, which states whether the peer considers this member skippable. It is the first

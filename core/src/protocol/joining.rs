@@ -1,4 +1,4 @@
-//! Joins the network and reconnects to members that are skippable (R16).
+//! Joins the network (R16).
 
 use super::Protocol;
 use crate::{
@@ -36,7 +36,7 @@ impl Protocol {
         }
         next[1] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
         if self.bootstrap.has_joined() {
-            next[2] = self.reach_skippable(now);
+            next[2] = self.heal_partition(now);
         }
         self.bootstrap.sleep(next.into_iter().flatten().min());
     }
@@ -55,7 +55,10 @@ impl Protocol {
             self.on_joined(now);
             return Some(now);
         }
-        for member in self.bootstrap.find_more(exchange!(self), &mut self.rng, now) {
+        if self.bootstrap.is_searching() {
+            self.search_saved_view(now);
+        }
+        for member in self.bootstrap.find_more(exchange!(self), now) {
             self.links.on_useful(&member, now);
         }
         let Self { bootstrap, dialer, membership, out, .. } = self;
@@ -88,7 +91,6 @@ impl Protocol {
             self.publish(notifications);
         }
         self.membership.end_joining(self.liveness.unlisted(), now);
-        self.heal.start(self.membership.params().heal_period, now);
         // Contacts announce this member to their neighbours. This member dials its own neighbours
         // once it starts monitoring them.
         self.announcements.add(self.me, None);
@@ -126,17 +128,5 @@ impl Protocol {
                 Some(ContactStep::Disconnect) | None => {}
             }
         }
-    }
-
-    /// Tries to reach members that are skippable. Returns the time of the next attempt.
-    fn reach_skippable(&mut self, now: Mono) -> Option<Mono> {
-        let (attempts, next) = self.heal.poll(&self.membership, &self.out, &mut self.rng, now);
-        if let Some(member) = attempts.dial {
-            self.dialer.dial(member, &self.membership, &mut self.out, now);
-        }
-        if let Some(member) = attempts.ping {
-            self.ping(member, now);
-        }
-        next
     }
 }

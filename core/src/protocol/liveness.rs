@@ -3,7 +3,7 @@
 
 use super::Protocol;
 use crate::{
-    Mono, Now,
+    MemberId, Mono, Now,
     api::action::{Notification, Unreported},
     intake::trust::Trust,
     liveness::{
@@ -13,6 +13,7 @@ use crate::{
     params::NetworkParams,
 };
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 impl Protocol {
     /// Calls `call` with the liveness component and its context, and reports the resulting changes.
@@ -44,12 +45,20 @@ impl Protocol {
             }
             Packet::Answer(answer) => answer,
         };
+        if self.on_heal_answer(answer, now.mono) {
+            return true;
+        }
+
         let answered =
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx));
-        let Some((member, has_used_addr)) = answered else { return false };
+        let Some((member, addr)) = answered else { return false };
+        if let Some(addr) = addr {
+            self.on_reachable(member, addr, now.mono);
+        }
+
         let has_addrs =
             self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
-        if self.has_packets && has_addrs && !has_used_addr {
+        if self.has_packets && has_addrs && addr.is_none() {
             self.outcomes.on_action(Unreported::Packet, now.mono);
         }
         self.values.expect(member, answer.values);
@@ -57,6 +66,14 @@ impl Protocol {
             self.bootstrap.wake(now.mono);
         }
         true
+    }
+
+    /// Ends the dial backoff of a member that has signed an answer at `addr` (R12).
+    pub(super) fn on_reachable(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
+        if !self.links.contains(&member) {
+            self.dialer.on_answer(member, addr, now);
+            self.detector.on_dial_allowed(&member, self.dialer.next(&member).unwrap_or(now));
+        }
     }
 
     pub(super) fn answer_probes(&mut self, now: Mono) {
@@ -119,7 +136,6 @@ impl Protocol {
     /// Notifies the application. Before the join, it learns nothing about the state of other members.
     pub(super) fn publish(&mut self, notifications: Vec<Notification>) {
         self.invalidate_values(&notifications);
-        self.fail_messages(&notifications);
         for notification in notifications {
             let is_about_records = matches!(
                 notification,
@@ -128,8 +144,9 @@ impl Protocol {
                     | Notification::AccusedMyself { .. }
             );
             if self.has_view || is_about_records {
-                self.out.notify(notification);
+                self.out.notify(notification.clone());
             }
+            self.end_link_if_down(&notification);
         }
     }
 }

@@ -19,7 +19,7 @@ impl Protocol {
         if len > MESSAGE_MAX {
             return Err(Refused::TooLarge { limit: MESSAGE_MAX });
         }
-        let has_capacity = self.messages.has_capacity(to, &self.out);
+        let has_capacity = self.messages.has_capacity(to, self.is_link_stale(to), &self.out);
         if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
     }
 
@@ -42,7 +42,7 @@ impl Protocol {
         self.view().state_of(member).is_none_or(State::is_gone)
     }
 
-    /// Sends a message. Returns `true` if the recipient must be dialled first.
+    /// Sends a message. Returns `true` if it must wait for a link, or for the check of one.
     pub(super) fn on_send(&mut self, to: MemberId, token: u64, bytes: &[u8], now: Mono) -> bool {
         if self.is_gone(&to) {
             self.out.notify(Notification::Sent { to, token, result: Err(SendError::Unreachable) });
@@ -51,10 +51,13 @@ impl Protocol {
                 Ok(()) => self.deliver(to),
                 Err(kind) => self.on_misbehaviour(to, kind, now),
             }
-        } else if self.messages.is_open(&to, &self.out) {
+        } else if self.messages.can_transmit(&to, self.is_link_stale(&to), &self.out) {
             self.messages.outgoing().transmit(to, token, bytes, &mut self.out);
         } else {
             self.messages.outgoing().enqueue(to, token, bytes, now);
+            if self.is_link_stale(&to) {
+                self.check_link(to, now);
+            }
             return true;
         }
         false
@@ -63,9 +66,10 @@ impl Protocol {
     /// Handles a frame on [`Lane::App`].
     pub(super) fn on_message_frame(&mut self, from: MemberId, frame: &[u8], now: Mono) {
         self.message_work.charge(from, frame, self.links.len(), now);
-        if !self.links.on_received(&from, now) {
-            return; // the link was already closed locally
+        if !self.on_heard(from, now) {
+            return;
         }
+        self.links.on_frame(&from, now);
         self.links.on_used(&from, now);
         self.counters.received.frame(frame);
         match self.messages.on_frame(from, frame, &mut self.out) {
@@ -97,18 +101,6 @@ impl Protocol {
                 self.messages.outgoing().fail_queued(to, &mut self.out);
             } else {
                 self.dialer.dial(to, &self.membership, &mut self.out, now);
-            }
-        }
-    }
-
-    /// Fails the messages in flight to members that have gone down, whose links may take a minute
-    /// to time out.
-    pub(super) fn fail_messages(&mut self, notifications: &[Notification]) {
-        for notification in notifications {
-            if let Notification::Down { .. } | Notification::Died { .. } = notification
-                && let Some(member) = notification.subject()
-            {
-                self.messages.outgoing().fail_in_flight(member, &mut self.out);
             }
         }
     }

@@ -8,7 +8,9 @@ mod clocks;
 mod command;
 mod connections;
 mod frames;
+mod healing;
 mod joining;
+mod link_checks;
 mod liveness;
 mod load;
 mod messages;
@@ -39,7 +41,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
-    liveness::{Liveness, Path, Responder, packet::Packet},
+    liveness::{LinkChecks, Liveness, Path, Responder, packet::Packet},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -101,6 +103,7 @@ pub struct Protocol {
     validity: Validity,
 
     links: LinkTable,
+    link_checks: LinkChecks,
     out: Outbox,
     dialer: Dialer,
     work: WorkBudget,
@@ -211,6 +214,8 @@ impl Protocol {
         let my_ix = membership.insert_self(certificate, note, now);
         membership.begin_joining();
         let contacts = membership.params().contacts;
+        // The contacts get a head start, because they are a random sample (R16).
+        let first_heal = membership.delta() * 2;
         let mut member = Self {
             me: id,
             my_ix,
@@ -226,6 +231,7 @@ impl Protocol {
             own,
             validity: Validity::Valid,
             links: LinkTable::default(),
+            link_checks: LinkChecks::default(),
             out: Outbox::default(),
             dialer: Dialer::default(),
             work: WorkBudget::default(),
@@ -243,7 +249,7 @@ impl Protocol {
             outcomes: Outcomes::default(),
             bootstrap: Bootstrap::new(id, seeds, contacts, mono),
             burst: JoinBurst::default(),
-            heal: Heal::new(mono),
+            heal: Heal::new(mono + first_heal),
             clock_check: ClockCheck::default(),
             slowdown: Slowdown::default(),
             persistence: Persistence::new(mono),
@@ -290,7 +296,7 @@ impl Protocol {
         self.on_time(delay, now);
         self.outcomes.on_event(&event);
         // Set for events that cause no work before the next deadline.
-        let mut can_skip_turn = matches!(event, Input::Written { .. } | Input::LinkUsed { .. });
+        let mut can_skip_turn = matches!(event, Input::Written { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
@@ -316,6 +322,7 @@ impl Protocol {
                 self.detector.on_unsent(token, now.mono, self.membership.params())
             }
             Input::PeerAlive { member, round_trip } => {
+                self.on_heard(member, now.mono);
                 can_skip_turn = !self.on_acked(member, round_trip, now);
             }
             Input::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes),
@@ -336,7 +343,7 @@ impl Protocol {
             Input::Send { to, token, bytes } => {
                 can_skip_turn = !self.on_send(to, token, bytes, now.mono)
             }
-            Input::LinkUsed { member } => self.links.on_used(&member, now.mono),
+            Input::LinkUsed { member } => can_skip_turn = !self.on_link_used(member, now.mono),
             Input::CloseLink { member } => {
                 self.links.on_used(&member, now.mono); // starts the idle timeout
                 self.drain_link(member);
@@ -424,9 +431,10 @@ impl Protocol {
         self.reconcile().poll();
         self.answer_probes(now.mono);
         self.review_members();
-        // R28: only `Wake` fails a test, so that a driver can pass in waiting answers first.
+        // R28: only `Wake` fails a test or a check, so that a driver can pass in waiting answers first.
         if is_wake {
             self.poll_liveness();
+            self.poll_link_checks(now.mono);
         }
         self.poll_bootstrap(now.mono);
         self.poll_values(now);
@@ -510,10 +518,6 @@ impl Protocol {
                 self.detector.on_changes(&changes, &self.membership, now);
                 self.out.quota().set_neighbours(self.detector.neighbours());
                 self.sign_pending(now);
-                if self.membership.timed_out().len() > 0 {
-                    let period = self.membership.params().heal_period;
-                    self.bootstrap.wake_by(self.heal.on_down(period, now.mono));
-                }
             }
         }
         if self.signs_left > 0 {
@@ -565,7 +569,7 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
-        // Links to skippable members help to heal a partition. Dead links close on their own.
+        // Links to skippable members help to heal a partition.
         let is_needed = |id: &MemberId| {
             let is_wanted = self.detector.is_neighbour(id) || self.membership.is_timed_out(id);
             is_wanted && self.messages.is_open(id, &self.out) || self.messages.has_pending(id)
@@ -579,11 +583,7 @@ impl Protocol {
                 self.drain_link(peer);
             }
         }
-        for peer in self.links.silent(now.mono) {
-            if !self.membership.is_timed_out(&peer) {
-                self.send_datagram(peer, Kind::Pong, 0);
-            }
-        }
+        self.check_silent_links(now.mono);
         let expired = self.links.expired(&self.membership, now);
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
@@ -608,6 +608,7 @@ impl Protocol {
             (self.own.next(), WaitReason::OwnNote),
             (self.next_test(), WaitReason::Suspicion),
             (self.responder.next(), WaitReason::Suspicion),
+            (self.link_checks.next(), WaitReason::Monitor),
             (self.membership.next_timer(), WaitReason::Suspicion),
             (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
             (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
@@ -663,6 +664,7 @@ impl Protocol {
 
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
         self.counters.ping_failures += 1;
+        self.check_link(member, now.mono);
         for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
             mark!(R5Accuse);
             self.accuse(accused, ring, now);
@@ -679,7 +681,6 @@ impl Protocol {
     }
 
     fn send_datagram(&mut self, to: MemberId, kind: Kind, token: u64) {
-        self.links.on_datagram(&to, self.now.mono);
         let bytes = self.encode(&self.datagram(kind, token));
         self.out.push(Action::Datagram { to, token, bytes });
     }

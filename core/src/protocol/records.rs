@@ -199,7 +199,11 @@ impl Protocol {
     ) -> Result<(), Rejection> {
         let intake = intake!(self, now);
         if let Some(stored) = intake.stored_note(bundle) {
-            if intake.reveals_clock_skew(&from, stored) {
+            let (run, has_skew) = (stored.run(), intake.reveals_clock_skew(&from, stored));
+            if from == bundle.id {
+                self.links.set_run(&from, run);
+            }
+            if has_skew {
                 self.on_clock_skew(from, now);
             }
             let der = bundle.certificate.as_ref().ok_or(Rejection::Duplicate)?;
@@ -208,6 +212,9 @@ impl Protocol {
         let note = intake.screen_note(&from, bundle)?;
         if intake.reveals_clock_skew(&from, &note) {
             self.on_clock_skew(from, now);
+        }
+        if from == bundle.id {
+            self.links.set_run(&from, note.run());
         }
         let new = intake!(self, now).note(
             from,
@@ -227,12 +234,8 @@ impl Protocol {
             return Err(Rejection::Duplicate);
         }
         let is_new_member = self.membership.ix(&member).is_none();
+        self.end_outdated_link(&note);
         self.dialer.renewed(&member);
-        // R6: this note may arrive before any pong, and it starts the quarantine of other members.
-        if note.is_rebuttal() && self.membership.is_cut_off(&member) && self.links.contains(&member)
-        {
-            self.on_connectivity_restored(member, now.mono);
-        }
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.intern_note(note);
         let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);

@@ -332,10 +332,11 @@ impl View<'_> {
     }
 
     /// Returns the name and roles in a member's certificate, or an empty grant if the member is
-    /// unknown. O(log N).
+    /// neither known nor connected. O(log N).
     pub fn grant(&self, id: &MemberId) -> Grant {
-        let peer = self.0.membership.by_id(id);
-        peer.map(|peer| self.revocations().grant(&peer.certificate)).unwrap_or_default()
+        let stored = self.0.membership.by_id(id).map(|peer| &peer.certificate);
+        let certificate = stored.or_else(|| self.0.links.certificate(id));
+        certificate.map(|certificate| self.revocations().grant(certificate)).unwrap_or_default()
     }
 
     /// Returns the expiry time of a member's certificate. O(log N).
@@ -462,15 +463,27 @@ impl View<'_> {
         self.0.load()
     }
 
-    /// Returns `true` if messages, requests and streams from the given member should be accepted.
-    /// This includes a member that has returned but has not passed the local member's test yet
-    /// (R30): its own test may finish first, and it cannot know when the other one will.
+    /// Returns `true` if messages, requests and streams from an authenticated peer should be accepted,
+    /// which they are unless it has left, expired or been revoked (R26). The peer may still be down or
+    /// unknown in this view: it cannot know when the local member will list it.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
-        let members = &self.0.membership;
+        let Protocol { membership, links, now, .. } = self.0;
         match self.state_of(id) {
-            Some(State::Down) => members.ix(id).is_some_and(|ix| members.is_live(ix)),
-            state => state.is_some_and(|state| !state.is_gone()),
+            Some(State::Revoked | State::Expired) => false,
+            // The note of a later run may not have arrived yet.
+            Some(State::Left) => {
+                let left_run = membership.by_id(id).map(|peer| peer.note.run());
+                links.contains(id) && links.run(id) != left_run
+            }
+            Some(State::Live | State::Accused | State::Down | State::Remembered) => true,
+            None => links.is_certified(id, now.mono),
         }
+    }
+
+    /// Returns `true` if the link to a member has been silent for so long that it may be dead (R38).
+    /// After [`Input::LinkUsed`](crate::Input::LinkUsed), it either stops being stale or is closed.
+    pub fn is_link_stale(&self, id: &MemberId) -> bool {
+        self.0.is_link_stale(id)
     }
 
     /// Appends the records to persist for the next run (see

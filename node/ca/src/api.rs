@@ -3,6 +3,7 @@
 use super::{
     Ca, Enrolled, Refusal,
     caller::{Applicant, Caller, Holder},
+    presence::Presence,
     reach,
     tokens::{TokenError, Trust, Workload},
 };
@@ -10,16 +11,16 @@ use ifrit_client::enrol::protocol::{
     Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
     EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
 };
-use ifrit_core::{Now, internals::LISTS_ADVERTISED_MAX};
+use ifrit_core::{MemberId, Now, certificate::Certificate, internals::LISTS_ADVERTISED_MAX};
 use ifrit_node::{
-    CONTACTS_MAX, Contact,
+    CONTACTS_MAX, Contact, Contacts,
     internals::{KeyedRateLimiter, host_of, list_id, parse_base32},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -58,6 +59,7 @@ pub struct HttpApi {
     /// Number of contacts given to a new member.
     contacts: usize,
     is_probing: bool,
+    presence: Mutex<Presence>,
     trust: Mutex<Arc<Trust>>,
     /// Rate limiter keyed by host, regardless of how many addresses the host has.
     sources: Mutex<KeyedRateLimiter<IpAddr>>,
@@ -74,6 +76,7 @@ impl HttpApi {
             ca,
             contacts: CONTACTS_MAX,
             is_probing: false,
+            presence: Mutex::default(),
             trust: Mutex::default(),
             sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
@@ -89,8 +92,8 @@ impl HttpApi {
         self
     }
 
-    /// Enables probing of each member's advertised address. The result is reported to the member.
-    /// Probing can delay a check-in by up to a second.
+    /// Enables probing of each member's advertised address. The result is reported to the member, and
+    /// shows promptly when the whole cluster has stopped. Probing can delay a check-in by a few seconds.
     #[must_use]
     pub fn with_probing(mut self) -> Self {
         self.is_probing = true;
@@ -208,14 +211,19 @@ impl HttpApi {
 
     fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
         let from = format_source(source);
+        self.presence().start(now.mono);
         Ok(match request {
             Request::Enrol(applicant, addr) => {
-                self.certificate_response(now, self.ca.admit(&applicant, addr, &from, now.wall)?)
+                let enrolled = self.ca.admit(&applicant, addr.clone(), &from, now.wall)?;
+                self.on_enrolled(now, &enrolled, addr.as_ref());
+                self.certificate_response(now, enrolled)
             }
-            Request::Token(workload, holder, addr) => self.certificate_response(
-                now,
-                self.ca.admit_workload(&workload, &holder, addr, &from, now.wall)?,
-            ),
+            Request::Token(workload, holder, addr) => {
+                let enrolled =
+                    self.ca.admit_workload(&workload, &holder, addr.clone(), &from, now.wall)?;
+                self.on_enrolled(now, &enrolled, addr.as_ref());
+                self.certificate_response(now, enrolled)
+            }
             Request::Renew(caller) => {
                 self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
             }
@@ -229,6 +237,60 @@ impl HttpApi {
         })
     }
 
+    fn presence(&self) -> MutexGuard<'_, Presence> {
+        self.presence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn on_enrolled(&self, now: Now, enrolled: &Enrolled, addr: Option<&Contact>) {
+        // The root may have been rotated since. The member's first check-in then records it.
+        let Ok(Certificate { id, .. }) = Certificate::parse(&enrolled.certificate, &self.ca.root())
+        else {
+            return;
+        };
+        if addr.is_some() && enrolled.contacts.others == Some(0) {
+            self.presence().on_joined(id, addr, now.mono);
+        } else {
+            self.presence().on_enrolled(id, addr, now.mono);
+        }
+    }
+
+    /// Completes the contacts of a member that has not joined, or tells it to start the cluster again.
+    fn guide(
+        &self,
+        now: Now,
+        id: MemberId,
+        addr: Option<&Contact>,
+        contacts: &mut Contacts,
+    ) -> Result<(), Refusal> {
+        self.presence().on_joining(id, addr, now.mono);
+
+        let mut stopped = None;
+        if contacts.others.is_some_and(|others| others > 0) {
+            let running = self.ca.running(&id)?;
+            let survey = self.presence().survey(&running, now.mono);
+            let is_unanswered = |addrs: &[SocketAddr]| {
+                !self.is_probing || !reach::probe_any(addrs).unwrap_or(false)
+            };
+            stopped = survey.filter(|survey| is_unanswered(&survey.addrs)).zip(Some(running));
+        }
+
+        // The lock ensures that only one member is told to start.
+        let mut presence = self.presence();
+        if let Some((_, running)) = stopped.filter(|(survey, _)| presence.is_unchanged(survey)) {
+            tracing::info!(member = %id, "no joined member is left; this member starts the cluster again");
+            self.ca.check_out(running, now.wall)?;
+            contacts.others = Some(0);
+        }
+
+        if contacts.others == Some(0) {
+            presence.on_joined(id, addr, now.mono);
+        } else if let Some(latest) = presence.latest().filter(|latest| Some(*latest) != addr) {
+            contacts.addrs.retain(|contact| contact != latest);
+            contacts.addrs.insert(0, latest.clone());
+        }
+        Ok(())
+    }
+
     fn check_in(
         &self,
         now: Now,
@@ -236,7 +298,7 @@ impl HttpApi {
         caller: &Caller,
         request: CheckInRequest,
     ) -> Result<Response, Refusal> {
-        let CheckInRequest { addr, again_s, held, root, .. } = request;
+        let CheckInRequest { addr, again_s, has_joined, held, root, .. } = request;
         let (contacts, is_early) = match self.ca.check_in_for(
             caller,
             addr.clone(),
@@ -244,7 +306,14 @@ impl HttpApi {
             now.wall,
         ) {
             Ok((mut contacts, is_early)) => {
-                contacts.addrs.truncate(self.contacts);
+                let (id, addr) = (caller.id, addr.as_ref());
+                match has_joined {
+                    _ if again_s == 0 => self.presence().on_left(&id),
+                    Some(true) => self.presence().on_joined(id, addr, now.mono),
+                    Some(false) => self.guide(now, id, addr, &mut contacts)?,
+                    None => self.presence().on_legacy(id, addr, now.mono),
+                }
+                contacts.addrs.truncate(self.contacts.min(CONTACTS_MAX));
                 (Some(contacts), is_early)
             }
             // Respond with the signed list, so that the member can verify its own revocation.
@@ -270,6 +339,9 @@ impl HttpApi {
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { addr } else { None };
         let is_reached = probed.and_then(|addr| probe_member(&addr, source));
+        if is_reached == Some(true) {
+            self.presence().on_reached(&caller.id);
+        }
         Ok(json(
             200,
             &CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached },

@@ -72,6 +72,33 @@ impl Ca {
         })
     }
 
+    /// Returns the members other than `me` that have neither left nor missed their deadline.
+    pub(super) fn running(&self, me: &MemberId) -> Result<Vec<(MemberId, Contact)>, CaError> {
+        let mut running = Vec::new();
+        for entry in self.db.begin_read()?.open_table(CHECK_INS)?.iter()? {
+            let (id, row) = entry?;
+            let id = id.value().try_into().map_err(|_| CaError::Damaged(CheckInRecord::NAME))?;
+            let check_in = CheckInRecord::decode(row.value())?;
+            if id != me.0 && !check_in.has_left() {
+                running.push((MemberId(id), check_in.addr));
+            }
+        }
+        Ok(running)
+    }
+
+    /// Records that `members` have stopped, as if each had said so.
+    pub(super) fn check_out(
+        &self,
+        members: Vec<(MemberId, Contact)>,
+        now: Wall,
+    ) -> Result<(), CaError> {
+        let write = self.begin()?;
+        for (id, addr) in members {
+            record_check_in(&write, &id, addr, Duration::ZERO, now)?;
+        }
+        Ok(write.commit()?)
+    }
+
     /// Returns `true` if the member has checked in on schedule and has not left.
     pub(super) fn is_in_use(&self, id: &MemberId, now: Wall) -> Result<bool, CaError> {
         let table = self.db.begin_read()?.open_table(CHECK_INS)?;

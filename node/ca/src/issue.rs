@@ -290,8 +290,9 @@ impl Ca {
         let write = self.begin()?;
         let (_, is_recovered) = self.recognise(&write, caller, now)?;
         let last = last_check_in(&write, &caller.id)?;
-        let is_early =
-            last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
+        // The CA's clock may have been set back since.
+        let is_recent = |at: Wall| at <= now && now.since(at) < CHECK_IN_INTERVAL_MIN;
+        let is_early = last.as_ref().is_some_and(|last| is_recent(Wall(last.at_ms)));
         let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref(), now)?;
         let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
         let known = if interval.is_zero() { last.map(|last| last.addr) } else { None };

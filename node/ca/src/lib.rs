@@ -21,6 +21,7 @@ mod http;
 mod invites;
 mod issue;
 mod lists;
+mod presence;
 mod reach;
 mod restore;
 mod revoke;

@@ -27,22 +27,14 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// # Errors
 /// Returns an error if this host cannot send to the address.
 pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
-    let any =
-        if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
+    let socket = bind_for(addr)?;
     socket.connect(addr)?;
     socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
-    let (to, from) = (random::<CID_LEN>(), random::<CID_LEN>());
-    let mut request = vec![0; DATAGRAM_LEN];
-    let head =
-        [&[0xc0][..], &RESERVED_VERSION, &[CID_LEN as u8], &to, &[CID_LEN as u8], &from].concat();
-    request[..head.len()].copy_from_slice(&head);
-    // A version negotiation packet has version 0 and the connection IDs swapped.
-    let expected = [&[0; 4][..], &[CID_LEN as u8], &from, &[CID_LEN as u8], &to].concat();
+    let probe = Probe::new();
     for _ in 0..ATTEMPTS {
         let mut response = [0; DATAGRAM_LEN];
-        match socket.send(&request).and_then(|_| socket.recv(&mut response)) {
-            Ok(len) if response[..len].get(1..=expected.len()) == Some(&expected[..]) => {
+        match socket.send(&probe.request).and_then(|_| socket.recv(&mut response)) {
+            Ok(len) if probe.is_answered_by(&response[..len]) => {
                 return Ok(true);
             }
             Ok(_) => {}
@@ -53,6 +45,63 @@ pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Returns `true` if a QUIC server responds at any of `addrs`. Blocks for up to two seconds per address
+/// family. The first address gets a head start, so the others are usually spared.
+///
+/// # Errors
+/// Returns an error if this host cannot open a socket.
+pub(super) fn probe_any(addrs: &[SocketAddr]) -> io::Result<bool> {
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addrs.iter().partition(|addr| addr.is_ipv4());
+    for family in [ipv4, ipv6] {
+        let Some(first) = family.first() else { continue };
+        let socket = bind_for(*first)?;
+        socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
+
+        let probe = Probe::new();
+        for attempt in 0..=ATTEMPTS {
+            for addr in if attempt == 0 { &family[..1] } else { &family } {
+                // An address without a route does not respond.
+                _ = socket.send_to(&probe.request, addr);
+            }
+
+            let mut response = [0; DATAGRAM_LEN];
+            if socket.recv(&mut response).is_ok_and(|len| probe.is_answered_by(&response[..len])) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn bind_for(addr: SocketAddr) -> io::Result<UdpSocket> {
+    let any =
+        if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    UdpSocket::bind(SocketAddr::new(any, 0))
+}
+
+struct Probe {
+    request: Vec<u8>,
+    /// The start of the response, after its first byte.
+    expected: Vec<u8>,
+}
+
+impl Probe {
+    fn new() -> Self {
+        let (to, from) = (random::<CID_LEN>(), random::<CID_LEN>());
+        let length = [CID_LEN as u8];
+        let mut request = [&[0xc0][..], &RESERVED_VERSION, &length, &to, &length, &from].concat();
+        request.resize(DATAGRAM_LEN, 0);
+
+        // A version negotiation packet has version 0 and the connection IDs swapped.
+        let expected = [&[0; 4][..], &length, &from, &length, &to].concat();
+        Self { request, expected }
+    }
+
+    fn is_answered_by(&self, response: &[u8]) -> bool {
+        response.get(1..).is_some_and(|rest| rest.starts_with(&self.expected))
+    }
 }
 
 #[cfg(test)]

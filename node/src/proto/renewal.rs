@@ -23,6 +23,7 @@ impl Node {
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
             live: view.live(),
+            has_joined: view.joined(),
             is_settled: view.is_ready() && !view.unconfirmed(),
             role_change: self.last_role_change(),
             joins_within: is_joining.then(|| view.params().delta * 4),
@@ -131,21 +132,34 @@ impl Node {
         }
     }
 
-    /// Adopts the CA's contacts if the member needs more, or if one of them is unknown: that member
-    /// may be on the other side of a partition.
-    fn on_contacts(&mut self, now: Now, contacts: Contacts) {
+    /// Adopts the CA's contacts if the member needs more. A member that does not keeps only those that
+    /// are not live in its view, because they may be on the other side of a partition.
+    fn on_contacts(&mut self, now: Now, mut contacts: Contacts) {
         let view = self.protocol.view();
         let is_alone = !view.joined() || view.live() <= 1;
         if is_alone && contacts.addrs.is_empty() && contacts.others.is_some_and(|others| others > 0)
         {
             self.ca.log_isolation();
         }
-        let known: BTreeSet<SocketAddr> = view.members().flat_map(|member| member.addrs).collect();
-        let is_settled = view.is_ready() && !view.unconfirmed();
-        if !is_settled
-            || contacts.addrs.iter().flat_map(Contact::addrs).any(|addr| !known.contains(addr))
-        {
-            self.set_contacts(now, contacts);
+
+        // New contacts would restart the wait for the former ones, or end the search for them.
+        if is_alone && contacts.others == Some(0) && self.seeds.count().others == Some(0) {
+            return;
         }
+
+        if view.is_ready() && !view.unconfirmed() {
+            let live: BTreeSet<SocketAddr> = view
+                .live_members()
+                .filter_map(|id| view.member(&id))
+                .flat_map(|member| member.addrs)
+                .collect();
+            contacts
+                .addrs
+                .retain(|contact| contact.addrs().iter().any(|addr| !live.contains(addr)));
+            if contacts.addrs.is_empty() && !self.seeds.has_contacts() {
+                return;
+            }
+        }
+        self.set_contacts(now, contacts);
     }
 }

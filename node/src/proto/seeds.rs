@@ -1,19 +1,20 @@
-//! Seeds: names to resolve, and the resulting addresses to try in sequence.
+//! Seeds: names to resolve, and the resulting addresses. These are dialled in parallel, so that
+//! the addresses of stopped members do not delay a join.
 
 use super::{ca::Contacts, transport::DialToken};
 use crate::{limits::SEED_ADDRS_MAX, types::addr::Contact};
 use ifrit_core::{SEEDS_MAX, Seeds as CoreSeeds};
-use std::{collections::VecDeque, net::SocketAddr};
+use std::net::SocketAddr;
 
 #[derive(Debug)]
 struct Seed {
     name: String,
-    /// The addresses of a contact from the CA, which are dialled in parallel. `None` for a name.
+    /// The addresses of a contact from the CA. `None` for a name.
     contact: Option<Contact>,
     /// Number of dials in progress.
     dials: usize,
     /// Addresses that have not been tried yet.
-    addrs: VecDeque<SocketAddr>,
+    addrs: Vec<SocketAddr>,
     /// Whether the core is waiting for the result of dialling this seed.
     is_pending: bool,
 }
@@ -45,15 +46,14 @@ impl Seeds {
         self.rebuild();
     }
 
+    pub(super) fn has_contacts(&self) -> bool {
+        self.list.len() > self.configured.len()
+    }
+
     fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
-        let seed = |name, contact| Seed {
-            name,
-            contact,
-            dials: 0,
-            addrs: VecDeque::new(),
-            is_pending: false,
-        };
+        let seed =
+            |name, contact| Seed { name, contact, dials: 0, addrs: Vec::new(), is_pending: false };
         let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs);
         let contacts = contacts.map(|contact| seed(contact.to_string(), Some(contact.clone())));
         let contacts = contacts.filter(|contact| !self.configured.contains(&contact.name));
@@ -79,6 +79,11 @@ impl Seeds {
         self.list.get(usize::from(seed)).map_or("", |seed| &seed.name)
     }
 
+    /// Returns `true` if the seed was named by the operator, rather than by the CA.
+    pub(super) fn is_configured(&self, seed: u16) -> bool {
+        usize::from(seed) < self.configured.len()
+    }
+
     /// Marks a seed as requested by the core. Returns `false` if it already was.
     pub(super) fn request(&mut self, seed: u16) -> bool {
         self.get(seed).is_some_and(|seed| !std::mem::replace(&mut seed.is_pending, true))
@@ -95,9 +100,8 @@ impl Seeds {
     /// dials have failed.
     pub(super) fn next(&mut self, seed: u16) -> Option<Vec<SocketAddr>> {
         let seed = self.get(seed)?;
-        let count = if seed.contact.is_some() { seed.addrs.len() } else { seed.addrs.len().min(1) };
-        seed.dials = seed.dials.saturating_sub(1) + count;
-        (seed.dials > 0).then(|| seed.addrs.drain(..count).collect())
+        seed.dials = seed.dials.saturating_sub(1) + seed.addrs.len();
+        (seed.dials > 0).then(|| std::mem::take(&mut seed.addrs))
     }
 
     pub(super) fn token(&self, index: u16) -> DialToken {

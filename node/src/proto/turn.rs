@@ -134,10 +134,26 @@ impl Node {
         self.dispatch_link_event(now)
             || self.execute_actions(now)
             || self.wake_core(now)
+            || self.check_stale_links(now)
             || self.review_links(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
+    }
+
+    /// Has the core check the stale links that requests or streams are waiting for (R38). Returns
+    /// `false` if there is no new one.
+    fn check_stale_links(&mut self, now: Now) -> bool {
+        if !self.app.has_link_checks() {
+            return false;
+        }
+
+        let unchecked = self.session(now).poll_link_checks();
+        for member in &unchecked {
+            // This event is never rejected.
+            let _ = self.core(now, CoreInput::LinkUsed { member: *member });
+        }
+        !unchecked.is_empty()
     }
 
     /// Returns the next wake-up time and the reason for it.
@@ -250,7 +266,9 @@ impl Node {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, CoreInput::SeedUp { seed, member })?;
         self.seeds.finish(seed);
-        self.add_seed_link(now, member);
+        if member != self.view().me() {
+            self.add_seed_link(now, member);
+        }
         Ok(())
     }
 
@@ -264,10 +282,16 @@ impl Node {
 
     pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
         self.awaited.remove(Awaitable::Resolve(seed));
+
         // Members often share one list of seeds.
         let own = crate::types::service::own_addrs(&self.view());
-        self.seeds
-            .resolved(seed, &Vec::from_iter(addrs.iter().copied().filter(|it| !own.contains(it))));
+        let others = Vec::from_iter(addrs.iter().copied().filter(|addr| !own.contains(addr)));
+        if others.is_empty() && !addrs.is_empty() && self.seeds.is_configured(seed) {
+            let (token, member) = (self.seeds.token(seed), self.view().me());
+            return self.transport.events().push_front(LinkEvent::AddrUp { token, member });
+        }
+
+        self.seeds.resolved(seed, &others);
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
             self.transport
@@ -332,13 +356,7 @@ impl Node {
                     self.pending.push_back(PendingOutput::Resolve(seed));
                 }
                 Action::DialSeed { .. } => {}
-                // Unless the transport has already moved on to the next link.
-                Action::Disconnect { member, reason: DisconnectReason::Drained } => {
-                    if !self.transport.events().has_up(&member) {
-                        self.transport.retire(now, member);
-                    }
-                }
-                Action::Disconnect { member, reason } => self.transport.close(now, member, reason),
+                Action::Disconnect { member, reason } => self.disconnect(now, member, reason),
                 Action::Persist { seq, what } => {
                     let what = match what {
                         Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
@@ -358,6 +376,21 @@ impl Node {
             }
         }
         true
+    }
+
+    fn disconnect(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
+        use DisconnectReason::{Drained, Outdated, Unresponsive};
+
+        match reason {
+            // These concern one link, and the transport has already moved on to the next.
+            Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => {}
+            Drained => self.transport.retire(now, member),
+            Unresponsive | Outdated => {
+                self.transport.abandon(now, member, reason);
+                self.session(now).on_disconnected(member);
+            }
+            _ => self.transport.close(now, member, reason),
+        }
     }
 
     fn on_notification(&mut self, now: Now, notification: Notification) {
@@ -424,6 +457,12 @@ impl Node {
                 %member,
                 "a member's values have not arrived; continuing without them"
             ),
+            (
+                Notification::Up { .. }
+                | Notification::Restarted { .. }
+                | Notification::Updated { .. },
+                Some(member),
+            ) => self.session(now).on_member_changed(member),
             // The link to a revoked member stays open for a moment, but only to carry the proof.
             (
                 Notification::Down { .. }

@@ -80,6 +80,8 @@ names! {
         AnyNonce: "R27: a replayed answer passes a test",
         OneAnswerReturns: "R31: one answer gets a lossy member listed again",
         StallerKept: "R16: a contact that sends nothing useful is kept",
+        DeadLinkKept: "R38: a link that has failed its check stays open",
+        OldRunLinkKept: "R38: the link to an earlier run stays open",
         NoHeal: "heal: members that are skippable are never dialled",
         MixedValues: "R18: changed values are accepted without verifying the signed hash",
         OldRunKept: "R23: values from an earlier run are not replaced",

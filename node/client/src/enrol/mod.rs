@@ -48,8 +48,8 @@ pub fn perform(request: CaRequest) -> CaResponse {
     let outcome = match kind {
         CaRequestKind::Renew => renew_or_enrol(&ca, &identity, admission.as_deref(), now)
             .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
-        CaRequestKind::CheckIn { addr, interval, held } => {
-            post_check_in(&ca, &identity, addr, interval.as_secs() + 1, held, now)
+        CaRequestKind::CheckIn { addr, interval, has_joined, held } => {
+            post_check_in(&ca, &identity, addr, interval.as_secs() + 1, Some(has_joined), held, now)
                 .map(CaOutcome::CheckedIn)
         }
         CaRequestKind::Return(list) => {
@@ -150,7 +150,7 @@ pub fn check_in(
     interval: Duration,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
-    post_check_in(ca, identity, addr, interval.as_secs() + 1, Vec::new(), now)
+    post_check_in(ca, identity, addr, interval.as_secs() + 1, None, Vec::new(), now)
 }
 
 /// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
@@ -159,7 +159,7 @@ pub fn check_in(
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
-    post_check_in(ca, identity, None, 0, Vec::new(), now).map(drop)
+    post_check_in(ca, identity, None, 0, None, Vec::new(), now).map(drop)
 }
 
 fn post_check_in(
@@ -167,12 +167,13 @@ fn post_check_in(
     identity: &Identity,
     addr: Option<Contact>,
     again_s: u64,
+    has_joined: Option<bool>,
     held: Vec<String>,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
     let ((certificate, csr), root) =
         (credentials(identity), Some(Bytes(identity.root.der().to_vec())));
-    let body = CheckInRequest { certificate, csr, addr, again_s, held, root };
+    let body = CheckInRequest { certificate, csr, addr, again_s, has_joined, held, root };
     let CheckInResponse { lists, held, roots, contacts, source, is_reached } =
         post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
     let unwrap = |all: Vec<Bytes>| all.into_iter().map(|bytes| bytes.0).collect();

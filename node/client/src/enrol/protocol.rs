@@ -35,6 +35,9 @@ pub struct CheckInRequest {
     pub addr: Option<Contact>,
     /// Maximum number of seconds until the next check-in, or 0 if the member is leaving.
     pub again_s: u64,
+    /// Whether the member has joined. Version 0.2.0 omits this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_joined: Option<bool>,
     /// The [identifiers](ifrit_node::internals::list_id) of the member's revocation lists.
     #[serde(default)]
     pub held: Vec<String>,

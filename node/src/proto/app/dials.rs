@@ -54,6 +54,9 @@ pub(crate) struct Dials {
     waiting: BTreeMap<MemberId, Waiters>,
     /// Members whose waiters may now be able to open a stream.
     ready: VecDeque<MemberId>,
+    /// Members whose waiters wait for the check of a stale link, and whether the core has been asked
+    /// for that check.
+    checks: BTreeMap<MemberId, bool>,
     /// Unreachable members, with the earliest time at which to redial.
     unreachable: BTreeMap<MemberId, Mono>,
 }
@@ -101,7 +104,7 @@ impl Dials {
         let first = addrs.pop_front();
         waiting.addrs = Some(addrs);
         if let Some(addr) = first {
-            transport.dial(now, to, addr);
+            transport.dial_afresh(now, to, addr);
         }
     }
 
@@ -189,7 +192,42 @@ impl Dials {
         self.ready.pop_front()
     }
 
-    /// Clears a member's redial backoff after a stream to it has been opened.
+    /// Makes the waiters for a member wait until its link has been checked, if there are any.
+    pub(super) fn wait_for_check(&mut self, to: MemberId) {
+        if self.waiting.contains_key(&to) {
+            self.checks.entry(to).or_insert(false);
+        }
+    }
+
+    pub(super) fn has_checks(&self) -> bool {
+        !self.checks.is_empty()
+    }
+
+    /// Releases the waiters whose link is no longer stale. Returns the members whose link the core
+    /// has yet to check.
+    pub(super) fn poll_checks(&mut self, view: &dyn Directory) -> Vec<MemberId> {
+        let mut unchecked = Vec::new();
+        self.checks.retain(|member, is_requested| {
+            if !view.is_link_stale(member) {
+                self.ready.push_back(*member);
+                return false;
+            }
+            if !std::mem::replace(is_requested, true) {
+                unchecked.push(*member);
+            }
+            true
+        });
+        unchecked
+    }
+
+    /// Makes the waiters for a member start over with its current addresses.
+    pub(super) fn forget_addrs(&mut self, to: &MemberId) {
+        if let Some(waiting) = self.waiting.get_mut(to) {
+            waiting.addrs = None;
+        }
+    }
+
+    /// Clears a member's redial backoff, because it has turned out to be reachable.
     pub(super) fn set_reachable(&mut self, member: &MemberId) {
         self.unreachable.remove(member);
     }

@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 
 /// The membership queries needed by the application layer.
 pub(crate) trait Directory {
-    /// Returns `true` if requests and streams from `member` are accepted, which requires it to be
-    /// live.
+    /// Returns `true` if requests and streams from `member` are accepted.
     fn admits(&self, member: &MemberId) -> bool;
     /// Returns `true` if the member is known to be down or to have left.
     fn is_gone(&self, member: &MemberId) -> bool;
     /// Returns `true` if the member is revoked. Its link may still be open to deliver the proof.
     fn is_revoked(&self, member: &MemberId) -> bool;
+    /// Returns `true` if the link to the member must pass a check before it is used (R38).
+    fn is_link_stale(&self, member: &MemberId) -> bool;
     /// Returns the member's addresses, or `None` if the member is unknown.
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;
     /// Returns the member's public key, or `None` if the member is unknown.
@@ -39,6 +40,10 @@ impl Directory for Protocol {
 
     fn is_revoked(&self, member: &MemberId) -> bool {
         self.view().revocations().contains(member)
+    }
+
+    fn is_link_stale(&self, member: &MemberId) -> bool {
+        self.view().is_link_stale(member)
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {

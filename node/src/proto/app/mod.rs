@@ -171,6 +171,11 @@ impl App {
         self.streams.has_readable() || self.parts.messages.has_deferred()
     }
 
+    /// Returns `true` if requests or streams are waiting for the check of a link.
+    pub(crate) fn has_link_checks(&self) -> bool {
+        self.dials.has_checks()
+    }
+
     /// Returns `true` if any request or message stream uses this link.
     pub(crate) fn uses(&self, peer: &MemberId, link: LinkKey) -> bool {
         self.uses.contains(link) || self.parts.incoming.is_serving(peer, link)
@@ -319,8 +324,29 @@ impl<'a> Session<'a> {
         self.parts.relay.drain(&mut self.io);
     }
 
-    /// Fails the requests and streams of a member that is down. Its link may take a minute to time
-    /// out, and is kept in case a partition heals.
+    /// Opens the streams whose link has passed its check. Returns the members whose stale link the
+    /// core must check, because requests or streams are waiting for it (R38).
+    pub(crate) fn poll_link_checks(&mut self) -> Vec<MemberId> {
+        let unchecked = self.io.dials.poll_checks(self.io.view);
+        self.open_ready();
+        unchecked
+    }
+
+    /// Forgets the failed dials to a member that is up, has restarted or has moved.
+    pub(crate) fn on_member_changed(&mut self, member: MemberId) {
+        self.io.dials.set_reachable(&member);
+        self.io.dials.forget_addrs(&member);
+    }
+
+    /// Dials a member again for the requests and streams that have not started, because the core has
+    /// closed the link or cancelled the dial that they were waiting for.
+    pub(crate) fn on_disconnected(&mut self, member: MemberId) {
+        self.io.dials.forget_addrs(&member);
+        self.on_link_event(&LinkEvent::Down { member });
+    }
+
+    /// Fails the requests and streams of a member that is down. After a will or a revocation, its
+    /// link stays open for a moment.
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
         let Self { parts, io } = self;
         parts.fail_waiters(io.dials.take_waiters(&member), io);
@@ -364,6 +390,10 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         parts.incoming.advance_queues(io);
         while let Some(to) = io.dials.next_ready() {
+            if io.view.is_link_stale(&to) {
+                io.dials.wait_for_check(to);
+                continue;
+            }
             while let Some(link) = io.transport.link_to(&to) {
                 // Once the per-peer limit is reached, further requests wait until an earlier one
                 // completes.

@@ -40,6 +40,8 @@ pub enum CaRequestKind {
         addr: Option<Contact>,
         /// Maximum time until the next check-in.
         interval: Duration,
+        /// Whether the member has joined. If no joined member is left, the CA lets it start alone.
+        has_joined: bool,
         /// The identifiers of the local revocation lists.
         held: Vec<String>,
     },

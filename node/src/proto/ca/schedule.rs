@@ -10,12 +10,14 @@
 //! response contains the revocation list and the addresses of other members. Each member announces
 //! the deadline for its next check-in, which grows with the cluster to limit the CA's load.
 //! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
-//! contacts. A member that leaves notifies the CA.
+//! contacts. It does so every few seconds while it has no link, because the CA may conclude that the
+//! cluster has stopped. A member that leaves notifies the CA.
 //!
 //! **Random draws.** Revocations and roots spread by gossip, so they only need *some* member to
 //! check in. Deadlines cannot ensure that: after a mass start or a mass crash, all of them may be
-//! half an hour away. Every [`NETWORK_INTERVAL`], each member therefore checks in with a
-//! probability of [`DRAWN`] divided by the current number of live members.
+//! half an hour away. Every [`DRAW_INTERVAL`], each member therefore checks in with a
+//! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on this to
+//! tell a running cluster from a stopped one.
 //!
 //! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
 //! that a restored CA lacks are returned to it after a check-in.
@@ -35,11 +37,18 @@ use ifrit_core::{
 };
 use std::time::Duration;
 
-/// Interval between a member's draws, and average interval between deadlines across all members.
+/// Average interval between deadlines across all members.
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between a member's draws.
+const DRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Expected number of members per draw. If all members that count as live can reach the CA, a
-/// minute passes without a check-in with a probability of at most e⁻¹².
-const DRAWN: u64 = 2;
+/// draw has no check-in with a probability of at most e⁻⁴.
+const DRAWN: u64 = 4;
+/// Check-in interval of a member that has not joined and has no link.
+const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of responses after which such a member backs off. By then the CA has had time to notice that
+/// the cluster has stopped, so the member is cut off from a running one.
+const ISOLATED_RESPONSES_MAX: u32 = 20;
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Initial check-in interval of a member that needs contacts. Doubles up to
@@ -69,6 +78,7 @@ pub(crate) struct MemberStatus {
     pub(crate) addr: Option<Contact>,
     /// Number of live members.
     pub(crate) live: usize,
+    pub(crate) has_joined: bool,
     /// Whether the member has joined and is confirmed.
     pub(crate) is_settled: bool,
     /// The revision of the last role change that the certificate does not reflect.
@@ -100,6 +110,8 @@ pub(crate) struct CaSchedule {
     draw_at: Mono,
     is_first_check_in: bool,
     joining_interval: Duration,
+    /// Number of responses to check-ins, up to [`ISOLATED_RESPONSES_MAX`].
+    responses: u32,
     in_flight: Option<CaRequestKind>,
     /// The address sent with the last check-in.
     addr: Option<Contact>,
@@ -116,7 +128,7 @@ impl CaSchedule {
         let jitter = rng.below(1000);
         let check_in_at =
             if ca.is_some() { now + jittered(FIRST_DELAY_MIN * 2, &mut rng) } else { Mono::NEVER };
-        let draw_at = if ca.is_some() { check_in_at + NETWORK_INTERVAL } else { Mono::NEVER };
+        let draw_at = if ca.is_some() { check_in_at + DRAW_INTERVAL } else { Mono::NEVER };
         Self {
             ca,
             identity,
@@ -131,6 +143,7 @@ impl CaSchedule {
             draw_at,
             is_first_check_in: true,
             joining_interval: JOINING_INTERVAL_MIN / 2,
+            responses: 0,
             in_flight: None,
             addr: None,
             unreachable: None,
@@ -167,6 +180,7 @@ impl CaSchedule {
 
     /// Handles a response to a check-in. The CA is reachable, so an expired member retries at once.
     pub(crate) fn on_reached(&mut self, now: Now) {
+        self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
         if self.has_expired(now.wall) {
             self.retry = self.retry.map(|(_, backoff)| (now.mono, backoff));
             self.renewal_check_at = now.mono;
@@ -257,19 +271,24 @@ impl CaSchedule {
         let interval = self.next_interval(&status, now.wall);
         self.check_in_at = now.mono + interval;
         // The CA would not record a check-in that directly follows this one, nor its deadline.
-        self.draw_at = now.mono + NETWORK_INTERVAL;
+        self.draw_at = now.mono + DRAW_INTERVAL;
         self.addr.clone_from(&status.addr);
-        Some(CaRequestKind::CheckIn { addr: status.addr, interval, held: Vec::new() })
+        Some(CaRequestKind::CheckIn {
+            addr: status.addr,
+            interval,
+            has_joined: status.has_joined,
+            held: Vec::new(),
+        })
     }
 
-    /// Makes the draw that is due, if any. An unsettled member does not know the cluster's size,
-    /// and checks in often anyway.
+    /// Makes the draw that is due, if any. A member that has not joined does not know the cluster's
+    /// size, and checks in often anyway.
     fn is_drawn(&mut self, now: Mono, status: &MemberStatus) -> bool {
         if self.draw_at > now {
             return false;
         }
-        self.draw_at = now + NETWORK_INTERVAL;
-        status.is_settled && self.rng.below(status.live.max(1) as u64) < DRAWN
+        self.draw_at = now + DRAW_INTERVAL;
+        status.has_joined && self.rng.below(status.live.max(1) as u64) < DRAWN
     }
 
     /// Completes the request in flight, and returns its kind.
@@ -424,6 +443,10 @@ impl CaSchedule {
         }
         if status.is_settled {
             return jittered(settled_interval(status.live), &mut self.rng);
+        }
+        let is_isolated = !status.has_joined && status.joins_within.is_none();
+        if is_isolated && self.responses < ISOLATED_RESPONSES_MAX {
+            return jittered(ISOLATED_INTERVAL, &mut self.rng);
         }
         self.joining_interval = (self.joining_interval * 2).min(JOINING_INTERVAL_MAX);
         jittered(self.joining_interval, &mut self.rng)

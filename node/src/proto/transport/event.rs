@@ -186,6 +186,7 @@ impl From<DisconnectReason> for CloseReason {
             DisconnectReason::Expired => Self::Expired,
             DisconnectReason::Crowded => Self::Crowded,
             DisconnectReason::Leaving => Self::Leaving,
+            DisconnectReason::Unresponsive => Self::Timeout,
             _ => Self::Idle,
         }
     }

@@ -8,7 +8,7 @@ use super::{
     link::{Direction, Link},
     probe::ProbePacket,
 };
-use crate::limits::LINKS_MAX;
+use crate::limits::{DIAL_SLOT_TIMEOUT, LINKS_MAX};
 use ifrit_core::{MemberId, Now};
 use quinn_proto::Incoming;
 use std::{
@@ -26,6 +26,31 @@ impl Transport {
         } else if !self.is_up(&member) && !self.dialer.is_queued(member) && !self.join_dial(member)
         {
             self.enqueue(now, DialTarget::Member(member), addr);
+        }
+    }
+
+    /// Like [`Transport::dial`], but replaces a dial that has been without a response for a while.
+    /// That dial may be for an old address, or about to time out after a fault that is over.
+    pub(crate) fn dial_afresh(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
+        let at = self.endpoint.tick(now);
+        let handshake = self.peers.dial(&member).and_then(|slot| self.connections.get(slot));
+        let is_recent = handshake.is_some_and(|link| {
+            link.remote_addr() == addr && at < link.started() + DIAL_SLOT_TIMEOUT
+        });
+        if !is_recent {
+            self.cancel_unanswered_dial(member, at);
+        }
+        self.dial(now, member, addr);
+    }
+
+    /// Cancels the dial to a member, unless the member has responded to it. Emits no `Down`.
+    pub(super) fn cancel_unanswered_dial(&mut self, member: MemberId, at: Instant) {
+        self.dialer.cancel(member);
+
+        let is_unanswered =
+            |slot: &usize| self.connections.get(*slot).is_some_and(|link| !link.has_received());
+        if let Some(slot) = self.peers.dial(&member).filter(is_unanswered) {
+            self.close_silently(slot, at, CloseReason::Timeout);
         }
     }
 

@@ -137,6 +137,11 @@ impl Link {
         self.started
     }
 
+    /// Returns `true` if any packet has arrived since the link was created.
+    pub(super) fn has_received(&self) -> bool {
+        self.last_received > self.started
+    }
+
     pub(super) fn remote_addr(&self) -> SocketAddr {
         self.conn.remote_address()
     }

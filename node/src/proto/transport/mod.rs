@@ -342,6 +342,23 @@ impl Transport {
         }
     }
 
+    /// Closes the links to a member that no longer work, or else cancels the dial to it. A spare link
+    /// takes over, because it is newer. Only that, and the termination of streams, are reported.
+    pub(crate) fn abandon(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
+        let at = self.endpoint.tick(now);
+        tracing::debug!(%member, ?reason, "abandoning link");
+
+        match self.peers.active(&member) {
+            Some(active) => {
+                for slot in [active].into_iter().chain(self.peers.retired(&member)) {
+                    self.close_silently(slot, at, reason.into());
+                }
+            }
+            None => self.cancel_unanswered_dial(member, at),
+        }
+        self.promote_spare(member);
+    }
+
     pub(crate) fn close_all(&mut self, now: Now) {
         let at = self.endpoint.tick(now);
         self.dialer.cancel_all();

@@ -50,7 +50,14 @@ fn at(after: Duration) -> Now {
 }
 
 fn settled(live: usize) -> MemberStatus {
-    MemberStatus { addr: None, live, is_settled: true, role_change: None, joins_within: None }
+    MemberStatus {
+        addr: None,
+        live,
+        has_joined: true,
+        is_settled: true,
+        role_change: None,
+        joins_within: None,
+    }
 }
 
 /// Advances time to the next request, and completes it.
@@ -147,7 +154,7 @@ fn check_in_rate_is_independent_of_the_cluster_size() {
         let times = check_ins(settled(members), 40);
         assert!(times[0] <= FIRST_CHECK_IN_DELAY_MAX);
         let each = times[39] / 40 / members as u32;
-        let expected = NETWORK_INTERVAL / (DRAWN as u32 + 1)..NETWORK_INTERVAL;
+        let expected = DRAW_INTERVAL / (DRAWN as u32 + 1)..NETWORK_INTERVAL;
         assert!(expected.contains(&each), "{each:?}");
     }
 }
@@ -214,6 +221,29 @@ fn join_in_progress_postpones_only_the_first_check_in() {
         check_ins(MemberStatus { is_settled: false, joins_within: Some(wait), ..settled(1) }, 2);
     assert!((FIRST_DELAY_MIN + wait..=FIRST_DELAY_MIN * 3 + wait).contains(&times[0]), "{times:?}");
     assert!(times[1] - times[0] <= JOINING_INTERVAL_MIN * 3 / 2, "{times:?}");
+}
+
+#[test]
+fn isolated_member_checks_in_often_until_the_ca_has_had_time_to_decide() {
+    let status = MemberStatus { has_joined: false, is_settled: false, ..settled(1) };
+    let (mut schedule, mut now) = (schedule(DAY * 90, 1), Duration::ZERO);
+    let mut next_gap = |is_answered: bool| {
+        let previous = now;
+        (now, _) = next_request(&mut schedule, now, status.clone());
+        if is_answered {
+            schedule.on_reached(at(now));
+        }
+        now - previous
+    };
+
+    // An outage of the CA does not count.
+    for is_answered in [false, true] {
+        for _ in 0..ISOLATED_RESPONSES_MAX {
+            assert!(next_gap(is_answered) <= ISOLATED_INTERVAL * 3 / 2);
+        }
+    }
+    next_gap(true);
+    assert!(next_gap(true) >= JOINING_INTERVAL_MIN / 2);
 }
 
 #[test]

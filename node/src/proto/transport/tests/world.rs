@@ -41,6 +41,10 @@ pub(crate) struct FakeView {
 }
 
 impl Directory for FakeView {
+    fn is_link_stale(&self, _: &MemberId) -> bool {
+        false
+    }
+
     fn admits(&self, _: &MemberId) -> bool {
         self.admits
     }

@@ -1,0 +1,90 @@
+//! Checks whether links still work (R38).
+//!
+//! A transport may never notice that a link is dead, for example because a firewall has forgotten it.
+//! A *check* pings the peer, and passes as soon as anything arrives on the link. After the first ping,
+//! it follows the schedule of a test (R28), so it tolerates the same pauses, loss and slowdown.
+
+use super::schedule::{Schedule, Step};
+use crate::{MemberId, Mono, params::Params};
+use alloc::{collections::BTreeMap, vec::Vec};
+
+/// The checks that are in progress.
+#[derive(Debug, Default)]
+pub(crate) struct LinkChecks {
+    schedules: BTreeMap<MemberId, Schedule>,
+}
+
+/// The work that is due.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct DueChecks {
+    pub(crate) to_ping: Vec<MemberId>,
+    pub(crate) failed: Vec<MemberId>,
+}
+
+impl LinkChecks {
+    /// Starts a check, unless one is in progress. If this returns `true`, send the first ping.
+    pub(crate) fn start(&mut self, peer: MemberId, params: &Params, now: Mono) -> bool {
+        if self.schedules.contains_key(&peer) {
+            return false;
+        }
+
+        // One ping nearly always suffices, so the volleys wait for its timeout.
+        let first_volley = now + params.ping_timeout * params.slowdown;
+        self.schedules.insert(peer, Schedule::new(first_volley));
+        true
+    }
+
+    /// Ends the check of a link that has delivered something, or has closed.
+    pub(crate) fn end(&mut self, peer: &MemberId) {
+        self.schedules.remove(peer);
+    }
+
+    pub(crate) fn poll(&mut self, params: &Params, now: Mono) -> DueChecks {
+        let mut due = DueChecks::default();
+        self.schedules.retain(|peer, schedule| {
+            let step = schedule.poll(params, now);
+            match step {
+                Some(Step::Send) => due.to_ping.push(*peer),
+                Some(Step::Failed) => due.failed.push(*peer),
+                None => {}
+            }
+            step != Some(Step::Failed)
+        });
+        due
+    }
+
+    pub(crate) fn next(&self) -> Option<Mono> {
+        self.schedules.values().map(Schedule::next).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        limits::VOLLEY,
+        membership::fixture::{RINGS, id, network},
+    };
+
+    #[test]
+    fn r38_check_fails_only_after_two_volleys_and_the_patience() {
+        let params = Params::derive(&network(RINGS));
+        let mut checks = LinkChecks::default();
+        assert!(checks.start(id(1), &params, Mono(0)));
+        assert!(!checks.start(id(1), &params, Mono(0)), "one check per link");
+
+        let mut pings = 0;
+        let failed_at = loop {
+            let now = checks.next().unwrap();
+            let due = checks.poll(&params, now);
+            pings += due.to_ping.len();
+            if due.failed == [id(1)] {
+                break now;
+            }
+        };
+
+        assert_eq!(pings, 2 * VOLLEY);
+        assert!(failed_at > Mono(0) + params.patience + params.ping_timeout);
+        assert_eq!(checks.next(), None);
+    }
+}

@@ -1,0 +1,100 @@
+//! Ends the links that no longer work, so that a member that is up can be used (R38).
+
+use super::Protocol;
+use crate::{
+    MemberId, Mono,
+    api::action::{Action, DisconnectReason, Notification},
+    records::note::Note,
+    wire::Kind,
+};
+use alloc::vec::Vec;
+
+impl Protocol {
+    /// Handles the arrival of anything on the link to `peer`. Returns `false` if the link was already
+    /// closed locally.
+    pub(super) fn on_heard(&mut self, peer: MemberId, now: Mono) -> bool {
+        if !self.links.on_heard(&peer, now) {
+            return false;
+        }
+
+        self.link_checks.end(&peer);
+        self.messages.on_link_working(peer, &mut self.out);
+        true
+    }
+
+    /// Starts to check the link to `peer`, if there is one.
+    pub(super) fn check_link(&mut self, peer: MemberId, now: Mono) {
+        if self.links.contains(&peer) && self.link_checks.start(peer, self.membership.params(), now)
+        {
+            self.send_datagram(peer, Kind::Ping, 0);
+        }
+    }
+
+    pub(super) fn is_link_stale(&self, peer: &MemberId) -> bool {
+        self.links.is_stale(peer, self.membership.slow_delta(), self.now.mono)
+    }
+
+    /// Handles application traffic that does not pass through the core. Returns `true` if the link
+    /// is being checked.
+    pub(super) fn on_link_used(&mut self, peer: MemberId, now: Mono) -> bool {
+        self.links.on_used(&peer, now);
+
+        let needs_check = self.links.is_half_stale(&peer, self.membership.slow_delta(), now);
+        if needs_check {
+            self.check_link(peer, now);
+        }
+        needs_check
+    }
+
+    /// Checks the links that have been silent for long, or owe the response to a message.
+    pub(super) fn check_silent_links(&mut self, now: Mono) {
+        let delta = self.membership.slow_delta();
+        let needs_check = |peer: &MemberId| {
+            self.links.needs_keep_alive(peer, now)
+                || (self.links.is_half_stale(peer, delta, now) && self.messages.has_pending(peer))
+        };
+
+        let silent: Vec<MemberId> = self.links.peers().copied().filter(needs_check).collect();
+        for peer in silent {
+            self.check_link(peer, now);
+        }
+    }
+
+    /// Sends the pings that are due, and closes the links that have failed their check.
+    pub(super) fn poll_link_checks(&mut self, now: Mono) {
+        let due = self.link_checks.poll(self.membership.params(), now);
+        for peer in due.to_ping {
+            self.send_datagram(peer, Kind::Ping, 0);
+        }
+
+        planted!(DeadLinkKept => return);
+        self.disconnect_all(due.failed, DisconnectReason::Unresponsive);
+    }
+
+    /// Ends the link to a member that has just been reported down.
+    pub(super) fn end_link_if_down(&mut self, notification: &Notification) {
+        match notification {
+            // The test has probed the link too.
+            Notification::Down { accusation } => {
+                self.disconnect(accusation.accused, DisconnectReason::Unresponsive);
+            }
+            // R25: an owner that is still alive needs the link to receive its will and rebut it.
+            Notification::Died { member, .. } => {
+                self.messages.outgoing().fail_in_flight(*member, &mut self.out);
+                self.check_link(*member, self.now.mono);
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends the link or dial that a member's new note has made useless.
+    pub(super) fn end_outdated_link(&mut self, note: &Note) {
+        planted!(OldRunLinkKept => return);
+        let member = note.id();
+        if self.links.run(&member).is_some_and(|run| run < note.run()) {
+            self.disconnect(member, DisconnectReason::Outdated);
+        } else if self.dialer.cancel_if_moved(note) {
+            self.out.push(Action::Disconnect { member, reason: DisconnectReason::Outdated });
+        }
+    }
+}

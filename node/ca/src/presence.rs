@@ -1,0 +1,219 @@
+//! Decides whether the cluster has stopped, so that a member may start it again (R16).
+//!
+//! The deadlines of check-ins are too distant for that: up to two hours in a large cluster. The CA
+//! concludes that no joined member is left if none of them answers a probe, and either
+//!
+//! * each of them has answered one before, or
+//! * none has checked in for [`SILENCE`].
+//!
+//! A failed probe says nothing about a member that has never been reached, because a firewall may
+//! separate the CA from a running cluster. This state is not stored, so after a restart of the CA only
+//! the second condition applies.
+
+use ifrit_core::{MemberId, Mono};
+use ifrit_node::Contact;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
+
+/// Time within which some member of a running cluster checks in: two of its draws, and a margin.
+const SILENCE: Duration = Duration::from_secs(12);
+/// The same for members of version 0.2.0, which draw less often.
+const LEGACY_SILENCE: Duration = Duration::from_secs(60);
+/// Minimum interval between surveys, each of which may probe every member.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
+/// Time after which a member that has not checked in is forgotten. It exceeds every deadline.
+const RETENTION: Duration = Duration::from_secs(3 * 3600);
+
+/// What the CA knows about a member, at its current address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The member has received contacts with its certificate, and may have joined.
+    Enrolled,
+    /// The member has reported that it has not joined.
+    Joining,
+    Joined {
+        was_reached: bool,
+    },
+}
+
+#[derive(Debug)]
+struct Member {
+    addr: Contact,
+    state: State,
+    updated: Mono,
+}
+
+/// The evidence that members are running.
+#[derive(Debug, Default)]
+pub(super) struct Presence {
+    members: BTreeMap<MemberId, Member>,
+    /// Time from which the cluster counts as silent. `None` before the first request.
+    silent_from: Option<Mono>,
+    /// The joined member that checked in last.
+    latest: Option<MemberId>,
+    next_survey: Mono,
+    next_sweep: Mono,
+}
+
+/// The probes that decide whether the cluster has stopped.
+#[derive(Debug)]
+pub(super) struct Survey {
+    /// The addresses at which no member may answer, starting with the most likely to.
+    pub(super) addrs: Vec<SocketAddr>,
+    silent_from: Option<Mono>,
+}
+
+impl Presence {
+    /// Starts to measure the silence, unless that has begun.
+    pub(super) fn start(&mut self, now: Mono) {
+        self.silent_from.get_or_insert(now + SILENCE);
+    }
+
+    pub(super) fn on_enrolled(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
+        self.update(id, addr, State::Enrolled, now);
+    }
+
+    pub(super) fn on_joining(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
+        self.update(id, addr, State::Joining, now);
+    }
+
+    /// Handles a member that has joined, or was told that it may do so alone.
+    pub(super) fn on_joined(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
+        let was_reached = self.members.get(&id).is_some_and(|member| {
+            Some(&member.addr) == addr && member.state == State::Joined { was_reached: true }
+        });
+        self.update(id, addr, State::Joined { was_reached }, now);
+
+        self.silent_from = self.silent_from.max(Some(now + SILENCE));
+        if addr.is_some() {
+            self.latest = Some(id);
+        }
+    }
+
+    /// Handles a member of version 0.2.0, which does not report whether it has joined.
+    pub(super) fn on_legacy(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
+        self.on_joined(id, addr, now);
+        self.silent_from = Some(now + LEGACY_SILENCE);
+    }
+
+    pub(super) fn on_reached(&mut self, id: &MemberId) {
+        if let Some(Member { state: State::Joined { was_reached }, .. }) = self.members.get_mut(id)
+        {
+            *was_reached = true;
+        }
+    }
+
+    pub(super) fn on_left(&mut self, id: &MemberId) {
+        self.members.remove(id);
+    }
+
+    /// Returns the address of the joined member that checked in last. After a mass crash, a random
+    /// sample may contain no survivor.
+    pub(super) fn latest(&self) -> Option<&Contact> {
+        let member = self.members.get(self.latest.as_ref()?)?;
+        matches!(member.state, State::Joined { .. }).then_some(&member.addr)
+    }
+
+    /// Begins a survey of the members that count as `running`, if its failure would show that the
+    /// cluster has stopped.
+    pub(super) fn survey(&mut self, running: &[(MemberId, Contact)], now: Mono) -> Option<Survey> {
+        let state = |id| self.members.get(id).map(|member| member.state);
+        let is_silent = self.silent_from.is_some_and(|from| from <= now);
+        let can_probe_all = running.iter().all(|(id, _)| {
+            matches!(state(id), Some(State::Joining | State::Joined { was_reached: true }))
+        });
+        if now < self.next_survey || !(is_silent || can_probe_all) {
+            return None;
+        }
+        self.next_survey = now + SURVEY_INTERVAL;
+
+        // A new member often takes over the address of a stopped one.
+        let is_new = |member: &&Member| !matches!(member.state, State::Joined { .. });
+        let taken: BTreeSet<&SocketAddr> =
+            self.members.values().filter(is_new).flat_map(|member| member.addr.addrs()).collect();
+        let contacts = self.latest().into_iter().chain(running.iter().map(|(_, addr)| addr));
+        let addrs = contacts.flat_map(Contact::addrs).filter(|addr| !taken.contains(addr));
+        Some(Survey { addrs: addrs.copied().collect(), silent_from: self.silent_from })
+    }
+
+    /// Returns `true` if no joined member has checked in since `survey` began.
+    pub(super) fn is_unchanged(&self, survey: &Survey) -> bool {
+        self.silent_from == survey.silent_from
+    }
+
+    fn update(&mut self, id: MemberId, addr: Option<&Contact>, state: State, now: Mono) {
+        if self.next_sweep <= now {
+            self.next_sweep = now + RETENTION;
+            self.members.retain(|_, member| now.since(member.updated) < RETENTION);
+        }
+        let Some(addr) = addr else { return };
+
+        // An earlier newcomer at this address must not exempt this member from probes.
+        self.members.retain(|_, member| {
+            member.addr != *addr || matches!(member.state, State::Joined { .. })
+        });
+        self.members.insert(id, Member { addr: addr.clone(), state, updated: now });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: Mono = Mono(0);
+
+    fn member(index: u8) -> (MemberId, Contact) {
+        (MemberId([index; 32]), SocketAddr::from(([10, 0, 0, index], 7946)).into())
+    }
+
+    fn with_joined_member() -> Presence {
+        let (id, addr) = member(1);
+        let mut presence = Presence::default();
+        presence.on_joined(id, Some(&addr), START);
+        presence
+    }
+
+    #[test]
+    fn failed_probe_counts_only_for_a_member_that_was_reached() {
+        let mut presence = with_joined_member();
+        assert!(presence.survey(&[member(1)], START).is_none());
+
+        presence.on_reached(&member(1).0);
+        assert_eq!(presence.survey(&[member(1)], START).unwrap().addrs[0], member(1).1.addrs()[0]);
+    }
+
+    #[test]
+    fn silence_counts_for_every_member() {
+        let mut presence = with_joined_member();
+        assert!(presence.survey(&[member(1), member(2)], START + SILENCE).is_some());
+    }
+
+    #[test]
+    fn legacy_member_gets_a_longer_silence() {
+        let (id, addr) = member(1);
+        let mut presence = Presence::default();
+        presence.on_legacy(id, Some(&addr), START);
+        assert!(presence.survey(&[member(1)], START + SILENCE).is_none());
+        assert!(presence.survey(&[member(1)], START + LEGACY_SILENCE).is_some());
+    }
+
+    #[test]
+    fn joining_member_at_a_former_address_is_not_probed() {
+        let mut presence = with_joined_member();
+        presence.on_joining(member(2).0, Some(&member(1).1), START);
+        assert_eq!(presence.survey(&[member(1)], START + SILENCE).unwrap().addrs, []);
+    }
+
+    #[test]
+    fn check_in_during_a_survey_voids_it() {
+        let mut presence = with_joined_member();
+        let survey = presence.survey(&[member(1)], START + SILENCE).unwrap();
+        assert!(presence.is_unchanged(&survey));
+
+        presence.on_joined(member(2).0, None, START + SILENCE);
+        assert!(!presence.is_unchanged(&survey));
+    }
+}

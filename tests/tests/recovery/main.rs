@@ -1,0 +1,73 @@
+//! The recovery guarantee of `core/PROTOCOL.md`: once the faults of a random history have stopped, the
+//! cluster works as if they had never happened.
+//!
+//! `SEEDS=0..2000 cargo test --test recovery NAME -- --nocapture` checks other histories, and prints
+//! the recovery times.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod check;
+mod history;
+mod on_app;
+mod on_core;
+mod service;
+
+use self::{check::check, history::History, on_app::Apps, on_core::Cores};
+use std::{ops::Range, time::Duration};
+
+/// Returns the range in `SEEDS`, or else `default`.
+fn seeds(default: Range<u64>) -> Range<u64> {
+    let Ok(text) = std::env::var("SEEDS") else { return default };
+    let (start, end) = text.split_once("..").expect("SEEDS has the form 0..100");
+    start.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Checks one history for each seed, with one of `sizes` as its number of members.
+fn assert_recovery(
+    default_seeds: Range<u64>,
+    sizes: &[usize],
+    check: impl Fn(&History) -> Result<Duration, String>,
+) {
+    let mut times = Vec::new();
+    let mut failed = Vec::new();
+    for seed in seeds(default_seeds) {
+        let history = History::generate(seed, sizes);
+        match check(&history) {
+            Ok(time) => times.push((time, seed)),
+            Err(error) => {
+                println!("{history}  FAILED: {error}");
+                failed.push(seed);
+            }
+        }
+    }
+
+    times.sort_unstable();
+    if let Some((worst, seed)) = times.last() {
+        let (median, _) = times[times.len() / 2];
+        println!("{} recovered: median {median:?}, worst {worst:?} (seed {seed})", times.len());
+    }
+    assert!(failed.is_empty(), "{} histories failed: {failed:?}", failed.len());
+}
+
+#[test]
+fn cores_recover() {
+    assert_recovery(0..40, &[2, 3, 4, 5, 8, 12, 20], |history| {
+        check(Cores::new(history, true), history)
+    });
+}
+
+#[test]
+fn cores_without_packets_recover() {
+    assert_recovery(0..20, &[2, 3, 5, 8], |history| check(Cores::new(history, false), history));
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn large_clusters_of_cores_recover() {
+    assert_recovery(0..2, &[50, 100], |history| check(Cores::new(history, true), history));
+}
+
+#[test]
+fn applications_recover() {
+    assert_recovery(0..8, &[2, 3, 4, 6, 8], |history| check(Apps::new(history), history));
+}
