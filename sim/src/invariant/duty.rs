@@ -26,6 +26,11 @@ pub(super) struct Duty {
 }
 
 impl Invariant for Duty {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        snapshot.now() >= snapshot.truth.last_disturbance + snapshot.bound() * 2
+            && snapshot.world.net.conditions.loss_ppm == 0
+    }
+
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.ready.resize(snapshot.world.len(), None);
         for (member, since) in self.ready.iter_mut().enumerate() {
@@ -33,8 +38,7 @@ impl Invariant for Duty {
             let ready = joined && snapshot.truth.is_healthy(member, snapshot.now());
             *since = ready.then(|| since.unwrap_or(snapshot.now()));
         }
-        let calm = snapshot.truth.last_disturbance + snapshot.bound() * 2;
-        if snapshot.now() < calm || snapshot.world.net.conditions.loss_ppm > 0 {
+        if !self.was_exercised(snapshot) {
             return;
         }
         self.ring_order.fill(snapshot);

@@ -45,7 +45,7 @@ use crate::world::{
     snapshot::{MemberFacts, Snapshot},
 };
 use core::time::Duration;
-use ifrit_core::view::View;
+use ifrit_core::{Mono, view::View};
 
 /// Name of the violation reported when a healthy member fails to detect a crash.
 pub const UNDETECTED: &str = "undetected";
@@ -68,6 +68,12 @@ pub trait Invariant: std::fmt::Debug {
 
     /// Called when the run ends.
     fn on_end(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
+
+    /// Returns `false` if the run has ended without meeting the conditions of this invariant, or of
+    /// its final check.
+    fn was_exercised(&self, _snapshot: &Snapshot<'_>) -> bool {
+        true
+    }
 }
 
 /// Returns a new instance of every invariant, with its name in the `violations` field of the JSON
@@ -162,6 +168,11 @@ impl Snapshot<'_> {
             && !self.truth.facts.iter().any(is_active_attacker)
     }
 
+    /// Returns `true` if the run has neither faults nor packet loss.
+    fn is_fault_free(&self) -> bool {
+        self.truth.last_disturbance == Mono(0) && self.world.net.conditions.loss_ppm == 0
+    }
+
     /// Returns the members that match `predicate`, as a bitset like a row of the views.
     fn bits(&self, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<u64> {
         let mut bits = vec![0; self.world.len().div_ceil(64)];
@@ -186,7 +197,6 @@ mod tests {
         Setup, World,
         snapshot::{GroundTruth, Views},
     };
-    use ifrit_core::Mono;
 
     #[test]
     fn invariants_can_inspect_core_and_full_stack_members() {

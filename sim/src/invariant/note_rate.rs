@@ -22,6 +22,10 @@ pub(super) struct NoteRate {
 }
 
 impl Invariant for NoteRate {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        snapshot.is_fault_free() && can_disable_byzantine_rings(snapshot)
+    }
+
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.current.resize(snapshot.world.len(), (None, 0));
         for member in 0..snapshot.world.len() {
@@ -52,9 +56,7 @@ impl Invariant for NoteRate {
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
-        let calm = snapshot.truth.last_disturbance == Mono(0)
-            && snapshot.world.net.conditions.loss_ppm == 0;
-        if !calm || !can_disable_byzantine_rings(snapshot) {
+        if !self.was_exercised(snapshot) {
             return;
         }
         let periods = snapshot.now().0 / RING_DISABLE_MIN.as_nanos() as u64 + 1;

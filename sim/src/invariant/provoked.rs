@@ -31,6 +31,13 @@ pub(super) struct Provoked {
 }
 
 impl Invariant for Provoked {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        snapshot.is_fault_free()
+            && snapshot.truth.facts.iter().any(|fact| !fact.correct)
+            && self.start.is_some()
+            && can_disable_byzantine_rings(snapshot)
+    }
+
     fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         self.has_newcomers |= matches!(observation.notice, Notification::Joined { .. });
     }
@@ -42,15 +49,9 @@ impl Invariant for Provoked {
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         let correct = snapshot.truth.facts.len() - attackers;
-        let calm = snapshot.truth.last_disturbance == Mono(0)
-            && snapshot.world.net.conditions.loss_ppm == 0;
-        if !calm || attackers == 0 {
+        let Some((start, before)) = self.start.filter(|_| self.was_exercised(snapshot)) else {
             return;
-        }
-        let Some((start, before)) = self.start else { return };
-        if !can_disable_byzantine_rings(snapshot) {
-            return;
-        }
+        };
         let span = snapshot.now().since(start).as_secs_f64();
         let (params, members) = (snapshot.params, snapshot.truth.facts.len() as f64);
         let per_member = |total: u64| total as f64 / correct.max(1) as f64;

@@ -31,6 +31,20 @@ pub(super) struct ValuesEqual {
 }
 
 impl ValuesEqual {
+    /// Returns `true` if the faults are over, and the last change has had time to spread.
+    fn has_settled(&self, snapshot: &Snapshot<'_>) -> bool {
+        let is_spread = |owner: usize| {
+            let Some(own) = snapshot.correct_view(owner) else { return true };
+            let latest = own.values_number(&snapshot.world.id(owner));
+            let seen = self.signed.get(&owner).and_then(|signed| signed.last());
+            let is_old = |(number, at): &(u64, Mono)| {
+                *number == latest && *at + snapshot.bound() < snapshot.now()
+            };
+            latest == 0 || seen.is_some_and(is_old)
+        };
+        snapshot.is_settled() && (0..snapshot.world.len()).all(is_spread)
+    }
+
     fn check_delay(&mut self, snapshot: &Snapshot<'_>, owner: usize, findings: &mut Findings) {
         let (now, id) = (snapshot.now(), snapshot.world.id(owner));
         let Some(own) = snapshot.correct_view(owner) else { return };
@@ -111,6 +125,10 @@ fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32
 }
 
 impl Invariant for ValuesEqual {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        !self.signed.is_empty() && self.has_settled(snapshot)
+    }
+
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for owner in snapshot.round_robin(OWNERS) {
             self.check_delay(snapshot, owner, findings);
@@ -145,7 +163,7 @@ impl Invariant for ValuesEqual {
     }
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        if !snapshot.is_settled() {
+        if !self.has_settled(snapshot) {
             return;
         }
         let is_present = |member: &usize| {

@@ -44,6 +44,10 @@ pub fn report_summary(trace: &Trace) -> String {
     lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
     lines.extend(violations(&outcome.excused, DIM, "·", "excused violation"));
     lines.extend(excused_removals(&outcome.excused_removals).map(|line| paint(DIM, line)));
+    if !outcome.not_exercised.is_empty() {
+        let names = escape(&outcome.not_exercised.join(" · "));
+        lines.push(paint(DIM, format!("not exercised: {names}")));
+    }
     lines.extend(worst(trace));
     lines.push(stats(trace));
     lines.push(format!("{}  {}", paint(DIM, "rerun"), escape(&words::command(trace))));

@@ -120,7 +120,7 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         .view_max
         .map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
     check("view_max", holds, found);
-    let MessageTotals { requested, delivered, failed, wrong } = extra.messages;
+    let MessageTotals { requested, delivered, failed, undeliverable, wrong } = extra.messages;
     let holds = expect
         .messages_delivered
         .map(|least| (delivered >= least && wrong == 0, format!("≥ {least}")));
@@ -130,10 +130,13 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         String::new()
     };
     let is_pending = |least: u64| {
-        delivered < least && least + failed <= requested && extra.since_send < MESSAGE_DIAL_TIMEOUT
+        delivered < least && least + failed <= requested && extra.since_send <= MESSAGE_DIAL_TIMEOUT
     };
     let found = match expect.messages_delivered.filter(|_| wrong == 0) {
         Some(least) if requested < least => not_exercised(&format!("only {requested} sent")),
+        Some(least) if undeliverable > 0 && delivered < least && least + failed <= requested => {
+            not_exercised("a recipient was not running")
+        }
         Some(least) if is_pending(least) => not_exercised("the run is too short"),
         _ => format!("{delivered} of {requested}{faults}"),
     };

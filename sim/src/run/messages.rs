@@ -16,8 +16,10 @@ pub(super) struct Messages {
 pub(super) struct MessageTotals {
     pub(super) requested: u64,
     pub(super) delivered: u64,
-    /// Messages whose sender was told that they failed.
+    /// Messages whose sender was told that they failed, although their recipient was running.
     pub(super) failed: u64,
+    /// Messages that failed because their recipient was not running.
+    pub(super) undeliverable: u64,
     /// Messages that were duplicated, reordered or corrupted.
     pub(super) wrong: u64,
 }

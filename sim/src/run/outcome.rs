@@ -24,6 +24,10 @@ pub struct Outcome {
     /// The first 20 violations excused by a disturbance.
     #[serde(default)]
     pub excused: Vec<Violation>,
+    /// The invariants whose conditions the run did not meet, for example because it ended too soon
+    /// after a fault.
+    #[serde(default)]
+    pub not_exercised: Vec<String>,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view

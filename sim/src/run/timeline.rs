@@ -43,9 +43,10 @@ pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usiz
     joins.sum()
 }
 
-/// Returns the time at which the last timeline disturbance or time-limited adversary ends.
+/// Returns the time at which the last fault or time-limited adversary ends.
 pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
-    let ends = occurrences.iter().map(|occurrence| match &scenario.at[occurrence.entry].action {
+    let faults = occurrences.iter().filter(|it| !scenario.at[it.entry].action.is_workload());
+    let ends = faults.map(|occurrence| match &scenario.at[occurrence.entry].action {
         // Certificate expiry is a separate disturbance that the runner schedules. It lasts until
         // peers may drop the member.
         Action::Certificate { .. } => occurrence.t,

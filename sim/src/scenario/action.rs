@@ -209,6 +209,11 @@ impl Action {
         keyed.filter_map(|(key, selector)| Some((key.to_owned(), selector?))).collect()
     }
 
+    /// Returns `true` if the action is the application's work, rather than a fault.
+    pub(crate) fn is_workload(&self) -> bool {
+        matches!(self, Self::Send { .. } | Self::Publish { .. })
+    }
+
     /// Returns the action's duration, if it ends on its own.
     pub fn span(&self) -> Option<Duration> {
         match self {

@@ -36,3 +36,32 @@ pub struct Expect {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub violations_allowed: Vec<String>,
 }
+
+impl Expect {
+    /// Drops the expectations whose key does not satisfy `keep`.
+    pub(crate) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        macro_rules! retain {
+            ($($key:ident),*) => { $(self.$key.take_if(|_| !keep(stringify!($key)));)* };
+        }
+        retain!(
+            false_removals,
+            false_removals_min,
+            removals,
+            detected_by_all,
+            converged_within,
+            not_converged,
+            view_min,
+            view_max,
+            messages_delivered,
+            transitions_healthy,
+            disturbed_transitions_max,
+            bytes_per_member_per_s,
+            bytes_per_member_per_s_max,
+            bytes_per_records
+        );
+
+        if !keep("violations") {
+            self.violations_allowed.append(&mut self.violations);
+        }
+    }
+}

@@ -27,6 +27,8 @@ pub struct ShrinkResult {
 /// Large changes are tried first: a shorter run, fewer timeline entries, more reliable links, fewer
 /// adversaries, fewer members, and finally smaller values. A change is accepted if the scenario
 /// still reproduces all of the original failures. This repeats until no change is accepted.
+///
+/// Expectations that did not fail are dropped, because the steps that they judge may be removed.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -35,6 +37,7 @@ pub fn shrink(
     mut on_progress: impl FnMut(&str, &Scenario),
 ) -> ShrinkResult {
     let mut best = scenario;
+    best.expect.retain(|key| failures.contains(&format!("expect.{key}")));
     let mut left = runs;
     let mut passes = PASSES.iter().cycle();
     let mut stalled_passes = 0;

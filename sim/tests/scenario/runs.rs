@@ -233,6 +233,7 @@ fn timeline(steps: &[(&str, &str)], until: &str, expect: &str) -> Scenario {
 const CRASH: &str = "crash = { ids = [1] }";
 const LEAVE: &str = "leave = { ids = [1] }";
 const RESTART: &str = "restart = { ids = [1] }";
+const PARTITION: &str = "partition = { groups = [{ ids = [2] }, { ids = [0, 1, 3, 4] }] }";
 const SEND: &str = "send = { members = { ids = [1] }, to = { ids = [2] } }";
 
 #[test]
@@ -277,7 +278,8 @@ fn expectation_is_refuted_or_not_exercised() {
         (&[("1s", CRASH)], "2s", "converged_within = \"2s\"", false),
         (&[("1s", SEND)], "2s", "messages_delivered = 2", false),
         (&[("1s", SEND)], "1000100us", "messages_delivered = 1", false),
-        (&[("1s", "crash = { ids = [2] }"), ("9s", SEND)], "10s", "messages_delivered = 1", true),
+        (&[("1s", "crash = { ids = [2] }"), ("9s", SEND)], "10s", "messages_delivered = 1", false),
+        (&[("1s", PARTITION), ("9s", SEND)], "20s", "messages_delivered = 1", true),
         (&[], "2s", "disturbed_transitions_max = 2", false),
     ] {
         let outcome = run(&timeline(steps, until, expect), 1, Options::default()).unwrap();
@@ -285,4 +287,16 @@ fn expectation_is_refuted_or_not_exercised() {
         let is_marked = violation.detail.starts_with(ifrit_sim::NOT_EXERCISED);
         assert_eq!(is_marked, !is_exercised, "{expect}: {violation:?}");
     }
+}
+
+#[test]
+fn workload_is_not_a_disturbance() {
+    let outcome = |steps: &[(&str, &str)]| {
+        let scenario = timeline(steps, "20s", "converged_within = \"1s\"");
+        run(&scenario, 1, Options::default()).unwrap()
+    };
+    let quiet = outcome(&[("1s", "crash = { ids = [3] }")]);
+    let busy = outcome(&[("1s", "crash = { ids = [3] }"), ("15s", SEND)]);
+    assert!(!quiet.passed() && !busy.passed());
+    assert!(busy.not_exercised.contains(&"equal-views".to_owned()), "{:?}", busy.not_exercised);
 }

@@ -48,9 +48,32 @@ impl Runner<'_> {
         chosen.map_err(|reason| self.scenario.error(entry.line, &key, reason))
     }
 
+    /// Makes all running members eligible again if too few are left for a repeated action.
+    fn refill_pool(&mut self, action: &Action) {
+        let (pool, all) = self.pool();
+        let count = |(_, selector): (String, &Selector)| match selector {
+            Selector::Count(count) => *count,
+            Selector::Fraction(share) => (all as f64 * share).ceil() as usize,
+            Selector::Ids(_) => 0,
+        };
+        if action.selectors().into_iter().map(count).sum::<usize>() <= pool.len() {
+            return;
+        }
+
+        for (member, fact) in self.state.truth.facts.iter().enumerate() {
+            if fact.is_running() {
+                self.chooser.release(member);
+            }
+        }
+    }
+
     pub(super) fn apply(&mut self, occurrence: Occurrence) -> Result<(), Error> {
         let scenario = self.scenario;
         let action = &scenario.at[occurrence.entry].action;
+        if scenario.at[occurrence.entry].every.is_some() {
+            self.refill_pool(action);
+        }
+
         let members = match action {
             Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
             Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
@@ -161,7 +184,9 @@ impl Runner<'_> {
                 members
             }
             Action::Publish { members, bytes } => {
+                let chooser = self.chooser.clone();
                 let mut members = self.choose(members, occurrence, 0)?;
+                self.chooser = chooser;
                 members.retain(|member| self.is_active(*member));
                 let value = vec![occurrence.nth as u8; *bytes as usize];
                 for member in &members {

@@ -289,7 +289,13 @@ impl<'a> Runner<'a> {
                 return self.messages.on_delivered((from, observed.observer), bytes);
             }
             Notification::Sent { to, result, .. } => {
-                self.messages.totals.failed += u64::from(result.is_err());
+                let recipient = &self.state.truth.facts[self.state.world.index(to)];
+                let totals = &mut self.messages.totals;
+                if recipient.is_running() && recipient.left.is_none() {
+                    totals.failed += u64::from(result.is_err());
+                } else {
+                    totals.undeliverable += u64::from(result.is_err());
+                }
                 let pair = (observed.observer, self.state.world.index(to));
                 return self.messages.resume(&mut self.state.world, pair);
             }
@@ -401,6 +407,10 @@ impl<'a> Runner<'a> {
     fn finish(mut self) -> Outcome {
         self.every_second();
         self.check_invariants(|invariant, snapshot, findings| invariant.on_end(snapshot, findings));
+        let skipped =
+            self.invariants.iter().filter(|it| !it.invariant.was_exercised(&self.state.snapshot()));
+        let not_exercised = skipped.map(|active| active.name.to_owned()).collect();
+
         let RunState { world, truth, views, .. } = &self.state;
         let now = world.now();
         let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
@@ -430,6 +440,7 @@ impl<'a> Runner<'a> {
             verdict: Verdict::Pass,
             violations: self.violations,
             excused: self.excused,
+            not_exercised,
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
             converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),
