@@ -294,10 +294,13 @@ pub const VALUE_KEY_MAX: usize = 128;
 /// Maximum total size in bytes of the removed keys that a set retains (R20). Above this limit, they
 /// are dropped and the next change is sent as a full set.
 pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
-/// Maximum traffic in bytes per second that all Byzantine members combined can impose on a member
+/// Default for the traffic in bytes per second that all Byzantine members combined can impose on a member
 /// by changing their values (R21). Each member has an equal share but uses only half of it, because
 /// views of different sizes yield different shares.
-pub const VALUES_RATE: u64 = 2_000;
+pub const VALUES_RATE: u32 = 2_000;
+/// Maximum value budget of a network, in bytes per second (R21). Verifying that many small changes
+/// takes a tenth of a core, which leaves room within the budget for all work (R11).
+pub(crate) const VALUES_RATE_MAX: u32 = 1_000_000;
 /// Maximum size in bytes of a burst of value changes from one member (R21): two full sets, so that
 /// the first set after a restart is not delayed.
 pub const VALUES_BURST: u64 = 32 * 1024;

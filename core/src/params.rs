@@ -1,5 +1,6 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
 
+use crate::limits::{VALUES_RATE, VALUES_RATE_MAX};
 use crate::{
     NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
@@ -44,6 +45,9 @@ pub struct NetworkParams {
     pub lease_s: u32,
     /// Maximum clock skew between correct members, in seconds.
     pub max_clock_skew_s: u32,
+    /// Traffic in bytes per second that all tolerated attackers combined may cause at each member by
+    /// changing their values (R21). It determines how often every member may change its own.
+    pub values_rate: u32,
 }
 
 /// Error returned for invalid network parameters.
@@ -71,6 +75,9 @@ pub enum ParamsError {
     /// The lease or the member count is zero.
     #[error("the lease and the member count must be non-zero")]
     Zero,
+    /// The value budget is out of range.
+    #[error("the value rate must be between {VALUES_RATE} and {VALUES_RATE_MAX} bytes per second")]
+    ValuesRate,
     /// The patience is too short for a rebuttal to reach all members, or so long that links would
     /// time out.
     #[error(
@@ -102,6 +109,9 @@ pub struct NetworkSpec {
     pub patience: Option<Duration>,
     /// Lease duration of a note. Computed if `None`.
     pub lease: Option<Duration>,
+    /// The [value budget](NetworkParams::values_rate), in bytes per second. Members of version 0.2.0
+    /// refuse a root with any other than the default, [`VALUES_RATE`].
+    pub values_rate: u32,
 }
 
 impl Default for NetworkSpec {
@@ -114,6 +124,7 @@ impl Default for NetworkSpec {
             preset: Preset::Lan,
             patience: None,
             lease: None,
+            values_rate: VALUES_RATE,
         }
     }
 }
@@ -150,6 +161,7 @@ impl NetworkParams {
             lease_s: u32::try_from(lease_s).unwrap_or(u32::MAX),
             max_clock_skew_s: MAX_CLOCK_SKEW_S
                 .min(u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX)),
+            values_rate: spec.values_rate,
         };
         params.check()?;
         Ok(params)
@@ -168,6 +180,9 @@ impl NetworkParams {
         }
         if self.members == 0 || self.lease_s == 0 {
             return Err(ParamsError::Zero);
+        }
+        if !(VALUES_RATE..=VALUES_RATE_MAX).contains(&self.values_rate) {
+            return Err(ParamsError::ValuesRate);
         }
         let min = min_patience(self.members, self.preset);
         if !(min..=PATIENCE_MAX).contains(&self.patience()) {
@@ -531,6 +546,8 @@ pub struct Params {
     pub byzantine_ppm: u32,
     /// Lease duration of a note (R9).
     pub lease: Duration,
+    /// The [value budget](NetworkParams::values_rate), in bytes per second (R21).
+    pub values_rate: u32,
     /// Maximum clock skew between correct members (R9).
     pub max_clock_skew: Duration,
     /// Interval between pings to a member across all its monitors, 1/R (R5).
@@ -585,6 +602,7 @@ impl Params {
             ring_policy: network.ring_policy(),
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
+            values_rate: network.values_rate,
             max_clock_skew: network.max_clock_skew(),
             ping_period,
             ping_timeout: times.ping_timeout,

@@ -134,7 +134,7 @@ impl Records {
             ("record application", application.bytes().to_vec()),
             ("record values", self.values.head().signed().bytes().to_vec()),
             ("pairs", self.values.change_since(0).pairs.into_owned()),
-            ("params", network.encode().to_vec()),
+            ("params", network.encode()),
         ]
     }
 

@@ -10,6 +10,7 @@ use crate::{
 use clap::Args;
 use ifrit_core::{
     NetworkId,
+    internals::VALUES_CHANGE,
     params::{NetworkParams, NetworkSpec, Params},
 };
 use serde_json::{Value, json};
@@ -43,6 +44,11 @@ pub(crate) struct PlanArgs {
     /// preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
+    /// Budget for value changes: the bytes per second that all Byzantine members combined can cause at
+    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000;
+    /// members of version 0.2.0 accept only the default.
+    #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
+    pub(crate) values_rate: u32,
 }
 
 /// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with
@@ -57,6 +63,8 @@ const RING_BYTES: f64 = 8.4;
 /// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
+/// Charge for a value change of 128 bytes (R21).
+const SMALL_CHANGE_BYTES: f64 = (VALUES_CHANGE + 128) as f64;
 /// Memory per link, as assumed by `LINKS_MAX`.
 const LINK_BYTES: u64 = 20_000;
 
@@ -93,6 +101,7 @@ impl Plan {
             epsilon_ppm: args.epsilon.0,
             preset: args.preset.into(),
             patience: args.patience,
+            values_rate: args.values_rate,
             ..NetworkSpec::default()
         };
         let network = NetworkParams::new(NetworkId([0; 32]), &spec)
@@ -120,6 +129,25 @@ impl Plan {
     /// one acknowledgement per period.
     fn idle_bytes(&self) -> f64 {
         1.0 / self.params.ping_period.as_secs_f64() * PING_BYTES
+    }
+
+    /// Returns the number of shares into which the value budget is divided (R21).
+    fn value_shares(&self) -> f64 {
+        (f64::from(self.members) * f64::from(self.network.byzantine_ppm) / 1e6).floor().max(1.0)
+    }
+
+    /// Returns the sustained interval between small changes to one member's values. A correct member
+    /// uses half of its share of the budget (R21).
+    fn value_change_interval(&self) -> Duration {
+        let share = f64::from(self.network.values_rate) / self.value_shares();
+        Duration::from_millis((1e3 * SMALL_CHANGE_BYTES / (share / 2.0)).round() as u64)
+    }
+
+    /// Returns the bytes per second that reach each member if all members exhaust their value budgets.
+    fn value_bytes_max(&self) -> f64 {
+        let attackers = self.value_shares();
+        let share = f64::from(self.network.values_rate) / attackers;
+        share * (attackers + (f64::from(self.members) - attackers) / 2.0)
     }
 
     fn memory(&self) -> u64 {
@@ -176,6 +204,8 @@ impl Plan {
             "links": round(self.links()),
             "false_accusation_rate": self.false_positive_rate(),
             "idle_bytes_per_s": self.idle_bytes().round() as u64,
+            "value_change_interval_ms": self.value_change_interval().as_millis() as u64,
+            "value_bytes_per_s_max": self.value_bytes_max().round() as u64,
             "bytes_per_member": member_bytes(self.params.rings),
             "memory_bytes": self.memory(),
             "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected_detection().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
@@ -265,6 +295,19 @@ impl Plan {
                 "sent by each member, regardless of network size".to_owned(),
             ),
             row(
+                "value changes",
+                format_duration(self.value_change_interval()),
+                format!(
+                    "between a member's small changes, after a burst, with --values-rate {}",
+                    network.values_rate
+                ),
+            ),
+            row(
+                "",
+                format!("{:.1} kB/s", self.value_bytes_max() / 1e3),
+                "received by each member if all change their values that often".to_owned(),
+            ),
+            row(
                 "memory",
                 megabytes(self.memory()),
                 format!(
@@ -338,6 +381,7 @@ mod tests {
     ) -> anyhow::Result<Plan> {
         let loss = loss.map(Ppm);
         Plan::new(&PlanArgs {
+            values_rate: NetworkSpec::default().values_rate,
             members,
             byzantine: Ppm(byzantine),
             epsilon: Ppm(1_000),

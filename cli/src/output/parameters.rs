@@ -97,6 +97,12 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             Duration::from_secs(network.lease_s.into()),
             "time after which a silent member is removed",
         ),
+        Derived {
+            key: "values_rate",
+            value: json!(network.values_rate),
+            text: format!("{} B/s", network.values_rate),
+            description: "budget for value changes; `ifrit plan` shows its effect",
+        },
         time(
             "max_clock_skew_ms",
             Duration::from_secs(network.max_clock_skew_s.into()),

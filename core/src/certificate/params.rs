@@ -2,29 +2,22 @@
 
 use crate::{
     NetworkId,
+    limits::VALUES_RATE,
     params::{NetworkParams, Preset},
     util::read::Reader,
 };
+use alloc::vec::Vec;
 
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
-/// Size of the encoded parameters: version (1), network id (32), k (1), N (4), p (4), ε (4), preset
-/// (1), patience (4), lease (4), max clock skew (4). Integers are big-endian. t is derived from k.
-pub(crate) const NETWORK_PARAMS_LEN: usize = 59;
-
 const VERSION: u8 = 2;
 
 impl NetworkParams {
-    /// Encodes the parameters for the root's extension.
-    pub fn encode(&self) -> [u8; NETWORK_PARAMS_LEN] {
-        let mut bytes = [0; NETWORK_PARAMS_LEN];
-        let mut rest = &mut bytes[..];
-        let mut put = |field: &[u8]| {
-            let (head, tail) = core::mem::take(&mut rest).split_at_mut(field.len());
-            head.copy_from_slice(field);
-            rest = tail;
-        };
+    /// Encodes the parameters for the root's extension, as specified in WIRE.md.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut put = |field: &[u8]| bytes.extend_from_slice(field);
         put(&[VERSION]);
         put(&self.id.0);
         put(&[self.rings]);
@@ -35,6 +28,10 @@ impl NetworkParams {
         put(&self.patience_ms.to_be_bytes());
         put(&self.lease_s.to_be_bytes());
         put(&self.max_clock_skew_s.to_be_bytes());
+        // Version 0.2.0 refuses trailing bytes, and could not enforce another rate anyway.
+        if self.values_rate != VALUES_RATE {
+            put(&self.values_rate.to_be_bytes());
+        }
         bytes
     }
 
@@ -55,8 +52,12 @@ impl NetworkParams {
             patience_ms: u32(&mut reader)?,
             lease_s: u32(&mut reader)?,
             max_clock_skew_s: u32(&mut reader)?,
+            values_rate: match reader.rest() {
+                [] => VALUES_RATE,
+                rest => Some(u32::from_be_bytes(rest.try_into().ok()?))
+                    .filter(|rate| *rate != VALUES_RATE)?,
+            },
         };
-        reader.end()?;
         params.check().is_ok().then_some(params)
     }
 }

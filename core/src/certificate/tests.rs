@@ -604,6 +604,10 @@ fn parameter_encoding_is_stable() {
         ]
     );
     assert_eq!(NetworkParams::decode(&bytes), Some(params));
+
+    let faster = NetworkParams { values_rate: 0x1_0000, ..params };
+    assert_eq!(faster.encode(), [&bytes[..], &[0, 1, 0, 0]].concat());
+    assert_eq!(NetworkParams::decode(&faster.encode()), Some(faster));
     assert_eq!(NetworkParams::decode(&bytes[..58]), None);
     assert_eq!(NetworkParams::decode(&[&bytes[..], &[0]].concat()), None);
 }
@@ -662,6 +666,7 @@ proptest! {
             id: NetworkId(bytes), rings, members, byzantine_ppm, epsilon_ppm,
             preset: [Preset::Lan, Preset::Wan, Preset::Local][preset],
             patience_ms: numbers[0] % 40_000, lease_s: numbers[1], max_clock_skew_s: numbers[2],
+            values_rate: 1_999 + numbers[1] % 4,
         };
         let decoded = NetworkParams::decode(&params.encode());
         prop_assert_eq!(decoded, params.check().is_ok().then_some(params));

@@ -28,8 +28,8 @@ use crate::{
     codes::HASH_VALUES_DIGEST,
     crypto::{Hash, ShortHash, Signer, hash},
     limits::{
-        BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_RATE,
-        VALUES_REMOVED_MAX, VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
+        BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
+        VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
     },
     links::Outbox,
     membership::Membership,
@@ -111,7 +111,7 @@ pub(crate) struct ValuesContext<'a> {
 /// Returns the rate limit that peers apply to each owner (R21).
 fn owner_limit(members: &Membership) -> RateLimit {
     let period = Duration::from_secs(members.byzantine_max());
-    RateLimit { burst: VALUES_BURST, tokens: VALUES_RATE, period }
+    RateLimit { burst: VALUES_BURST, tokens: members.params().values_rate.into(), period }
 }
 
 /// Returns the rate limit for publishing local changes (R21).

@@ -251,6 +251,7 @@ impl Scenario {
             preset: self.preset,
             patience: params.patience,
             lease: params.lease,
+            values_rate: default.values_rate,
         }
     }
 

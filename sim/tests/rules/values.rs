@@ -289,8 +289,8 @@ fn r21_traffic_from_value_churn_stays_within_bound() {
     spread(&mut world, 7, s(5));
     world.run_for(s(span));
     let count = attackers.len() as u64;
-    let sets =
-        VALUES_RATE * span + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
+    let sets = u64::from(VALUES_RATE) * span
+        + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
     let syncs = VALUES_WALK_RATE * span + VALUES_BURST + VALUES_WALK_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.
     let announced = count * span * 5 * 36;

@@ -44,7 +44,7 @@ pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Succeed without a change if the directory already has a CA with the same size, rings and lease.
+    /// Succeed without a change if the directory already has a CA with the same size, rings, lease and value rate.
     #[arg(long, conflicts_with = "open")]
     pub(crate) if_missing: bool,
     /// Expected number of members. The actual number may be lower or higher.
@@ -74,6 +74,11 @@ pub(crate) struct InitArgs {
     /// Time after which a silent member is removed [default: 24h, longer above 10,000 members]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,
+    /// Budget for value changes: the bytes per second that all Byzantine members combined can cause at
+    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000;
+    /// members of version 0.2.0 accept only the default.
+    #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
+    pub(crate) values_rate: u32,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) cert_lifetime: Option<Duration>,
@@ -91,6 +96,7 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         preset: args.preset.into(),
         patience: args.patience,
         lease: args.lease,
+        values_rate: args.values_rate,
     };
     if args.if_missing {
         match Ca::open(&args.dir) {
@@ -140,7 +146,7 @@ fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
     let wanted = NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, ..it });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
-            "the CA exists, but has other parameters for its size, rings or lease: {:?}",
+            "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",
             root.params
         )));
     }
