@@ -7,13 +7,16 @@ use std::{collections::BTreeMap, fmt::Write};
 
 /// Reserved key under which the name is stored.
 const NAME: &str = "name";
+/// Reserved prefix of the keys that wrap another tag, as in `ifrit.0=example.com/Zone=eu`. Version
+/// 0.2.0 would discard all tags of a note with such a key or an empty value, but shows a wrapped one.
+const WRAPPER: &str = "ifrit.";
 
 /// The name and tags that a member declares, visible to all members. They prove nothing: use a
 /// [`Grant`](ifrit_core::certificate::Grant) for names and roles that others rely on.
 ///
 /// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id
 /// prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use
-/// the same characters, except for upper-case letters, and each value is a single word. The total
+/// the same characters and `/`, like Kubernetes' labels. Each value is a single word, or empty. The total
 /// size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned
 /// by `Builder::start` and
 /// `Client::set_tags`.
@@ -45,7 +48,7 @@ pub enum TagError {
     Name(String),
     /// The key is empty or reserved, or contains invalid characters.
     #[error(
-        "invalid tag key {0:?}: use a-z, 0-9, `-`, `_` and `.`, and set the name separately from the tags"
+        "invalid tag key {0:?}: use a-z, A-Z, 0-9, `-`, `_`, `.` and `/`, and set the name separately from the tags"
     )]
     Key(String),
     /// The value is not a single word of visible characters.
@@ -93,12 +96,15 @@ impl Tags {
             }
             let _ = writeln!(text, "{NAME}={name}");
         }
-        for (key, value) in &self.tags {
-            if key == NAME || !is_key(key) {
+        for (index, (key, value)) in self.tags.iter().enumerate() {
+            if key == NAME || !is_key(key) || is_wrapper(key) {
                 return Err(TagError::Key(key.clone()));
             }
             if !is_value(value) {
                 return Err(TagError::Value(key.clone(), value.clone()));
+            }
+            if !is_bare(key, value) {
+                let _ = write!(text, "{WRAPPER}{index}=");
             }
             let _ = writeln!(text, "{key}={value}");
         }
@@ -115,7 +121,14 @@ impl Tags {
         let pair = |line: &str| {
             let (key, value) = line.split_once('=')?;
             let is_valid = if key == NAME { is_member_name(value) } else { is_value(value) };
-            (is_key(key) && is_valid).then(|| (key.to_owned(), value.to_owned()))
+            if !is_bare(key, value) || !is_valid {
+                return None;
+            }
+
+            let is_wrapped =
+                |(inner, _): &(&str, &str)| is_wrapper(key) && is_key(inner) && *inner != NAME;
+            let (key, value) = value.split_once('=').filter(is_wrapped).unwrap_or((key, value));
+            Some((key.to_owned(), value.to_owned()))
         };
         let mut tags = text.lines().map(pair).collect::<Option<BTreeMap<_, _>>>()?;
         Some(Self { name: tags.remove(NAME), tags })
@@ -128,20 +141,24 @@ impl<K: Into<String>, V: Into<String>, const N: usize> From<[(K, V); N]> for Tag
     }
 }
 
+/// Returns `true` if `text` is a valid key. Only ASCII is allowed, which rules out homoglyphs.
 fn is_key(text: &str) -> bool {
-    is_plain(text) && !text.contains(|c: char| c.is_ascii_uppercase())
+    !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./".contains(&c))
 }
 
-/// Returns `true` if `text` is non-empty and contains only ASCII letters, digits, `-`, `_` and `.`,
-/// which rules out homoglyphs.
-fn is_plain(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))
+/// Returns `true` if a tag needs no [`WRAPPER`].
+fn is_bare(key: &str, value: &str) -> bool {
+    is_key(key) && !key.contains(|c: char| c.is_ascii_uppercase() || c == '/') && !value.is_empty()
 }
 
-/// Returns `true` if `text` is a single visible word that cannot control a terminal or pass for
+fn is_wrapper(key: &str) -> bool {
+    key.strip_prefix(WRAPPER).is_some_and(|index| index.parse::<u16>().is_ok())
+}
+
+/// Returns `true` if `text` is at most one visible word, and cannot control a terminal or pass for
 /// another tag or column.
 fn is_value(text: &str) -> bool {
-    !text.is_empty() && !text.contains(|c: char| is_unprintable(c) || c.is_whitespace())
+    !text.contains(|c: char| is_unprintable(c) || c.is_whitespace())
 }
 
 /// Returns `true` if `c` can control a terminal or is invisible. This covers control and format
@@ -178,11 +195,26 @@ mod tests {
     }
 
     #[test]
+    fn kubernetes_labels_are_wrapped_for_older_members() {
+        let tags =
+            Tags::from([("Role", "db"), ("canary", ""), ("topology.kubernetes.io/zone", "a")]);
+        let bytes = tags.encode().expect("tags should be valid");
+        assert_eq!(
+            bytes,
+            b"ifrit.0=Role=db\nifrit.1=canary=\nifrit.2=topology.kubernetes.io/zone=a\n"
+        );
+        assert_eq!(Tags::decode(&bytes), Some(tags));
+
+        let forged = Tags::decode(b"ifrit.0=name=<b>\n").expect("tags should be valid");
+        assert_eq!(forged.name, None);
+    }
+
+    #[test]
     fn invalid_tags_are_rejected() {
         for (key, value) in [
             ("", "x"),
-            ("Role", "x"),
-            ("role", ""),
+            ("a=b", "x"),
+            ("ifrit.0", "x"),
             ("role", "a\nb"),
             ("role", "\u{1b}[2J"),
             ("name", "x"),

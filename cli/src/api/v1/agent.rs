@@ -64,7 +64,7 @@ pub(super) async fn page(agent: Agent, _: NoParams) -> Result<Json<PageRow>, Api
     Ok(Json(PageRow { url: agent.page.clone().ok_or_else(no_page)? }))
 }
 
-/// Set a tag to the body, one printable word.
+/// Set a tag to the body, which is one printable word or empty.
 ///
 /// It lasts until the agent restarts, or reloads a changed name or tags from its settings.
 #[utoipa::path(put, path = "/v1/agent/tags/{key}", params(("key" = String, Path)),
