@@ -211,7 +211,7 @@ impl HttpApi {
 
     fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
         let from = format_source(source);
-        self.presence().start(now.mono);
+        self.presence().on_request(now.mono);
         Ok(match request {
             Request::Enrol(applicant, addr) => {
                 let enrolled = self.ca.admit(&applicant, addr.clone(), &from, now.wall)?;
@@ -269,7 +269,7 @@ impl HttpApi {
             let running = self.ca.running(&id)?;
             let survey = self.presence().survey(&running, now.mono);
             let is_unanswered = |addrs: &[SocketAddr]| {
-                !self.is_probing || !reach::probe_any(addrs).unwrap_or(false)
+                !self.is_probing || matches!(reach::probe_any(addrs), Ok(false))
             };
             stopped = survey.filter(|survey| is_unanswered(&survey.addrs)).zip(Some(running));
         }
@@ -284,9 +284,12 @@ impl HttpApi {
 
         if contacts.others == Some(0) {
             presence.on_joined(id, addr, now.mono);
-        } else if let Some(latest) = presence.latest().filter(|latest| Some(*latest) != addr) {
-            contacts.addrs.retain(|contact| contact != latest);
-            contacts.addrs.insert(0, latest.clone());
+        } else if let Some(latest) = presence.latest().filter(|latest| Some(*latest) != addr)
+            && !contacts.addrs.contains(latest)
+            && let Some(last) = contacts.addrs.get_mut(CONTACTS_MAX - 1)
+        {
+            // A member can make itself the latest, so the rest of the sample stays random.
+            last.clone_from(latest);
         }
         Ok(())
     }
@@ -313,7 +316,7 @@ impl HttpApi {
                     Some(false) => self.guide(now, id, addr, &mut contacts)?,
                     None => self.presence().on_legacy(id, addr, now.mono),
                 }
-                contacts.addrs.truncate(self.contacts.min(CONTACTS_MAX));
+                contacts.addrs.truncate(self.contacts);
                 (Some(contacts), is_early)
             }
             // Respond with the signed list, so that the member can verify its own revocation.

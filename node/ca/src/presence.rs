@@ -4,7 +4,7 @@
 //! concludes that no joined member is left if none of them answers a probe, and either
 //!
 //! * each of them has answered one before, or
-//! * none has checked in for [`SILENCE`].
+//! * none has checked in for [`SILENCE`], during which other requests have arrived.
 //!
 //! A failed probe says nothing about a member that has never been reached, because a firewall may
 //! separate the CA from a running cluster. This state is not stored, so after a restart of the CA only
@@ -22,6 +22,9 @@ use std::{
 const SILENCE: Duration = Duration::from_secs(12);
 /// The same for members of version 0.2.0, which draw less often.
 const LEGACY_SILENCE: Duration = Duration::from_secs(60);
+/// Time without any request after which the CA may have been cut off itself. Silence counts only from
+/// the next request.
+const REQUEST_GAP_MAX: Duration = Duration::from_secs(6);
 /// Minimum interval between surveys, each of which may probe every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which a member that has not checked in is forgotten. It exceeds every deadline.
@@ -50,8 +53,11 @@ struct Member {
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     members: BTreeMap<MemberId, Member>,
-    /// Time from which the cluster counts as silent. `None` before the first request.
-    silent_from: Option<Mono>,
+    /// Time from which the cluster counts as silent.
+    silent_from: Mono,
+    last_request: Option<Mono>,
+    /// Number of check-ins of joined members.
+    check_ins: u64,
     /// The joined member that checked in last.
     latest: Option<MemberId>,
     next_survey: Mono,
@@ -63,13 +69,14 @@ pub(super) struct Presence {
 pub(super) struct Survey {
     /// The addresses at which no member may answer, starting with the most likely to.
     pub(super) addrs: Vec<SocketAddr>,
-    silent_from: Option<Mono>,
+    check_ins: u64,
 }
 
 impl Presence {
-    /// Starts to measure the silence, unless that has begun.
-    pub(super) fn start(&mut self, now: Mono) {
-        self.silent_from.get_or_insert(now + SILENCE);
+    pub(super) fn on_request(&mut self, now: Mono) {
+        if self.last_request.replace(now).is_none_or(|last| now.since(last) > REQUEST_GAP_MAX) {
+            self.silent_from = self.silent_from.max(now + SILENCE);
+        }
     }
 
     pub(super) fn on_enrolled(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
@@ -87,7 +94,8 @@ impl Presence {
         });
         self.update(id, addr, State::Joined { was_reached }, now);
 
-        self.silent_from = self.silent_from.max(Some(now + SILENCE));
+        self.silent_from = self.silent_from.max(now + SILENCE);
+        self.check_ins += 1;
         if addr.is_some() {
             self.latest = Some(id);
         }
@@ -96,7 +104,7 @@ impl Presence {
     /// Handles a member of version 0.2.0, which does not report whether it has joined.
     pub(super) fn on_legacy(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
         self.on_joined(id, addr, now);
-        self.silent_from = Some(now + LEGACY_SILENCE);
+        self.silent_from = now + LEGACY_SILENCE;
     }
 
     pub(super) fn on_reached(&mut self, id: &MemberId) {
@@ -121,7 +129,7 @@ impl Presence {
     /// cluster has stopped.
     pub(super) fn survey(&mut self, running: &[(MemberId, Contact)], now: Mono) -> Option<Survey> {
         let state = |id| self.members.get(id).map(|member| member.state);
-        let is_silent = self.silent_from.is_some_and(|from| from <= now);
+        let is_silent = self.silent_from <= now;
         let can_probe_all = running.iter().all(|(id, _)| {
             matches!(state(id), Some(State::Joining | State::Joined { was_reached: true }))
         });
@@ -130,18 +138,20 @@ impl Presence {
         }
         self.next_survey = now + SURVEY_INTERVAL;
 
-        // A new member often takes over the address of a stopped one.
-        let is_new = |member: &&Member| !matches!(member.state, State::Joined { .. });
+        // A new member often takes over the address of a stopped one. Anyone can claim an address, so
+        // that counts only together with the silence.
+        let is_new = |member: &&Member| is_silent && !matches!(member.state, State::Joined { .. });
         let taken: BTreeSet<&SocketAddr> =
             self.members.values().filter(is_new).flat_map(|member| member.addr.addrs()).collect();
-        let contacts = self.latest().into_iter().chain(running.iter().map(|(_, addr)| addr));
+        let joined = running.iter().filter(|(id, _)| state(id) != Some(State::Joining));
+        let contacts = self.latest().into_iter().chain(joined.map(|(_, addr)| addr));
         let addrs = contacts.flat_map(Contact::addrs).filter(|addr| !taken.contains(addr));
-        Some(Survey { addrs: addrs.copied().collect(), silent_from: self.silent_from })
+        Some(Survey { addrs: addrs.copied().collect(), check_ins: self.check_ins })
     }
 
     /// Returns `true` if no joined member has checked in since `survey` began.
     pub(super) fn is_unchanged(&self, survey: &Survey) -> bool {
-        self.silent_from == survey.silent_from
+        self.check_ins == survey.check_ins
     }
 
     fn update(&mut self, id: MemberId, addr: Option<&Contact>, state: State, now: Mono) {
@@ -205,6 +215,22 @@ mod tests {
         let mut presence = with_joined_member();
         presence.on_joining(member(2).0, Some(&member(1).1), START);
         assert_eq!(presence.survey(&[member(1)], START + SILENCE).unwrap().addrs, []);
+    }
+
+    #[test]
+    fn claiming_an_address_exempts_no_member_that_checks_in() {
+        let mut presence = with_joined_member();
+        presence.on_reached(&member(1).0);
+        presence.on_joining(member(2).0, Some(&member(1).1), START);
+        assert!(!presence.survey(&[member(1)], START).unwrap().addrs.is_empty());
+    }
+
+    #[test]
+    fn outage_of_the_ca_is_not_silence() {
+        let mut presence = with_joined_member();
+        presence.on_request(START);
+        presence.on_request(START + SILENCE * 2);
+        assert!(presence.survey(&[member(1)], START + SILENCE * 2).is_none());
     }
 
     #[test]

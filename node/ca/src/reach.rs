@@ -9,7 +9,7 @@ use ifrit_node::pki::random;
 use std::{
     io::{self, ErrorKind},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// A reserved version that will never be assigned (RFC 9000, 15).
@@ -57,8 +57,6 @@ pub(super) fn probe_any(addrs: &[SocketAddr]) -> io::Result<bool> {
     for family in [ipv4, ipv6] {
         let Some(first) = family.first() else { continue };
         let socket = bind_for(*first)?;
-        socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
-
         let probe = Probe::new();
         for attempt in 0..=ATTEMPTS {
             for addr in if attempt == 0 { &family[..1] } else { &family } {
@@ -66,8 +64,7 @@ pub(super) fn probe_any(addrs: &[SocketAddr]) -> io::Result<bool> {
                 _ = socket.send_to(&probe.request, addr);
             }
 
-            let mut response = [0; DATAGRAM_LEN];
-            if socket.recv(&mut response).is_ok_and(|len| probe.is_answered_by(&response[..len])) {
+            if probe.await_response(&socket)? {
                 return Ok(true);
             }
         }
@@ -99,6 +96,24 @@ impl Probe {
         Self { request, expected }
     }
 
+    /// Waits for [`ATTEMPT_TIMEOUT`], however many other datagrams arrive.
+    #[expect(clippy::disallowed_methods, reason = "the clock is read only for a socket deadline")]
+    fn await_response(&self, socket: &UdpSocket) -> io::Result<bool> {
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
+        let mut response = [0; DATAGRAM_LEN];
+        loop {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            if timeout.is_zero() {
+                return Ok(false);
+            }
+
+            socket.set_read_timeout(Some(timeout))?;
+            if socket.recv(&mut response).is_ok_and(|len| self.is_answered_by(&response[..len])) {
+                return Ok(true);
+            }
+        }
+    }
+
     fn is_answered_by(&self, response: &[u8]) -> bool {
         response.get(1..).is_some_and(|rest| rest.starts_with(&self.expected))
     }
@@ -110,6 +125,17 @@ mod tests {
     use ifrit_client::{Clock, enrol};
     use ifrit_node::{Input, Node, NodeConfig, Output};
     use std::thread;
+
+    #[test]
+    fn junk_does_not_hide_a_response() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let (addr, probe) = (socket.local_addr().unwrap(), Probe::new());
+        for _ in 0..8 {
+            socket.send_to(b"junk", addr).unwrap();
+        }
+        socket.send_to(&[&[0x80], &probe.expected[..]].concat(), addr).unwrap();
+        assert!(probe.await_response(&socket).unwrap());
+    }
 
     #[test]
     fn probe_distinguishes_member_from_closed_port() {
