@@ -155,7 +155,8 @@ impl Snapshot {
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
-    /// and the certificates and notes of all live members except `me`. O(N).
+    /// and the certificates and notes of all live members except `me`. If there are none, `me` may
+    /// have been cut off, so the skippable members are saved instead. O(N).
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if self.run.has_left_peers {
             out.push(SAVED_LEFT_PEERS);
@@ -172,8 +173,12 @@ impl Snapshot {
             note: Some(self.roster[ix].note.signed().bytes()),
             accusations: Vec::new(),
         };
-        let others = self.roster.iter().filter(|(id, ix)| *id != me && self.live(*ix).is_some());
-        out.extend(Frame::Records(others.map(bundle).collect()).encode());
+        let others = || self.roster.iter().filter(|(id, _)| *id != me);
+        let is_alone = others().all(|(_, ix)| self.live(ix).is_none());
+        let is_saved =
+            |ix: Ix| self.live(ix).is_some() || is_alone && self.roster[ix].declared.is_live();
+        let saved = others().filter(|(_, ix)| is_saved(*ix));
+        out.extend(Frame::Records(saved.map(bundle).collect()).encode());
     }
 
     /// Returns an exclusive upper bound on all indices.

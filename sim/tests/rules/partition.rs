@@ -175,3 +175,17 @@ fn r3_accusations_are_sent_to_accused_once_per_link() {
     let rate = (world.sent(5) - before) / 60;
     assert!(rate < 20_000, "sent {rate} B/s (199 kB/s if resent every Δ)");
 }
+
+#[test]
+fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
+    let mut world = World::converged(ifrit_sim::Setup::new(4, 1));
+    world.partition(&[vec![3], vec![0, 1, 2]], false);
+    world.run_for(s(90));
+    world.crash(3);
+    world.heal();
+
+    world.set_seeds(3, Vec::new());
+    world.change_address(3);
+    world.restart_with_disk(3, world.disk(3));
+    world.converge_within(HEAL);
+}
