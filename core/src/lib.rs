@@ -37,6 +37,10 @@
 //!   the certificate in [`Input::LinkUp`], and the link must protect the integrity of all data. The
 //!   core trusts the sender that you name. After an [`Action::Dial`], check that the right member
 //!   responded.
+//! * **Verify certificates against the current root**, [`View::root`](view::View::root). It changes with
+//!   [`Notification::RootRotated`]. A verifier that keeps its first root locks out renewed members.
+//! * **Close a link on [`Action::Disconnect`]**, or cancel the dial. The core ends links that no longer
+//!   work (R38), so the transport needs no idle timeout or keep-alive of its own.
 //! * **Keep one link per peer.** If both sides dial at once, both must keep the same link, for
 //!   example the one dialled by the lower id. Another `LinkUp` replaces the peer's previous link;
 //!   pass in no frames from that link afterwards.

@@ -140,6 +140,7 @@ impl Member {
                 Action::Disconnect { member, .. } => {
                     // Earlier frames may say why, for example that the peer is revoked.
                     let _ = self.links.remove(&member).map(|mut link| link.flush());
+                    self.handshakes.retain(|link| link.origin != Origin::Member(member));
                 }
                 Action::Persist { seq, what } => {
                     let (mut name, mut bytes) = ("core-view", Vec::new());
@@ -175,6 +176,8 @@ impl Member {
                     println!("failed to greet {member}: {refused}");
                 }
             }
+            // Otherwise members with a certificate from the new root could not connect.
+            Notification::RootRotated { .. } => self.tls.set_root(self.protocol.view().root()),
             Notification::Message { from, bytes } => {
                 println!("{from} says {}", bytes.escape_ascii())
             }

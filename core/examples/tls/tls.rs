@@ -18,7 +18,10 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
     version::TLS13,
 };
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::{Arc, PoisonError, RwLock},
+};
 
 pub(crate) struct Tls {
     verifier: Arc<MemberVerifier>,
@@ -44,7 +47,8 @@ pub(crate) fn load(dir: &Path) -> Result<(Tls, Root, LocalIdentity), Box<dyn std
     let identity = LocalIdentity { certificate: certificate.to_vec(), signer: Box::new(signer) };
 
     let provider = Arc::new(ring::default_provider());
-    let verifier = Arc::new(MemberVerifier { root: root.clone(), provider: provider.clone() });
+    let verifier =
+        Arc::new(MemberVerifier { root: RwLock::new(root.clone()), provider: provider.clone() });
     let mut client = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -72,7 +76,12 @@ impl Tls {
         &self,
         der: &[u8],
     ) -> Result<MemberId, ifrit_core::certificate::CertificateError> {
-        Ok(Certificate::parse(der, &self.verifier.root)?.id)
+        Ok(Certificate::parse(der, &self.verifier.root())?.id)
+    }
+
+    /// Trusts `root` from now on, and its former root during the transition.
+    pub(crate) fn set_root(&self, root: &Root) {
+        *self.verifier.root.write().unwrap_or_else(PoisonError::into_inner) = root.clone();
     }
 
     pub(crate) fn random(&self) -> Result<[u8; 32], Error> {
@@ -86,19 +95,24 @@ impl Tls {
 /// event loop checks whom it has reached. The core checks for revocation.
 #[derive(Debug)]
 struct MemberVerifier {
-    root: Root,
+    root: RwLock<Root>,
     provider: Arc<CryptoProvider>,
 }
 
 impl MemberVerifier {
+    fn root(&self) -> Root {
+        self.root.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn verify(&self, der: &[u8], now: UnixTime) -> Result<(), Error> {
+        let root = self.root();
         let certificate =
-            Certificate::parse(der, &self.root).map_err(|_| CertificateError::BadEncoding)?;
-        let max_clock_skew = Duration::from_secs(self.root.params.max_clock_skew_s.into());
+            Certificate::parse(der, &root).map_err(|_| CertificateError::BadEncoding)?;
+        let max_clock_skew = root.params.max_clock_skew();
         if !certificate.is_current(Wall(now.as_secs() * 1000), max_clock_skew) {
             return Err(CertificateError::Expired.into());
         }
-        if !certificate.verify(&self.root, &P256Verifier) {
+        if !certificate.verify(&root, &P256Verifier) {
             return Err(CertificateError::BadSignature.into());
         }
         Ok(())

@@ -68,7 +68,9 @@ impl Envelope {
         };
         let signature = decode_signature(signature).ok_or(Malformed)?;
         if !signature.is_low_s() {
-            return Err(Profile("signature is not in low-s form"));
+            return Err(Profile(
+                "signature has a high s; other tools produce that half of the time, so let the network's CA issue the certificate",
+            ));
         }
         Ok(envelope)
     }
@@ -206,8 +208,11 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
         match extension.extn_id {
             ALTERNATIVE_NAME => id = Some(member_id(value, root)?),
             BASIC_CONSTRAINTS if value == NOT_CA => {}
-            BASIC_CONSTRAINTS | KEY_USAGE => {
-                return Err(Profile("member certificate has a CA-only extension"));
+            BASIC_CONSTRAINTS => return Err(Profile("member certificate is marked as a CA")),
+            KEY_USAGE => {
+                return Err(Profile(
+                    "member certificate has a key usage extension, which other tools add by default; let the network's CA issue the certificate",
+                ));
             }
             EXTENDED_KEY_USAGE if value != SERVER_AND_CLIENT_AUTH => {
                 return Err(Profile("extended key usage is not server and client authentication"));
