@@ -76,7 +76,8 @@ pub(crate) struct AgentSettings {
     /// Address of a seed member to contact, in addition to those provided by the CA; can be
     /// repeated
     ///
-    /// Host names are resolved again on every attempt until one of the seeds is a live member.
+    /// Each seed is resolved and dialled again until it is a live member. An agent whose only seed is
+    /// its own address starts a cluster by itself.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = "Network")]
     pub(crate) seed_addr: Vec<HostPort>,
 

@@ -38,6 +38,8 @@ struct Dial {
     stale: bool,
     /// Whether the backoff was reset for a new note and no handshake has completed since.
     has_restarted: bool,
+    /// Whether the backoff is the penalty for misbehaviour, which an answer does not end.
+    is_penalised: bool,
 }
 
 impl Dial {
@@ -55,6 +57,7 @@ impl Dial {
             has_failed: false,
             stale: false,
             has_restarted: false,
+            is_penalised: false,
         }
     }
 
@@ -119,6 +122,7 @@ impl Dialer {
             return None;
         }
         dial.stage = Stage::Queued;
+        dial.is_penalised = false;
         dial.started_at = now;
         dial.has_failed = false;
         dial.stale = false;
@@ -223,7 +227,7 @@ impl Dialer {
         if let Some(dial) = self.members.get_mut(&member) {
             dial.answered_at = Some(addr);
             dial.has_failed = false;
-            dial.reset_backoff();
+            self.forgive_failures(&member);
         } else {
             self.members.insert(member, Dial { answered_at: Some(addr), ..Dial::new(now) });
         }
@@ -249,11 +253,25 @@ impl Dialer {
         }
     }
 
+    /// Like [`Dialer::reset_backoff`], but leaves the penalty for misbehaviour in place.
+    pub(crate) fn forgive_failures(&mut self, member: &MemberId) {
+        if let Some(dial) = self.members.get_mut(member).filter(|dial| !dial.is_penalised) {
+            dial.reset_backoff();
+        }
+    }
+
     /// Applies the maximum backoff to a member that misbehaved.
     pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
         let next = now + DIAL_BACKOFF_MAX;
-        self.members
-            .insert(member, Dial { started_at: now, backoff: DIAL_BACKOFF_MAX, ..Dial::new(next) });
+        self.members.insert(
+            member,
+            Dial {
+                started_at: now,
+                backoff: DIAL_BACKOFF_MAX,
+                is_penalised: true,
+                ..Dial::new(next)
+            },
+        );
     }
 
     /// Removes idle entries whose backoff has long expired.
@@ -268,6 +286,19 @@ mod tests {
     use super::*;
 
     const PEER: MemberId = MemberId([7; 32]);
+
+    #[test]
+    fn r12_answer_ends_the_backoff_but_not_a_penalty() {
+        let (mut dialer, addr) = (Dialer::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        dialer.back_off(PEER, Mono(0));
+        dialer.on_answer(PEER, addr, Mono(0));
+        let penalty_ends = Mono(0) + DIAL_BACKOFF_MAX;
+        assert_eq!(dialer.next(&PEER), Some(penalty_ends));
+
+        assert!(dialer.begin(PEER, penalty_ends).is_some());
+        dialer.on_answer(PEER, addr, penalty_ends);
+        assert_eq!(dialer.next(&PEER), Some(penalty_ends + DIAL_BACKOFF_MIN));
+    }
 
     fn at(ms: u64) -> Mono {
         Mono(ms * 1_000_000)

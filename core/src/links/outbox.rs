@@ -89,11 +89,11 @@ impl Outbox {
         // Frames for an earlier link would shift the responses on this one (R26), and the request to
         // close that link would close this one.
         self.queue.retain(|out| {
-            let is_stale = match out {
-                Action::Frame { to, lane: Lane::App, .. }
-                | Action::Disconnect { member: to, .. } => *to == peer,
-                _ => false,
-            };
+            let is_stale = matches!(
+                out,
+                Action::Frame { to, lane: Lane::App, .. } | Action::Disconnect { member: to, .. }
+                    if *to == peer
+            );
             self.bytes -= if is_stale { cost(out) } else { 0 };
             !is_stale
         });

@@ -49,7 +49,7 @@ impl Protocol {
     fn probe_lost_member(&mut self, member: MemberId, now: Mono) {
         mark!(Heal);
         if !self.has_packets {
-            self.dialer.reset_backoff(&member);
+            self.dialer.forgive_failures(&member);
             self.dialer.dial(member, &self.membership, &mut self.out, now);
             return;
         }

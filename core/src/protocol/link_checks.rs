@@ -73,17 +73,13 @@ impl Protocol {
 
     /// Ends the link to a member that has just been reported down.
     pub(super) fn end_link_if_down(&mut self, notification: &Notification) {
-        match notification {
+        if let Notification::Down { accusation } = notification {
             // The test has probed the link too.
-            Notification::Down { accusation } => {
-                self.disconnect(accusation.accused, DisconnectReason::Unresponsive);
-            }
+            self.disconnect(accusation.accused, DisconnectReason::Unresponsive);
+        } else if let Notification::Died { member, .. } = notification {
             // R25: an owner that is still alive needs the link to receive its will and rebut it.
-            Notification::Died { member, .. } => {
-                self.messages.outgoing().fail_in_flight(*member, &mut self.out);
-                self.check_link(*member, self.now.mono);
-            }
-            _ => {}
+            self.messages.outgoing().fail_in_flight(*member, &mut self.out);
+            self.check_link(*member, self.now.mono);
         }
     }
 

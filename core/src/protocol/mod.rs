@@ -67,7 +67,7 @@ use view::View;
 ///   packets, frames, links, commands, Wake          datagrams, frames, dials, notifications
 ///            │                                                   ▲
 ///            ▼                                                   │
-///   handle(now, event) ──► rules R1-R34 over records ──► poll_action() … until Wait { until }
+///   handle(now, event) ──► the rules, over records ──► poll_action() … until Wait { until }
 /// ```
 ///
 /// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as

@@ -197,6 +197,11 @@ impl View<'_> {
         self.0.bootstrap.is_unconfirmed()
     }
 
+    /// Returns `true` if the CA or the operator has stated that there are no other members (R16).
+    pub fn may_join_alone(&self) -> bool {
+        self.0.bootstrap.is_only_member()
+    }
+
     /// Returns the network parameters.
     pub fn params(&self) -> &Params {
         self.0.membership.params()

@@ -129,6 +129,9 @@ pub struct Node {
     seed_links: BTreeMap<MemberId, SeedLink>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
+    is_identity_in_use: bool,
+    /// Time at which the member left, until a peer shows that it has received the note.
+    unheard_since: Option<Now>,
     /// While draining, the time at which the neighbours are next asked to confirm the values.
     confirm_at: Option<Mono>,
     stopped: bool,
@@ -257,6 +260,8 @@ impl Node {
             review_at: Mono(0),
             seed_links: BTreeMap::new(),
             has_new_seeds: false,
+            is_identity_in_use: false,
+            unheard_since: None,
             confirm_at: None,
             stopped: false,
             wills_signed_for: None,
@@ -604,6 +609,18 @@ impl Node {
     /// notified or has proved unreachable.
     pub fn has_left(&self) -> bool {
         self.transport.counters().links == 0 && self.ca.has_left()
+    }
+
+    /// Returns `true` if the member has left, and none of the members that it lists has acknowledged
+    /// that so far.
+    pub fn is_departure_unheard(&self) -> bool {
+        let view = self.view();
+        self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
+    }
+
+    /// Returns `true` if there has been a sign that another process uses this member's key.
+    pub fn is_identity_in_use(&self) -> bool {
+        self.is_identity_in_use
     }
 
     /// Closes all links and cancels all requests. The view is saved, so that the next run can find

@@ -142,8 +142,8 @@ impl Node {
             self.ca.log_isolation();
         }
 
-        // New contacts would restart the wait for the former ones, or end the search for them.
-        if is_alone && contacts.others == Some(0) && self.seeds.count().others == Some(0) {
+        // New contacts would restart the wait for the former ones.
+        if is_alone && contacts.others == Some(0) && view.may_join_alone() {
             return;
         }
 
@@ -153,10 +153,13 @@ impl Node {
                 .filter_map(|id| view.member(&id))
                 .flat_map(|member| member.addrs)
                 .collect();
+            contacts.addrs.extend(self.seeds.former_contacts().iter().cloned());
             contacts
                 .addrs
                 .retain(|contact| contact.addrs().iter().any(|addr| !live.contains(addr)));
-            if contacts.addrs.is_empty() && !self.seeds.has_contacts() {
+            contacts.addrs.sort();
+            contacts.addrs.dedup();
+            if contacts.addrs == self.seeds.contacts() {
                 return;
             }
         }

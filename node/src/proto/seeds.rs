@@ -25,13 +25,16 @@ pub(super) struct Seeds {
     list: Vec<Seed>,
     configured: Vec<String>,
     contacts: Option<Contacts>,
+    /// The contacts that came with the CA's word to start alone. They may only be cut off from the CA.
+    former: Vec<Contact>,
     /// Incremented whenever the list is rebuilt, which invalidates earlier indices.
     generation: u32,
 }
 
 impl Seeds {
     pub(super) fn new(configured: Vec<String>, contacts: Option<Contacts>) -> Self {
-        let mut seeds = Self { list: Vec::new(), configured, contacts, generation: 0 };
+        let mut seeds =
+            Self { list: Vec::new(), configured, contacts, former: Vec::new(), generation: 0 };
         seeds.rebuild();
         seeds
     }
@@ -46,11 +49,19 @@ impl Seeds {
         self.rebuild();
     }
 
-    pub(super) fn has_contacts(&self) -> bool {
-        self.list.len() > self.configured.len()
+    pub(super) fn contacts(&self) -> &[Contact] {
+        self.contacts.as_ref().map_or(&[], |contacts| &contacts.addrs)
+    }
+
+    pub(super) fn former_contacts(&self) -> &[Contact] {
+        &self.former
     }
 
     fn rebuild(&mut self) {
+        if self.former.is_empty() && self.contacts.as_ref().is_some_and(|it| it.others == Some(0)) {
+            self.former = self.contacts().to_vec();
+        }
+
         self.generation = self.generation.wrapping_add(1);
         let seed =
             |name, contact| Seed { name, contact, dials: 0, addrs: Vec::new(), is_pending: false };

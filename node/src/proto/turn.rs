@@ -79,6 +79,9 @@ impl Node {
         let is_leave = command == Command::Leave;
         let result = self.core(now, CoreInput::Command(command));
         if is_leave && result != Err(Refused::Backpressure) {
+            if !self.ca.is_leaving() {
+                self.unheard_since = Some(now);
+            }
             self.ca.leave(now.mono);
         }
         result?;
@@ -218,7 +221,13 @@ impl Node {
                 CoreInput::LinkUsed { member: *member }
             }
             LinkEvent::Dialing { member } => CoreInput::Dialing { member: *member },
-            LinkEvent::Down { member } => CoreInput::LinkDown { member: *member },
+            LinkEvent::Down { member } => {
+                // A peer that closes its link either has the note, or is shutting down too.
+                if self.unheard_since.is_some() && self.view().links().any(|peer| peer == member) {
+                    self.unheard_since = None;
+                }
+                CoreInput::LinkDown { member: *member }
+            }
             LinkEvent::AddrUp { token, member } => return self.seed_up(now, *token, *member),
             LinkEvent::AddrDown { token } => return self.seed_down(now, *token),
             LinkEvent::Datagram { from, bytes } => CoreInput::Datagram { from: *from, bytes },
@@ -235,6 +244,14 @@ impl Node {
             LinkEvent::Retired { member, .. } => {
                 let grace = self.view().params().delta * RETIRED_LINK_DELTAS;
                 self.retired.insert(*member, now.mono + grace);
+                return Ok(());
+            }
+            // This is only a peer's claim, so it is reported once.
+            LinkEvent::RefusedAsDuplicate if self.is_identity_in_use => return Ok(()),
+            LinkEvent::RefusedAsDuplicate => {
+                let view = self.view();
+                let epoch = view.member(&view.me()).map_or(0, |me| me.epoch);
+                self.on_notification(now, Notification::IdentityInUse { epoch });
                 return Ok(());
             }
             LinkEvent::Opened { .. }
@@ -381,6 +398,7 @@ impl Node {
     fn disconnect(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         use DisconnectReason::{Drained, Outdated, Unresponsive};
 
+        self.unheard_since.take_if(|since| self.transport.is_acked_since(&member, *since));
         match reason {
             // These concern one link, and the transport has already moved on to the next.
             Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => {}
@@ -389,7 +407,10 @@ impl Node {
                 self.transport.abandon(now, member, reason);
                 self.session(now).on_disconnected(member);
             }
-            _ => self.transport.close(now, member, reason),
+            _ => {
+                self.transport.close(now, member, reason);
+                self.session(now).on_disconnected(member);
+            }
         }
     }
 
@@ -437,6 +458,7 @@ impl Node {
                 );
                 self.ca.check_in_soon(now.mono);
             }
+            (Notification::IdentityInUse { .. }, _) => self.is_identity_in_use = true,
             (Notification::Misbehaviour { peer, kind }, _) => {
                 self.offenders.record(*peer, Offence::Core(*kind))
             }
@@ -449,14 +471,6 @@ impl Node {
             {
                 self.ca.check_renewal(now.mono)
             }
-            (Notification::Unreachable { member }, _) => tracing::warn!(
-                %member,
-                "a member does not answer this member's probes, and is listed only because no monitor accuses it: check that its addresses are reachable from here"
-            ),
-            (Notification::ValuesMissing { member }, _) => tracing::warn!(
-                %member,
-                "a member's values have not arrived; continuing without them"
-            ),
             (
                 Notification::Up { .. }
                 | Notification::Restarted { .. }

@@ -77,6 +77,16 @@ pub enum Event {
         /// The member.
         member: Member,
     },
+    /// A member does not answer this member's probes. It is listed only because no monitor accuses it.
+    Unreachable {
+        /// The member.
+        member: Member,
+    },
+    /// A member's values have not arrived within the detection bound, so waiting for them has ended.
+    ValuesMissing {
+        /// The member.
+        member: Member,
+    },
     /// A member has left.
     Left {
         /// The member.
@@ -300,6 +310,12 @@ impl Event {
             Notification::Flapping { member: id } => {
                 Self::Flapping { member: member(id, State::Down) }
             }
+            Notification::Unreachable { member: id } => {
+                Self::Unreachable { member: member(id, State::Live) }
+            }
+            Notification::ValuesMissing { member: id } => {
+                Self::ValuesMissing { member: member(id, State::Live) }
+            }
             Notification::Left { member: id } => Self::Left { member: member(id, State::Left) },
             Notification::Expired { member: id } => {
                 Self::Expired { member: member(id, State::Expired) }
@@ -362,6 +378,8 @@ impl Event {
             | Self::Cleared { member }
             | Self::Down { member, .. }
             | Self::Flapping { member }
+            | Self::Unreachable { member }
+            | Self::ValuesMissing { member }
             | Self::Left { member }
             | Self::Expired { member }
             | Self::Revoked { member }
@@ -429,6 +447,15 @@ impl fmt::Display for Event {
                  machine for pauses and packet loss, or increase the network's patience",
                 name(member)
             ),
+            Self::Unreachable { member } => write!(
+                f,
+                "{} does not answer this member's probes, and is listed only because no monitor \
+                 accuses it: check that its addresses are reachable from here",
+                name(member)
+            ),
+            Self::ValuesMissing { member } => {
+                write!(f, "the values of {} have not arrived; continuing without them", name(member))
+            }
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),
@@ -461,7 +488,7 @@ impl fmt::Display for Event {
                 )
             }
             Self::IdentityInUse { .. } => {
-                f.write_str("another process is using this member's key: stop one of them")
+                f.write_str("another process is using this member's key: stop one of them; a copied machine or directory needs its own identity")
             }
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::ClockWrong { behind_ms } => write!(
@@ -482,8 +509,8 @@ impl fmt::Display for Event {
             }
             Self::NoteFlood { member, accusers: None } => write!(
                 f,
-                "{} keeps signing notes, causing traffic for every member: unless its application changes tags that often, \
-                 run `ifrit ca revoke {}`",
+                "{} keeps signing notes, causing traffic for every member: if its application changes a tag more than \
+                 once in 10 s, make that a value instead; otherwise run `ifrit ca revoke {}`",
                 name(member),
                 member.id
             ),

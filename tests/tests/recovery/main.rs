@@ -11,6 +11,7 @@ mod history;
 mod on_app;
 mod on_core;
 mod service;
+mod with_ca;
 
 use self::{check::check, history::History, on_app::Apps, on_core::Cores};
 use std::{ops::Range, time::Duration};
@@ -70,4 +71,12 @@ fn large_clusters_of_cores_recover() {
 #[test]
 fn applications_recover() {
     assert_recovery(0..8, &[2, 3, 4, 6, 8], |history| check(Apps::new(history), history));
+}
+
+#[tokio::test]
+#[ignore = "slow; run by .ci/run"]
+async fn clusters_with_a_ca_recover() {
+    let results = futures_util::future::join_all(seeds(0..8).map(with_ca::check)).await;
+    let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
 }

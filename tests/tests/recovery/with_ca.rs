@@ -60,8 +60,9 @@ pub(crate) async fn check(seed: u64) -> Result<(), String> {
 }
 
 async fn start(server: &ca::Server, dir: PathBuf) -> (Client, PathBuf) {
-    let builder = ifrit_tokio::builder().bind(ANY).data_dir(&dir);
-    let builder = if dir.exists() { builder } else { builder.invite(server.invite().await.unwrap()) };
+    let builder = ifrit_tokio::builder().bind(ANY.parse().unwrap()).data_dir(&dir);
+    let builder =
+        if dir.exists() { builder } else { builder.invite(server.invite().await.unwrap()) };
     (builder.start().await.unwrap(), dir)
 }
 

@@ -163,6 +163,8 @@ fn detail(event: &Event) -> Option<String> {
         }
         Event::TimingChanged { .. }
         | Event::Flapping { .. }
+        | Event::Unreachable { .. }
+        | Event::ValuesMissing { .. }
         | Event::NoteFlood { .. }
         | Event::Stalled { .. }
         | Event::Overloaded { .. } => event.to_string(),

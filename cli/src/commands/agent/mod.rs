@@ -355,11 +355,15 @@ fn print_started(
     out.print(&json!({ "agent": "started", "id": id.to_string(), "addr": addr, "dir": dir }), text)
 }
 
-/// Leaves the network. Work that was cut off is only logged, because the member has left
-/// regardless.
+/// Leaves the network. Work that was cut off and a missing acknowledgement are only logged, because
+/// the member has stopped regardless.
 async fn leave(client: &Client) -> Result<(), ShutdownError> {
     match client.leave().await {
         Err(ShutdownError::Unfinished(_)) => Ok(()),
+        Err(error @ ShutdownError::Unheard) => {
+            tracing::warn!("{error}");
+            Ok(())
+        }
         result => result,
     }
 }

@@ -177,7 +177,7 @@ async fn check<R: Runtime>(
     resolved: &mut Option<Vec<SocketAddr>>,
 ) -> Result<Duration, super::Stopped> {
     if address.targets().host.is_some() {
-        return check_host(client, address, runtime).await.map(|()| LOOKUP_INTERVAL);
+        return check_host(client, address, runtime).await;
     }
     let advertised = |client: Client| async move {
         let own = client.member(client.id()).await?.map(|own| own.addrs).unwrap_or_default();
@@ -224,11 +224,12 @@ async fn check_host<R: Runtime>(
     client: &WeakClient,
     address: &AutoAddress,
     runtime: &R,
-) -> Result<(), super::Stopped> {
+) -> Result<Duration, super::Stopped> {
     let targets = address.targets().clone();
     let found = runtime.spawn_lookup(in_span(move || targets.resolve_host())).await.flatten();
     let client = client.upgrade()?;
     let current = client.member(client.id()).await?.map(|own| own.addrs);
+    let delay = if found.is_some() { LOOKUP_INTERVAL } else { CHECK_INTERVAL };
     let found = found.map(|addrs| client.with_port(addrs));
     // The application may have set the addresses during the lookup.
     if let Some(addrs) =
@@ -239,7 +240,7 @@ async fn check_host<R: Runtime>(
             tracing::warn!(%error, "failed to advertise the new addresses");
         }
     }
-    Ok(())
+    Ok(delay)
 }
 
 /// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses

@@ -24,6 +24,11 @@ pub enum JoinError {
         "no response from any member (still retrying): check that a member is running and reachable from this host"
     )]
     NoResponse,
+    /// Peers refuse this member, because another process uses its key.
+    #[error(
+        "another process is using this member's key: stop one of them; a copied machine or directory needs its own identity"
+    )]
+    IdentityInUse,
     /// The member's certificate has expired, and has not been renewed in time.
     #[error(
         "this member's certificate has expired (still trying to renew it): check that the CA is running"
@@ -84,6 +89,9 @@ pub enum ShutdownError {
     /// The member was stopped or aborted before it had left.
     #[error("the member was stopped before it had left the network: peers may report it down")]
     NotLeft,
+    /// No peer has acknowledged the member's departure.
+    #[error("no peer has acknowledged that this member is leaving: they may report it down")]
+    Unheard,
     /// The member had already stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),

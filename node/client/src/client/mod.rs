@@ -218,7 +218,8 @@ impl Client {
     ///
     /// # Errors
     /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
-    /// keeps trying to join, so the call can be retried.
+    /// keeps trying to join, so the call can be retried. Returns [`JoinError::IdentityInUse`] instead if
+    /// the likely cause is a copy of this member.
     ///
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
@@ -233,6 +234,9 @@ impl Client {
         .await?;
         match self.readiness().await? {
             Readiness::Ready => Ok(()),
+            Readiness::Joining if self.query(Node::is_identity_in_use).await? => {
+                Err(JoinError::IdentityInUse)
+            }
             Readiness::Joining => Err(JoinError::NoResponse),
             Readiness::Expired => Err(JoinError::Expired),
             Readiness::Revoked => Err(JoinError::Revoked),
@@ -584,7 +588,8 @@ impl Client {
     /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1
     /// ms.
     ///
-    /// Any member can [verify](Client::verify) the signature, now or later. The signature also
+    /// Any member can [verify](Client::verify) the signature for as long as it knows this member: until
+    /// this member is revoked, or its certificate or lease expires. The signature also
     /// covers a [domain separation prefix](ifrit_core::records), so it is safe to sign untrusted
     /// data.
     pub fn sign(&self, bytes: &[u8]) -> Signature {

@@ -30,6 +30,10 @@ impl Client {
     /// Sets one tag and publishes it. The name and the other tags are unaffected, even if another
     /// task is changing them.
     ///
+    /// Tags are for facts that rarely change. Peers report a member that keeps changing them more than
+    /// once in 10 s as a [`NoteFlood`](crate::Event::NoteFlood). Publish load and the like as
+    /// [values](Client::values).
+    ///
     /// # Errors
     /// Same as [`Client::set_tags`].
     ///

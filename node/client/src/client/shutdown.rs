@@ -17,7 +17,8 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::stop`], and [`ShutdownError::NotLeft`] if another task stops the member
-    /// first.
+    /// first. Returns [`ShutdownError::Unheard`] if the member lists others, but none of them has
+    /// acknowledged its departure. It has stopped nevertheless.
     ///
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
@@ -33,7 +34,12 @@ impl Client {
         let Some(outcome) = self.shutdown(Shutdown::Leave, drain_timeout).await? else {
             return Ok(());
         };
-        if outcome.has_left { completed(outcome.cut_off) } else { Err(ShutdownError::NotLeft) }
+        if !outcome.has_left {
+            return Err(ShutdownError::NotLeft);
+        }
+
+        completed(outcome.cut_off)?;
+        if outcome.is_unheard { Err(ShutdownError::Unheard) } else { Ok(()) }
     }
 
     /// Stops the member without leaving the network, for example before a restart.

@@ -128,6 +128,8 @@ pub(crate) struct ShutdownOutcome {
     pub(crate) cut_off: Unfinished,
     /// Whether the departure ran to its end, rather than being interrupted.
     pub(crate) has_left: bool,
+    /// Whether no peer has acknowledged the departure.
+    pub(crate) is_unheard: bool,
 }
 
 /// Identifies a running handler for a request, gossip or a gossip reply.

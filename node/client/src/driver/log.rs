@@ -70,6 +70,7 @@ fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
         | Event::AccusedMyself { .. } => Some(None),
         Event::Left { member }
         | Event::Flapping { member }
+        | Event::Unreachable { member }
         | Event::Restarted { member }
         | Event::Expired { member }
         | Event::Down { member, reason: DownReason::Cause(_) } => Some(Some(member.id)),

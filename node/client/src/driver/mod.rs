@@ -698,6 +698,7 @@ impl<R: Runtime> Driver<R> {
                 if self.node_state != NodeState::Busy && self.node.has_left() || now.mono >= limit {
                     // At the limit, the note has been sent, but the CA may not have responded.
                     self.outcome.has_left = true;
+                    self.outcome.is_unheard = self.node.is_departure_unheard();
                     self.close(now);
                 }
                 false

@@ -464,6 +464,7 @@ impl<'a> Session<'a> {
             LinkEvent::Gone { link } => self.on_link_lost(link),
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
             LinkEvent::Dialing { .. }
+            | LinkEvent::RefusedAsDuplicate
             | LinkEvent::Replaceable { .. }
             | LinkEvent::Datagram { .. }
             | LinkEvent::Acked { .. }

@@ -66,7 +66,11 @@ impl Endpoint {
     /// Sets the wall clock for TLS, and converts the monotonic time for quinn.
     pub(super) fn tick(&self, now: Now) -> Instant {
         self.setup.clock.set(now.wall);
-        self.origin.checked_add(Duration::from_nanos(now.mono.0)).unwrap_or(self.origin)
+        self.instant(now.mono)
+    }
+
+    pub(super) fn instant(&self, at: ifrit_core::Mono) -> Instant {
+        self.origin.checked_add(Duration::from_nanos(at.0)).unwrap_or(self.origin)
     }
 
     pub(super) fn mono(&self, at: Instant) -> Mono {

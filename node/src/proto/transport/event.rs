@@ -47,6 +47,8 @@ pub(crate) enum LinkEvent {
     Replaceable { member: MemberId },
     /// A link is no longer active. Its streams continue.
     Retired { member: MemberId, link: LinkKey },
+    /// A peer has refused a dial as a duplicate, although this process has no other link to it.
+    RefusedAsDuplicate,
     /// A link is gone, along with all its streams.
     Gone { link: LinkKey },
 }

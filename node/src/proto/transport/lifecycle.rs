@@ -188,8 +188,9 @@ impl Transport {
         self.log.lost(link, at, error);
         if let (Stage::Unconfirmed, Some(member)) = (link.stage(), link.member())
             && !self.peers.is_connected(&member)
+            && matches!(error, ConnectionError::ApplicationClosed(close) if close.error_code == CloseReason::Duplicate.code())
         {
-            self.log.refused(member, at, error);
+            self.events.push(LinkEvent::RefusedAsDuplicate);
         }
         if link.stage() != Stage::Up {
             return self.on_ended(slot);

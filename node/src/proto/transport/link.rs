@@ -268,7 +268,7 @@ impl Link {
     /// Returns `true` if the peer has acknowledged a packet sent at or after `since`, which proves
     /// that it was alive then. The mere arrival of an ACK frame proves nothing, because an on-path
     /// attacker may have delayed it.
-    fn is_acked_since(&self, since: Instant) -> bool {
+    pub(super) fn is_acked_since(&self, since: Instant) -> bool {
         last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
 

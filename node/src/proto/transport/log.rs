@@ -16,7 +16,6 @@ pub(super) struct LinkLog {
     failed_accepts: LogThrottle,
     failed_dials: LogThrottle,
     malformed: LogThrottle,
-    identity_in_use: LogThrottle,
     rejected: LogThrottle,
 }
 
@@ -54,22 +53,6 @@ impl LinkLog {
         match throttle.check(at) {
             Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{message}"),
             None => tracing::debug!(%addr, %reason, "{message}"),
-        }
-    }
-
-    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it,
-    /// which means that another process is using the local member's key.
-    pub(super) fn refused(&mut self, member: MemberId, at: Instant, error: &ConnectionError) {
-        if let ConnectionError::ApplicationClosed(close) = error
-            && close.error_code == CloseReason::Duplicate.code()
-            && let Some(suppressed) = self.identity_in_use.check(at)
-        {
-            tracing::warn!(
-                %member,
-                suppressed,
-                "identity-in-use: peer is connected to another process that uses the local member's key; stop one of the two processes. A copied \
-                 machine or directory needs its own identity"
-            );
         }
     }
 

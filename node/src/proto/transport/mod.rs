@@ -412,6 +412,12 @@ impl Transport {
         self.active(member).is_some()
     }
 
+    /// Returns `true` if a member has acknowledged a packet that was sent at or after `since`.
+    pub(crate) fn is_acked_since(&self, member: &MemberId, since: Now) -> bool {
+        let link = self.active(member).and_then(|slot| self.connections.get(slot));
+        link.is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
+    }
+
     /// Returns `true` if the active link to a member comes from [`Transport::move_link`].
     pub(crate) fn has_moved(&self, member: &MemberId) -> bool {
         let link = self.active(member).and_then(|slot| self.connections.get(slot));

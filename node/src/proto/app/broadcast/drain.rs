@@ -1,7 +1,7 @@
 //! Tracks how far neighbours have taken over the local member's broadcasts, and carries its delivery
 //! positions over to the next run.
 
-use super::{BroadcastState, CATCH_UP_DELTAS, store::Stamp};
+use super::{BroadcastState, RESTART_GAP_DELTAS, store::Stamp};
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
 use std::collections::BTreeSet;
 
@@ -142,7 +142,7 @@ impl BroadcastState {
         };
         (self.first_start, self.restored_at) = (first_start, now);
         if !saved.is_empty() {
-            self.gaps_until = now.mono + self.delta * CATCH_UP_DELTAS;
+            self.gaps_until = now.mono + self.delta * RESTART_GAP_DELTAS;
         }
         if !wants_history {
             self.since =

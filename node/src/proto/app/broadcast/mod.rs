@@ -94,6 +94,10 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time after a start, in multiples of Δ, during which a member believes the ages that relays claim.
 /// Its backlog would otherwise look new to other newcomers. Later, a false age would only spread.
 const CATCH_UP_DELTAS: u32 = 16;
+/// Time after a restart, in multiples of Δ, for which a member waits for a neighbour that can fill a gap.
+/// It covers a join that waits for silent contacts. The gap holds back later broadcasts, so this must end
+/// within the recovery bound.
+const RESTART_GAP_DELTAS: u32 = 10;
 
 /// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
 /// would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth
