@@ -16,7 +16,12 @@ fn fixture(name: &str) -> Vec<u8> {
 fn extends(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {
-            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| extends(new, old)))
+            let is_prose = |key: &str, value: &Value| {
+                ["description", "summary"].contains(&key) && value.is_string()
+            };
+            old.iter().all(|(key, old)| {
+                new.get(key).is_some_and(|new| is_prose(key, old) || extends(new, old))
+            })
         }
         (Value::Array(new), Value::Array(old)) => {
             old.iter().all(|old| new.iter().any(|new| extends(new, old)))

@@ -17,6 +17,8 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::OneVolley, "pause_during_test", pause_during_test),
     (Bug::UpUntested, "join_after_crash", join_after_crash),
     (Bug::OneAnswerReturns, "lossy_member", lossy_member),
+    (Bug::DeadLinkKept, "forgotten_connection", forgotten_connection),
+    (Bug::OldRunLinkKept, "link_to_earlier_run", link_to_earlier_run),
 ];
 
 /// Sends nothing over links, and replaces every packet with the first one.
@@ -77,4 +79,51 @@ fn lossy_member() -> Result<(), String> {
     world.net.conditions.member_loss_ppm[3] = 800_000;
     let is_listed = |world: &World| (4..12).any(|observer| world.sees_live(observer, 3));
     check(world.run_until_condition(s(60), is_listed).is_none(), "lossy member was listed again")
+}
+
+fn without_idle_timeout() -> World {
+    World::converged(Setup { has_idle_timeout: false, ..Setup::new(4, 1).rings(7) })
+}
+
+/// Returns `true` if a message has been accepted within `limit`.
+fn is_delivered(
+    world: &mut World,
+    (from, to): (usize, usize),
+    limit: core::time::Duration,
+) -> bool {
+    let since = world.now();
+    let is_queued = world.send_message(from, to, b"hello").is_ok();
+    world.run_for(limit);
+
+    let is_accepted = |notice: &_| matches!(notice, Notification::Sent { result: Ok(()), .. });
+    is_queued && world.observations_since(since).iter().any(|seen| is_accepted(&seen.notice))
+}
+
+/// R38: the core replaces a link that has died silently, although its peer stays up.
+fn forgotten_connection() -> Result<(), String> {
+    let mut world = without_idle_timeout();
+    world.net.sever(0, 1);
+    world.run_for(s(20));
+    check(is_delivered(&mut world, (0, 1), s(10)), "the dead link was kept")?;
+    check(
+        world.member(0).view().links().all(|peer| !world.member(0).view().is_link_stale(peer)),
+        "a stale link was kept",
+    )
+}
+
+/// R38: a note from a new run ends the link to the earlier one at once.
+fn link_to_earlier_run() -> Result<(), String> {
+    let mut world = without_idle_timeout();
+    world.run_for(s(6));
+    let disk = world.disk(1);
+    world.crash(1);
+
+    // Member 0 learns of the restart only through the others, and gets no reset.
+    world.net.sever(0, 1);
+    world.net.conditions.cut(1, 0);
+    world.restart_with_disk(1, disk);
+    world.run_for(s(1));
+
+    let restarted = world.id(1);
+    check(!world.member(0).view().links().any(|peer| *peer == restarted), "the old link was kept")
 }

@@ -49,9 +49,11 @@ fn per_peer_renewals() -> Result<(), String> {
     check(report_down(&mut world, peers[1]), "member did not renew its note for a second peer")
 }
 
-/// A member that has been declared down is redialled once its links have closed.
+/// A member that has been declared down is redialled once its links have closed. With packets, that
+/// would take an answer to a probe.
 fn down_without_links() -> Result<(), String> {
-    let mut world = converged(20, 1);
+    let setup = ifrit_sim::Setup { has_packets: false, ..ifrit_sim::Setup::new(20, 1).rings(7) };
+    let mut world = ifrit_sim::World::converged(setup);
     world.crash(3);
     world.run_for(s(70));
     let dials = |world: &World| (0..20).map(|node| world.journal().dials(node, 3)).sum::<u64>();

@@ -395,6 +395,10 @@ fn trickling_contact() -> Result<(), String> {
         TricklingContact { newcomer: newcomer_id, victim: victim_id, others, started: false };
     world.corrupt(contact, Box::new(attacker));
     world.set_seeds(newcomer, vec![contact]);
+    // The newcomer would otherwise probe the members that it learns of, and complete its view from them.
+    for member in (0..20).filter(|member| *member != contact) {
+        world.net.conditions.cut(newcomer, member);
+    }
     world.start(newcomer);
     world.run_for(world.params().delta * 5);
     check(

@@ -321,3 +321,19 @@ fn r29_one_bad_link_changes_no_other_view() {
         }
     }
 }
+
+#[test]
+fn r38_tolerated_pause_and_loss_end_no_link() {
+    let mut world = World::converged(Setup { has_idle_timeout: false, ..Setup::new(6, 1) });
+    world.run_for(s(10));
+    world.net.conditions.loss_ppm = 200_000;
+
+    let links =
+        |world: &World| (0..6).map(|it| world.member(it).view().links().count()).sum::<usize>();
+    let before = links(&world);
+    for round in 0..12 {
+        world.pause(round % 6, world.params().patience);
+        let lost = world.run_until_condition(s(10), |world| links(world) < before);
+        assert_eq!(lost, None, "round {round}");
+    }
+}
