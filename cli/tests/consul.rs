@@ -122,6 +122,9 @@ fn lookups_match_consuls() {
             (ask(ports, "/health/state/any").matches("CheckID").count() == 2).then_some(())
         });
     }
+    wait_for("Consul has synced its node's addresses", || {
+        ask(theirs, "/catalog/nodes").contains("lan_ipv4").then_some(())
+    });
     for request in SAME.split_whitespace() {
         assert_eq!(ask(ours, request), ask(theirs, request), "{request}");
     }
