@@ -20,7 +20,7 @@ use crate::{
     links::{Dialer, LinkTable, Outbox},
     membership::{
         Ix, Membership,
-        shared::{PreviousRun, Snapshot},
+        shared::{Restored, Snapshot},
     },
     types::id::IdPrefix,
 };
@@ -121,11 +121,12 @@ impl Bootstrap {
     /// Restores the view from a previous run. If that run's join was confirmed, the members of its
     /// view become contacts. Otherwise the view may contain only Byzantine members, so they are
     /// treated like referred members.
-    pub(crate) fn remember(&mut self, members: &Membership, run: PreviousRun, rng: &mut Rng) {
+    pub(crate) fn remember(&mut self, members: &Membership, restored: &Restored, rng: &mut Rng) {
+        let run = restored.run;
         let is_confirmed = run.is_confirmed;
         self.has_left_peers = run.has_left_peers;
         let others = members.live().saturating_sub(1); // excluding this member
-        if others > 0 || run.has_left_peers {
+        if others > 0 || run.has_left_peers || !restored.skippable.is_empty() {
             // The previous run had peers, so this is not the first member even if no seeds were
             // given. If that run knew all other members, its count is as reliable as the CA's.
             self.others = (is_confirmed && others > 0).then_some(others as u32);

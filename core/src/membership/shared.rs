@@ -11,7 +11,7 @@ use crate::{
     records::{accusation::Accusation, note::Note, revocation_set::RevocationSet},
     wire::{Bundle, Frame},
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec, vec::Vec};
 
 /// Deduplicates records across all members in a process. It can also intern parts of their hash
 /// trees.
@@ -155,8 +155,10 @@ impl Snapshot {
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
-    /// and the certificates and notes of all live members except `me`. If there are none, `me` may
-    /// have been cut off, so the skippable members are saved instead. O(N).
+    /// and the certificates and notes of all other members that have not left. O(N).
+    ///
+    /// Skippable members are marked by an empty accusation. They may be running on the other side of
+    /// a partition, so the next run needs their addresses.
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if self.run.has_left_peers {
             out.push(SAVED_LEFT_PEERS);
@@ -171,13 +173,11 @@ impl Snapshot {
             id: *id,
             certificate: Some(self.roster[ix].certificate.der()),
             note: Some(self.roster[ix].note.signed().bytes()),
-            accusations: Vec::new(),
+            accusations: if self.live(ix).is_some() { Vec::new() } else { vec![&[]] },
         };
-        let others = || self.roster.iter().filter(|(id, _)| *id != me);
-        let is_alone = others().all(|(_, ix)| self.live(ix).is_none());
         let is_saved =
-            |ix: Ix| self.live(ix).is_some() || is_alone && self.roster[ix].declared.is_live();
-        let saved = others().filter(|(_, ix)| is_saved(*ix));
+            |(id, ix): &(&MemberId, Ix)| *id != me && self.roster[*ix].declared.is_live();
+        let saved = self.roster.iter().filter(is_saved);
         out.extend(Frame::Records(saved.map(bundle).collect()).encode());
     }
 
@@ -193,9 +193,18 @@ impl Snapshot {
     }
 }
 
+/// The result of [`Membership::restore`].
+#[derive(Debug)]
+pub(crate) struct Restored {
+    pub(crate) run: PreviousRun,
+    /// The members that were skippable. They are poor contacts, so they are added to the view only
+    /// after the contacts have been chosen.
+    pub(crate) skippable: Vec<(Arc<Certificate>, Arc<Note>)>,
+}
+
 impl Membership {
-    /// Restores the records saved by an earlier run, which already verified their signatures. Skips
-    /// members whose lease has expired according to the wall clock.
+    /// Restores the live members saved by an earlier run, which already verified their signatures.
+    /// Skips members whose lease has expired according to the wall clock.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],
@@ -203,11 +212,14 @@ impl Membership {
         root: &Root,
         store: &dyn RecordInterner,
         now: Now,
-    ) -> PreviousRun {
+    ) -> Restored {
         // A shared view contains other members even if nothing was saved.
         let Ok(saved) = Frame::decode_saved(saved) else {
-            return PreviousRun { is_confirmed: self.roster.len() > 1, has_left_peers: false };
+            let run = PreviousRun { is_confirmed: self.roster.len() > 1, has_left_peers: false };
+            return Restored { run, skippable: Vec::new() };
         };
+
+        let mut skippable = Vec::new();
         for bundle in saved.bundles {
             let (Some(der), Some(bytes)) = (bundle.certificate, bundle.note) else { continue };
             let (Ok(certificate), Ok(note)) =
@@ -218,11 +230,21 @@ impl Membership {
             let is_other =
                 certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
             let is_current = certificate.is_current(now.wall, self.params.max_clock_skew);
-            if is_other && is_current && !self.is_lease_expired(&note, now.wall) {
-                self.apply_note(store.certificate(certificate), store.note(note), now);
+            if !is_other || !is_current || self.is_lease_expired(&note, now.wall) {
+                continue;
+            }
+
+            let (certificate, note) = (store.certificate(certificate), store.note(note));
+            if bundle.accusations.is_empty() {
+                self.apply_note(certificate, note, now);
+            } else {
+                skippable.push((certificate, note));
             }
         }
-        PreviousRun { is_confirmed: saved.is_confirmed, has_left_peers: saved.has_left_peers }
+
+        let run =
+            PreviousRun { is_confirmed: saved.is_confirmed, has_left_peers: saved.has_left_peers };
+        Restored { run, skippable }
     }
 }
 

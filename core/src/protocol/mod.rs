@@ -271,13 +271,22 @@ impl Protocol {
         if let Some(notification) = new_root {
             member.out.notify(notification);
         }
-        let Self { membership, trust, .. } = &mut member;
-        let previous_run =
-            membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
-        member.membership.add_newcomers(mono);
-        member.bootstrap.remember(&member.membership, previous_run, &mut member.rng);
+        member.restore(&stored.records, now);
         member.turn(true, now);
         Ok(member)
+    }
+
+    /// Restores the view that the previous run saved, and chooses the contacts from it.
+    fn restore(&mut self, records: &[u8], now: Now) {
+        let Self { membership, trust, .. } = self;
+        let restored = membership.restore(records, &self.me, trust.root(), trust.store(), now);
+        membership.add_newcomers(now.mono);
+        self.bootstrap.remember(membership, &restored, &mut self.rng);
+
+        for (certificate, note) in restored.skippable {
+            membership.apply_note(certificate, note, now);
+        }
+        membership.add_newcomers(now.mono);
     }
 
     /// Handles an event. This is the only way to mutate the member, so every change has a single

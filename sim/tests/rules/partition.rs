@@ -189,3 +189,26 @@ fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
     world.restart_with_disk(3, world.disk(3));
     world.converge_within(HEAL);
 }
+
+#[test]
+fn r16_sides_that_stopped_during_a_partition_merge_without_seeds() {
+    let mut world = World::converged(ifrit_sim::Setup::new(5, 1));
+    world.partition(&[vec![0, 1], vec![2, 3, 4]], false);
+    world.run_for(s(90));
+
+    // New records make all members save their views.
+    for member in 0..5 {
+        world.command(member, ifrit_core::Command::SetTags(vec![1])).unwrap();
+    }
+    world.run_for(s(90));
+    for member in 0..5 {
+        world.crash(member);
+    }
+    world.heal();
+
+    for member in 0..5 {
+        world.set_seeds(member, Vec::new());
+        world.restart_with_disk(member, world.disk(member));
+    }
+    world.converge_within(HEAL);
+}
