@@ -341,6 +341,9 @@ pub(crate) const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of members notified when this member's process exits (R25). Only one correct member needs
 /// to receive the will.
 pub(crate) const WILL_CONTACTS: usize = 8;
+/// Time for which a member that started alone keeps dialling its former contacts (R16). It equals the
+/// default lease, after which any other member is forgotten too.
+pub(crate) const FORMER_CONTACT_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of addresses tried per seed.
 pub(crate) const SEED_ADDRS_MAX: usize = 8;
 /// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk.

@@ -221,7 +221,7 @@ impl Node {
             provider,
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
-        let seeds = Seeds::new(config.seeds, contacts);
+        let seeds = Seeds::new(config.seeds, contacts, now.mono);
         let core = Config {
             has_packets: true,
             root: config.identity.root.clone(),
@@ -532,7 +532,7 @@ impl Node {
     /// Replaces the contacts provided by the CA. Useful while this member has not joined, is
     /// [unconfirmed](View::unconfirmed), or does not know one of the contacts.
     pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
-        self.seeds.set_contacts(contacts);
+        self.seeds.set_contacts(contacts, now.mono);
         self.on_seeds_changed(now);
     }
 
@@ -618,7 +618,8 @@ impl Node {
         self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
     }
 
-    /// Returns `true` if there has been a sign that another process uses this member's key.
+    /// Returns `true` if there has been a sign that another process uses this member's key, and this
+    /// member has not joined since.
     pub fn is_identity_in_use(&self) -> bool {
         self.is_identity_in_use
     }

@@ -153,7 +153,7 @@ impl Node {
                 .filter_map(|id| view.member(&id))
                 .flat_map(|member| member.addrs)
                 .collect();
-            contacts.addrs.extend(self.seeds.former_contacts().iter().cloned());
+            contacts.addrs.extend(self.seeds.former_contacts(now.mono).cloned());
             contacts
                 .addrs
                 .retain(|contact| contact.addrs().iter().any(|addr| !live.contains(addr)));

@@ -2,8 +2,11 @@
 //! the addresses of stopped members do not delay a join.
 
 use super::{ca::Contacts, transport::DialToken};
-use crate::{limits::SEED_ADDRS_MAX, types::addr::Contact};
-use ifrit_core::{SEEDS_MAX, Seeds as CoreSeeds};
+use crate::{
+    limits::{CONTACTS_MAX, FORMER_CONTACT_TTL, SEED_ADDRS_MAX},
+    types::addr::Contact,
+};
+use ifrit_core::{Mono, SEEDS_MAX, Seeds as CoreSeeds};
 use std::net::SocketAddr;
 
 #[derive(Debug)]
@@ -25,16 +28,18 @@ pub(super) struct Seeds {
     list: Vec<Seed>,
     configured: Vec<String>,
     contacts: Option<Contacts>,
-    /// The contacts that came with the CA's word to start alone. They may only be cut off from the CA.
-    former: Vec<Contact>,
+    /// The contacts that came with the CA's word to start alone, oldest first, each with its expiry
+    /// time. They may only be cut off from the CA.
+    former: Vec<(Contact, Mono)>,
     /// Incremented whenever the list is rebuilt, which invalidates earlier indices.
     generation: u32,
 }
 
 impl Seeds {
-    pub(super) fn new(configured: Vec<String>, contacts: Option<Contacts>) -> Self {
+    pub(super) fn new(configured: Vec<String>, contacts: Option<Contacts>, now: Mono) -> Self {
         let mut seeds =
             Self { list: Vec::new(), configured, contacts, former: Vec::new(), generation: 0 };
+        seeds.remember_former_contacts(now);
         seeds.rebuild();
         seeds
     }
@@ -44,8 +49,9 @@ impl Seeds {
         self.rebuild();
     }
 
-    pub(super) fn set_contacts(&mut self, contacts: Contacts) {
+    pub(super) fn set_contacts(&mut self, contacts: Contacts, now: Mono) {
         self.contacts = Some(contacts);
+        self.remember_former_contacts(now);
         self.rebuild();
     }
 
@@ -53,15 +59,26 @@ impl Seeds {
         self.contacts.as_ref().map_or(&[], |contacts| &contacts.addrs)
     }
 
-    pub(super) fn former_contacts(&self) -> &[Contact] {
-        &self.former
+    /// Returns the former contacts that have not expired.
+    pub(super) fn former_contacts(&self, now: Mono) -> impl Iterator<Item = &Contact> {
+        self.former.iter().filter(move |(_, expiry)| now < *expiry).map(|(contact, _)| contact)
+    }
+
+    fn remember_former_contacts(&mut self, now: Mono) {
+        let Some(Contacts { addrs, others: Some(0) }) = &self.contacts else { return };
+
+        self.former.retain(|(_, expiry)| now < *expiry);
+        for contact in addrs {
+            if self.former.iter().all(|(known, _)| known != contact) {
+                self.former.push((contact.clone(), now + FORMER_CONTACT_TTL));
+            }
+        }
+
+        let excess = self.former.len().saturating_sub(CONTACTS_MAX);
+        self.former.drain(..excess);
     }
 
     fn rebuild(&mut self) {
-        if self.former.is_empty() && self.contacts.as_ref().is_some_and(|it| it.others == Some(0)) {
-            self.former = self.contacts().to_vec();
-        }
-
         self.generation = self.generation.wrapping_add(1);
         let seed =
             |name, contact| Seed { name, contact, dials: 0, addrs: Vec::new(), is_pending: false };
@@ -143,5 +160,27 @@ impl Seeds {
 
     fn get(&mut self, seed: u16) -> Option<&mut Seed> {
         self.list.get_mut(usize::from(seed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alone_with(host: u8) -> Contacts {
+        Contacts { addrs: vec![SocketAddr::from(([10, 0, 0, host], 7946)).into()], others: Some(0) }
+    }
+
+    #[test]
+    fn former_contacts_accumulate_and_expire() {
+        let (first, second) = (Mono(0), Mono(0) + FORMER_CONTACT_TTL / 2);
+        let mut seeds = Seeds::new(Vec::new(), Some(alone_with(1)), first);
+        seeds.set_contacts(alone_with(2), second);
+        seeds.set_contacts(alone_with(1), second);
+        assert_eq!(seeds.former_contacts(second).count(), 2);
+
+        let remaining: Vec<_> = seeds.former_contacts(first + FORMER_CONTACT_TTL).collect();
+        assert_eq!(remaining, [&alone_with(2).addrs[0]]);
+        assert_eq!(seeds.former_contacts(second + FORMER_CONTACT_TTL).count(), 0);
     }
 }

@@ -221,12 +221,11 @@ impl Node {
                 CoreInput::LinkUsed { member: *member }
             }
             LinkEvent::Dialing { member } => CoreInput::Dialing { member: *member },
-            LinkEvent::Down { member } => {
-                // A peer that closes its link either has the note, or is shutting down too.
-                if self.unheard_since.is_some() && self.view().links().any(|peer| peer == member) {
-                    self.unheard_since = None;
-                }
-                CoreInput::LinkDown { member: *member }
+            LinkEvent::Down { member } => CoreInput::LinkDown { member: *member },
+            LinkEvent::ClosedByPeer => {
+                // The peer either has the departure note, or is shutting down too.
+                self.unheard_since = None;
+                return Ok(());
             }
             LinkEvent::AddrUp { token, member } => return self.seed_up(now, *token, *member),
             LinkEvent::AddrDown { token } => return self.seed_down(now, *token),
@@ -246,7 +245,7 @@ impl Node {
                 self.retired.insert(*member, now.mono + grace);
                 return Ok(());
             }
-            // This is only a peer's claim, so it is reported once.
+            // This is only a peer's claim, so it is reported once, and ends with the join.
             LinkEvent::RefusedAsDuplicate if self.is_identity_in_use => return Ok(()),
             LinkEvent::RefusedAsDuplicate => {
                 let view = self.view();
@@ -401,17 +400,12 @@ impl Node {
         self.unheard_since.take_if(|since| self.transport.is_acked_since(&member, *since));
         match reason {
             // These concern one link, and the transport has already moved on to the next.
-            Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => {}
-            Drained => self.transport.retire(now, member),
-            Unresponsive | Outdated => {
-                self.transport.abandon(now, member, reason);
-                self.session(now).on_disconnected(member);
-            }
-            _ => {
-                self.transport.close(now, member, reason);
-                self.session(now).on_disconnected(member);
-            }
+            Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => return,
+            Drained => return self.transport.retire(now, member),
+            Unresponsive | Outdated => self.transport.abandon(now, member, reason),
+            _ => self.transport.close(now, member, reason),
         }
+        self.session(now).on_disconnected(member);
     }
 
     fn on_notification(&mut self, now: Now, notification: Notification) {
@@ -450,8 +444,11 @@ impl Node {
         self.history.record(now, notification, epoch);
         self.app.on_members_changed();
         match (notification, subject) {
-            // Members that were already down produce no notification.
-            (Notification::Joined { .. }, _) => self.index_member_addrs(),
+            (Notification::Joined { .. }, _) => {
+                self.is_identity_in_use = false;
+                // Members that were already down produce no notification.
+                self.index_member_addrs();
+            }
             (Notification::Expired { member }, _) if *member == self.view().me() => {
                 tracing::error!(
                     "this member's certificate has expired, so it is not ready: check the CA and this machine's clock"

@@ -465,6 +465,7 @@ impl<'a> Session<'a> {
             LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
             LinkEvent::Dialing { .. }
             | LinkEvent::RefusedAsDuplicate
+            | LinkEvent::ClosedByPeer
             | LinkEvent::Replaceable { .. }
             | LinkEvent::Datagram { .. }
             | LinkEvent::Acked { .. }

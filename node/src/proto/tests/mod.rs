@@ -357,6 +357,25 @@ fn graceful_leave_takes_effect_immediately() {
 }
 
 #[test]
+fn departure_is_heard_by_a_running_member() {
+    let mut world = World::joined(2);
+    world.handle(2, Input::Command(Command::Leave));
+    world.until(|world| world.ends[&2].has_left());
+    assert!(!world.ends[&2].is_departure_unheard());
+}
+
+#[test]
+fn departure_is_unheard_if_the_link_is_lost() {
+    let mut world = World::joined(2);
+    world.crash(1);
+    world.handle(2, Input::Command(Command::Leave));
+
+    world.call(2, |node, now| node.transport.abort_link(now, &id(1)));
+    world.until(|world| world.ends[&2].has_left());
+    assert!(world.ends[&2].is_departure_unheard());
+}
+
+#[test]
 fn stopped_node_cancels_requests_and_goes_idle() {
     let mut world = World::joined(2);
     let request = world.send_request(1, 2, b"?");

@@ -49,6 +49,8 @@ pub(crate) enum LinkEvent {
     Retired { member: MemberId, link: LinkKey },
     /// A peer has refused a dial as a duplicate, although this process has no other link to it.
     RefusedAsDuplicate,
+    /// A peer has deliberately closed its active link. [`LinkEvent::Down`] follows.
+    ClosedByPeer,
     /// A link is gone, along with all its streams.
     Gone { link: LinkKey },
 }

@@ -195,6 +195,10 @@ impl Transport {
         if link.stage() != Stage::Up {
             return self.on_ended(slot);
         }
+
+        if matches!(error, ConnectionError::ApplicationClosed(_)) {
+            self.events.push(LinkEvent::ClosedByPeer);
+        }
         let accepted = self.connections.with(slot, Link::accept_lanes);
         let Some(link) = self.connections.get_mut(slot) else { return };
         link.set_stage(Stage::Lost);
