@@ -78,6 +78,8 @@ pub(crate) const FRAME_MESSAGE_REFUSED: u8 = 24;
 pub const FRAME_VALUES_PUSH: u8 = 25;
 /// Reports that the sender's messages have all been answered, and that it sends no more on this link.
 pub(crate) const FRAME_MESSAGE_CLOSE: u8 = 26;
+/// Names members that have failed the sender's test.
+pub const FRAME_ALARM: u8 = 27;
 /// Marks a view that was saved after leaving other members. Not a frame tag.
 pub(crate) const SAVED_LEFT_PEERS: u8 = 253;
 /// Marks a saved view that was not confirmed by enough contacts. Not a frame tag.

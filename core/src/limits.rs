@@ -147,18 +147,35 @@ pub(crate) const ANSWER_BATCH_MAX: usize = 64;
 pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 
 /// Age up to which a run that began after the observer's is listed without a test (R30).
-pub(crate) const YOUNG_RUN: Duration = Duration::from_secs(60);
+pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 
 /// Number of consecutive answers that a member needs in order to return in the same run (R31). At
 /// 80 % packet loss, this happens in one test in 400,000.
 pub(crate) const RETURN_ANSWERS: u8 = 5;
-/// Detection bounds for which such a member must not answer at all before it counts as unreachable
-/// rather than lossy (R30). At 80 % packet loss, one observer in twenty gets no answer within one.
-pub(crate) const RETURN_SILENCE: u32 = 4;
 
-/// Delay before an unlisted member is tested again, unless a valid accusation keeps it skippable
-/// (R30). The budget of R28 bounds the traffic.
+/// Interval between the retests of an unlisted member that is not skippable (R30). Each is one probe per
+/// route, about 100 B/s in all.
 pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
+
+/// Number of ping periods between an observer's audits (R35). They then add a ninth to its idle traffic.
+pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
+/// Factor by which a transport without packets audits less often (R35). Each audit costs it a handshake.
+pub(crate) const AUDIT_DIAL_FACTOR: u32 = 10;
+/// Maximum number of checks that alarms cause per audit period, once each member has had one (R36).
+/// Naming everybody in false alarms then costs an observer 25 probes per second on a LAN.
+pub const ALARM_CHECKS_PER_PERIOD: u32 = 250;
+/// Maximum number of members in one alarm frame (R36).
+pub const ALARM_MAX: usize = 256;
+
+/// Maximum number of relays in a search (R37): eight in each round of a volley.
+pub const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
+/// Maximum number of searches that an observer runs at a time (R37). Together they send up to 80 kB/s.
+pub const SEARCHES_MAX: usize = 4;
+/// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R37):
+/// both volleys of all that observer's searches.
+pub const RELAYED_BURST: usize = 2 * VOLLEY * SEARCHES_MAX + 16;
+/// Number of probes per second that a relay forwards for one observer (R37): twice what its searches send.
+pub const RELAYED_PER_SECOND: u64 = 100;
 
 /// Time after a member's return during which going down again is reported as flapping (R31).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);

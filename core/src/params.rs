@@ -4,7 +4,10 @@ use crate::limits::{VALUES_RATE, VALUES_RATE_MAX};
 use crate::{
     NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
-    limits::{MISSES_MAX, NOTE_BUCKET, TESTS_PER_SECOND, VOLLEY},
+    limits::{
+        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, MISSES_MAX, NOTE_BUCKET,
+        SEARCHES_MAX, TESTS_PER_SECOND, VOLLEY,
+    },
     util::rate_limit::RateLimit,
 };
 use core::time::Duration;
@@ -48,6 +51,20 @@ pub struct NetworkParams {
     /// Traffic in bytes per second that all tolerated attackers combined may cause at each member by
     /// changing their values (R21). It determines how often every member may change its own.
     pub values_rate: u32,
+    /// Whether members audit each other and raise alarms (R35, R36). Networks that were created by
+    /// version 0.2.0 do not, until their CA enables it, because members of that version do not relay.
+    pub audits: bool,
+}
+
+/// A change to the parameters of a running network (R14). `None` keeps the current value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParamsChange {
+    /// The new preset. It brings its default patience, unless one is given.
+    pub preset: Option<Preset>,
+    /// The new patience.
+    pub patience: Option<Duration>,
+    /// Whether members [audit](NetworkParams::audits) each other.
+    pub audits: Option<bool>,
 }
 
 /// Error returned for invalid network parameters.
@@ -112,6 +129,8 @@ pub struct NetworkSpec {
     /// The [value budget](NetworkParams::values_rate), in bytes per second. Members of version 0.2.0
     /// refuse a root with any other than the default, [`VALUES_RATE`].
     pub values_rate: u32,
+    /// Whether members [audit](NetworkParams::audits) each other. Defaults to `true`.
+    pub audits: bool,
 }
 
 impl Default for NetworkSpec {
@@ -125,6 +144,7 @@ impl Default for NetworkSpec {
             patience: None,
             lease: None,
             values_rate: VALUES_RATE,
+            audits: true,
         }
     }
 }
@@ -162,6 +182,7 @@ impl NetworkParams {
             max_clock_skew_s: MAX_CLOCK_SKEW_S
                 .min(u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX)),
             values_rate: spec.values_rate,
+            audits: spec.audits,
         };
         params.check()?;
         Ok(params)
@@ -192,28 +213,26 @@ impl NetworkParams {
     }
 
     /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only
-    /// the patience and the preset may change: a note determines the rings on which its owner can
+    /// the fields of [`ParamsChange`] may change: a note determines the rings on which its owner can
     /// be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
-        *self == Self { patience_ms: self.patience_ms, preset: self.preset, ..*former }
+        let Self { patience_ms, preset, audits, .. } = *self;
+        *self == Self { patience_ms, preset, audits, ..*former }
     }
 
-    /// Returns these parameters with another preset or patience. A new preset brings its default
-    /// patience, unless one is given.
+    /// Returns these parameters after `change`.
     ///
     /// # Errors
     /// Returns [`ParamsError::Patience`] if the patience does not suit the preset.
-    pub fn with_timing(
-        mut self,
-        preset: Option<Preset>,
-        patience: Option<Duration>,
-    ) -> Result<Self, ParamsError> {
-        let preset = preset.filter(|preset| *preset != self.preset);
+    pub fn with(mut self, change: ParamsChange) -> Result<Self, ParamsError> {
+        let preset = change.preset.filter(|preset| *preset != self.preset);
         let default = preset.map(|preset| default_patience(self.members, preset));
-        let patience = patience.or(default).unwrap_or_else(|| self.patience());
+        let patience = change.patience.or(default).unwrap_or_else(|| self.patience());
+
         self.preset = preset.unwrap_or(self.preset);
         self.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+        self.audits = change.audits.unwrap_or(self.audits);
         self.check().map(|()| self)
     }
 
@@ -548,6 +567,8 @@ pub struct Params {
     pub lease: Duration,
     /// The [value budget](NetworkParams::values_rate), in bytes per second (R21).
     pub values_rate: u32,
+    /// Whether members audit each other and raise alarms (R35, R36).
+    pub audits: bool,
     /// Maximum clock skew between correct members (R9).
     pub max_clock_skew: Duration,
     /// Interval between pings to a member across all its monitors, 1/R (R5).
@@ -603,6 +624,7 @@ impl Params {
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
             values_rate: network.values_rate,
+            audits: network.audits,
             max_clock_skew: network.max_clock_skew(),
             ping_period,
             ping_timeout: times.ping_timeout,
@@ -659,6 +681,29 @@ impl Params {
     /// Returns the interval between pings from a single monitor when all rings are enabled (R5).
     pub fn ping_interval(&self) -> Duration {
         self.ping_period * u32::from(self.rings)
+    }
+
+    /// Returns the time between two audits by one observer (R35): 10 s on a LAN, or 100 s without
+    /// [packets](crate::Config::has_packets).
+    pub fn audit_period(&self, has_packets: bool) -> Duration {
+        self.ping_period * AUDIT_PING_PERIODS * if has_packets { 1 } else { AUDIT_DIAL_FACTOR }
+    }
+
+    /// Returns the minimum interval between the checks of one member that alarms cause (R36).
+    pub fn alarm_rest(&self, members: usize) -> Duration {
+        let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_CHECKS_PER_PERIOD);
+        self.audit_period(true) * members / ALARM_CHECKS_PER_PERIOD
+    }
+
+    /// Returns the longest time for which an observer that knows `members` can list a crashed one, whatever
+    /// the others do (R35). That is one lap of audits, and a check that a note restarts. Its search may
+    /// wait for those of all other members each time.
+    pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
+        let starts = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
+        let searches = members.div_ceil(SEARCHES_MAX as u32);
+        let check = starts + self.slow_rtt() + self.test_duration() * (1 + searches);
+
+        self.audit_period(has_packets) * members + check * 2
     }
 
     /// Returns the longest time from a crash until a monitor accuses (R5). The worst case is a single

@@ -175,6 +175,7 @@ impl Records {
             ("frame list-versions", Frame::ListVersions(vec![self.list.version()])),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
             ("frame up-to-date", Frame::UpToDate(vec![id])),
+            ("frame alarm", Frame::Alarm(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
@@ -205,7 +206,7 @@ impl Records {
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), values };
     let challenges = [4, 5].map(|byte| packet::Challenge { nonce: [byte; 16], run: EPOCH - 15 });
-    let probe = packet::probe(&ME, &challenges[1], &network());
+    let probe = packet::probe(&ME, &challenges[1], None, &network());
     let mut answers = packet::answers(&ME, EPOCH + 1, &challenges, &network(), &mut signer());
     vec![
         ("record probe", probe),

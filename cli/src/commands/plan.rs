@@ -102,6 +102,7 @@ impl Plan {
             preset: args.preset.into(),
             patience: args.patience,
             values_rate: args.values_rate,
+            audits: true,
             ..NetworkSpec::default()
         };
         let network = NetworkParams::new(NetworkId([0; 32]), &spec)

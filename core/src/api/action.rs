@@ -195,10 +195,15 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member is down: it was accused, and did not answer the local member's probes (R29).
+    /// A member is down: it did not answer the local member's probes (R29).
     Down {
-        /// The signed accusation that caused the test.
-        accusation: Arc<Accusation>,
+        /// The member.
+        member: MemberId,
+        /// The epoch of the member's note.
+        epoch: u64,
+        /// The signed accusation that caused the test, or `None` if the member failed a check, which needs
+        /// none (R35, R36).
+        accusation: Option<Arc<Accusation>>,
     },
     /// The member that was just reported down had returned less than ten minutes earlier, without
     /// a restart (R31). It is listed again as soon as it answers.
@@ -206,8 +211,8 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member does not answer the local member's probes, but no monitor has accused it for a
-    /// detection bound (R30). It is treated as live, outside the accuracy guarantee.
+    /// A live member does not answer the local member's probes directly, but through a relay (R37). It is
+    /// outside the accuracy guarantee, and messages to it may fail.
     Unreachable {
         /// The member.
         member: MemberId,
@@ -442,11 +447,13 @@ impl Notification {
 
     /// Returns the epoch of the note that this notification refers to, if any.
     pub fn epoch(&self) -> Option<u64> {
-        if let Self::Accused { accusation } | Self::Down { accusation } = self {
+        if let Self::Accused { accusation } = self {
             return Some(accusation.epoch);
         }
-        let (Self::Up { epoch, .. } | Self::Rebutted { epoch, .. } | Self::Updated { epoch, .. }) =
-            self
+        let (Self::Up { epoch, .. }
+        | Self::Down { epoch, .. }
+        | Self::Rebutted { epoch, .. }
+        | Self::Updated { epoch, .. }) = self
         else {
             return None;
         };
@@ -458,6 +465,7 @@ impl Notification {
     pub fn subject(&self) -> Option<MemberId> {
         match self {
             Self::Up { member, .. }
+            | Self::Down { member, .. }
             | Self::Rebutted { member, .. }
             | Self::Flapping { member }
             | Self::Unreachable { member }
@@ -473,7 +481,7 @@ impl Notification {
             | Self::NoteFlood { member, .. }
             | Self::ValuesEquivocation { member, .. }
             | Self::Equivocation { member, .. } => Some(*member),
-            Self::Accused { accusation } | Self::Down { accusation } => Some(accusation.accused),
+            Self::Accused { accusation } => Some(accusation.accused),
             Self::Misbehaviour { peer, .. }
             | Self::Slow { peer, .. }
             | Self::LaneStalled { peer, .. } => Some(*peer),

@@ -172,6 +172,8 @@ counts! {
         pub values: u64,
         /// Application messages (R26).
         pub messages: u64,
+        /// Alarms (R36).
+        pub alarms: u64,
         /// Unknown frames from a newer protocol version.
         pub unknown: u64,
     }
@@ -191,6 +193,7 @@ impl Traffic {
             codes::FRAME_ANNOUNCE => &mut self.announce,
             codes::FRAME_WANT | codes::FRAME_UP_TO_DATE => &mut self.want,
             codes::FRAME_WALK_REQUEST | codes::FRAME_WALK_RESPONSE => &mut self.sync,
+            codes::FRAME_ALARM => &mut self.alarms,
             codes::FRAME_REDIRECT => &mut self.redirect,
             codes::FRAME_CLOCK | codes::FRAME_CLOCK_REQUEST => &mut self.clock,
             codes::FRAME_LIST_VERSIONS | codes::FRAME_REVOCATIONS => &mut self.revocations,

@@ -11,10 +11,15 @@ use alloc::vec::Vec;
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
+/// OID of the extension whose presence enables [audits](NetworkParams::audits): 2.25.N, where N is
+/// `Ifra` in ASCII. It is separate and not critical, so that version 0.2.0 ignores it.
+pub const AUDITS_OID: [u32; 3] = [2, 25, 0x4966_7261];
+
 const VERSION: u8 = 2;
 
 impl NetworkParams {
-    /// Encodes the parameters for the root's extension, as specified in WIRE.md.
+    /// Encodes the parameters for the root's extension, as specified in WIRE.md. This omits
+    /// [`audits`](Self::audits), which has [its own extension](AUDITS_OID).
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut put = |field: &[u8]| bytes.extend_from_slice(field);
@@ -35,7 +40,7 @@ impl NetworkParams {
         bytes
     }
 
-    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or
+    /// Decodes the output of [`NetworkParams::encode`], with audits disabled. Returns `None` if the input is malformed or
     /// [`NetworkParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
@@ -57,6 +62,7 @@ impl NetworkParams {
                 rest => Some(u32::from_be_bytes(rest.try_into().ok()?))
                     .filter(|rate| *rate != VALUES_RATE)?,
             },
+            audits: false,
         };
         params.check().is_ok().then_some(params)
     }

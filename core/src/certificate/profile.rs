@@ -1,6 +1,6 @@
 //! Field-by-field validation of the certificate profile.
 
-use super::{CertificateError, GRANT_OID, PARAMS_OID, Root};
+use super::{AUDITS_OID, CertificateError, GRANT_OID, PARAMS_OID, Root};
 use crate::{
     MemberId, Wall,
     crypto::{PublicKey, Signature},
@@ -132,6 +132,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
         return Err(Profile("root is not self-issued"));
     }
     let (mut params, mut is_ca, mut signs) = (None, false, false);
+    let mut audits = false;
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
@@ -141,6 +142,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
                 return Err(Profile("root has a member-only extension"));
             }
             oid if is_params(oid) => params = Some(network_params(value)?),
+            oid if oid.arcs().eq(AUDITS_OID) => audits = true,
             _ => reject_if_critical(extension)?,
         }
     }
@@ -149,6 +151,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     }
     let (not_before, not_after) = tbs.dates()?;
     let params = params.ok_or(Profile("root has no network parameters"))?;
+    let params = NetworkParams { audits, ..params };
     let (validity, generation) = (tbs.validity()?.into(), tbs.serial());
     let (key, subject) = (tbs.key()?, subject.into());
     Ok(RootFields { generation, params, key, not_before, not_after, validity, subject })

@@ -19,7 +19,7 @@ use core::time::Duration;
 /// Minor protocol version of this build. WIRE.md describes what later versions may add, which this
 /// build ignores. Peers are never rejected because of their minor version, which allows rolling
 /// upgrades.
-const MINOR: u16 = 0;
+const MINOR: u16 = 1;
 
 /// Maximum number of clock queries per Δ that are answered for each peer (R9). Correct members
 /// query once; the headroom is for queries that were delayed by the network and arrive together.
@@ -68,6 +68,11 @@ impl Handshakes {
 
     pub(crate) fn minor(&self, peer: &MemberId) -> Option<u16> {
         self.peers.get(peer)?.minor
+    }
+
+    /// Returns `true` if a linked peer says that it runs version 0.2.0.
+    pub(crate) fn has_legacy_peer(&self) -> bool {
+        self.peers.values().any(|peer| peer.minor == Some(0))
     }
 
     pub(crate) fn on_renewed(&mut self) {

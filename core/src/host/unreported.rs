@@ -35,8 +35,8 @@ impl Outcomes {
             Input::Dialing { .. } => Unreported::Dial,
             Input::SeedUp { .. } | Input::SeedDown { .. } => Unreported::DialSeed,
             Input::Persisted { .. } => Unreported::Persist,
-            Input::Packet { .. } => Unreported::Packet,
             Input::Datagram { .. }
+            | Input::Packet { .. }
             | Input::Frame { .. }
             | Input::Written { .. }
             | Input::LinkUp { .. }
@@ -52,6 +52,11 @@ impl Outcomes {
             | Input::SetInbox(_) => return,
         };
         self.0[kind as usize] = Outcome::Settled;
+    }
+
+    /// Records that a probe sent as a packet was answered. Other packets arrive even if none is sent.
+    pub(crate) fn on_packet_answered(&mut self) {
+        self.0[Unreported::Packet as usize] = Outcome::Settled;
     }
 
     /// Returns the next kind of action whose outcome is overdue. Returns each kind at most once.

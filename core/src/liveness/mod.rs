@@ -1,24 +1,33 @@
-//! Decides which members the application sees as up, from first-hand evidence (R27 to R32).
+//! Decides which members the application sees as up, from first-hand evidence (R27 to R31, R35 to R37).
 //!
 //! [`membership`](crate::membership) decides whom to suspect, from records. This module only reads
-//! that state: it probes a suspected member itself, and reports it down if no answer comes. An error
-//! in gossip therefore costs probes, but removes nobody.
+//! that state: it probes a suspected member itself, and reports it down if no answer comes. It also
+//! checks every listed member in turn, and those that its neighbours name in alarms. An error in gossip
+//! therefore costs probes or time, but neither removes a member nor hides its crash.
 //!
 //! ```text
-//!  changed records ─► Subject ─ starts ─► Prober ─ probes ─► the member's Responder
-//!                       │  ▲                 │  ◄─ signed answers ─┘
-//!        Up, Down ◄─────┘  └─ passed, failed ┘
+//!  changed records ─┐             ┌─► Prober ─┐                 ┌──────────────────────────┐
+//!  Audit, alarms ───┴─► Subject ──┴─► Check ──┴─ probes ─► Route┴─► a relay's Forwarder ─► Responder
+//!                        │   ▲                                                             │
+//!    Up, Down, alarms ◄──┘   └───────────────────── signed answers ────────────────────────┘
 //! ```
 
+mod audit;
+mod check;
+mod forwarder;
 mod link_checks;
 pub(crate) mod packet;
 mod prober;
+mod relays;
 mod responder;
+mod route;
 mod schedule;
 mod subject;
 
+pub(crate) use forwarder::{Forwarder, Requester};
 pub(crate) use link_checks::LinkChecks;
 pub(crate) use responder::Responder;
+pub(crate) use route::Route;
 pub(crate) use subject::Verdict;
 
 use crate::{
@@ -26,7 +35,7 @@ use crate::{
     api::action::{Action, Notification},
     codes::DATAGRAM_PACKET,
     intake::trust::Trust,
-    limits::{BULK, TESTS_PER_SECOND, YOUNG_RUN},
+    limits::{BULK, SEARCHES_MAX, TESTS_PER_SECOND, YOUNG_RUN},
     links::{Dialer, Outbox},
     membership::{Ix, Membership},
     params::{NetworkParams, Params},
@@ -37,12 +46,14 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use audit::Audit;
 use core::{
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
 use packet::Answer;
 use prober::Prober;
+use relays::RelayChoice;
 use subject::Subject;
 
 /// The network path of a probe or an answer.
@@ -69,9 +80,12 @@ impl Path {
 /// The state and outputs of other components that this module operates on.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
+    pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
     pub(crate) network: &'a NetworkParams,
     pub(crate) has_packets: bool,
+    /// Whether the network has no audits yet, and a peer runs version 0.2.0.
+    pub(crate) is_upgrading: bool,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
@@ -86,6 +100,9 @@ pub(crate) struct Liveness {
     timers: BTreeSet<(Mono, MemberId)>,
     /// The budgets of removed members, which could otherwise reset them by letting a note expire.
     removed: BTreeMap<MemberId, Prober>,
+    /// The checks that have reached their search, in order of arrival. The first few run.
+    searches: BTreeSet<(Mono, MemberId)>,
+    audit: Audit,
     shared: Shared,
 }
 
@@ -96,11 +113,18 @@ struct Shared {
     /// The members that are known but not up.
     unlisted: BTreeSet<MemberId>,
     starts: TokenBucket,
-    /// Last time at which a new member turned out to have crashed, or the observer missed accusations.
-    last_unsettled: Mono,
+    relays: RelayChoice,
+    alarm: Option<Alarm>,
     /// Last time at which the observer had joined and was not slowed down (R34).
     last_full_speed: Mono,
     notifications: Vec<Notification>,
+}
+
+/// The members that have failed a test since the last alarm was sent (R36).
+#[derive(Debug)]
+struct Alarm {
+    due: Mono,
+    members: BTreeSet<MemberId>,
 }
 
 /// The burst is one tick's worth of tests on a LAN.
@@ -109,6 +133,16 @@ const STARTS: RateLimit = RateLimit::per_second(TESTS_PER_SECOND / 100, TESTS_PE
 impl Shared {
     fn notify(&mut self, notification: Notification) {
         self.notifications.push(notification);
+    }
+
+    /// Names a member in the next alarm, which waits a moment for others that crashed with it (R36).
+    fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
+        planted!(NoAlarms => return);
+        if ctx.members.params().audits {
+            let due = ctx.now.mono + ctx.members.slow_delta() / 4;
+            let alarm = self.alarm.get_or_insert_with(|| Alarm { due, members: BTreeSet::new() });
+            alarm.members.insert(member);
+        }
     }
 
     /// Returns the time at which a test may start (R28). Tests start in order of arrival.
@@ -138,32 +172,16 @@ impl Shared {
             && !is_from_disk
             && ctx.members.suspicion(ix).is_none()
     }
-
-    /// R30: returns `true` if a member that does not answer would have been accused by now, had it
-    /// crashed. That takes a monitor that is up. Crashed members that hide each other are found one
-    /// after another, so none may have been found lately.
-    fn is_merely_unreachable(&self, ix: Ix, ctx: &Context<'_>) -> bool {
-        let (members, now) = (ctx.members, ctx.now.mono);
-        let (peer, params) = (members.peer(ix), members.params());
-        let is_unrebutted = members.evidence(ix, now).is_some()
-            && now.since(peer.note_since) > params.rebuttal_timeout;
-        let mut monitors =
-            peer.note.mask().rings().filter_map(|ring| members.predecessor(ring, &peer.note.id()));
-        !is_unrebutted
-            && now.since(self.last_unsettled) >= params.detection
-            && now.since(peer.note_since) + params.detection >= params.stretch(params.detection)
-            && members.len() - self.unlisted.len() > 1
-            && monitors.any(|monitor| !self.unlisted.contains(&members.id(monitor)))
-    }
 }
 
 impl Liveness {
-    pub(crate) fn new(now: Now) -> Self {
+    pub(crate) fn new(audit_period: Duration, rng: &mut Rng, now: Now) -> Self {
         let shared = Shared {
             started: now,
             unlisted: BTreeSet::new(),
             starts: TokenBucket::default(),
-            last_unsettled: now.mono,
+            relays: RelayChoice::default(),
+            alarm: None,
             last_full_speed: now.mono,
             notifications: Vec::new(),
         };
@@ -171,6 +189,8 @@ impl Liveness {
             subjects: BTreeMap::new(),
             timers: BTreeSet::new(),
             removed: BTreeMap::new(),
+            searches: BTreeSet::new(),
+            audit: Audit::new(audit_period, rng, now.mono),
             shared,
         }
     }
@@ -239,7 +259,7 @@ impl Liveness {
             if previous.is_none_or(|previous| previous.hash() != peer.note.hash()) {
                 subject.on_note(ix, previous, shared, ctx);
             }
-            subject.review(ix, Duration::ZERO, shared, ctx);
+            subject.review(ix, shared, ctx);
         });
     }
 
@@ -250,29 +270,50 @@ impl Liveness {
         }
     }
 
-    /// Verifies an answer to an outstanding probe. Returns its signer, and the address to which the
-    /// probe was sent unless it used the link.
+    /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R36).
+    pub(crate) fn on_alarm(&mut self, ix: Ix, members: &Membership, now: Mono) {
+        let rest = members.params().alarm_rest(members.len());
+        self.update_listed(ix, members, now, |subject| subject.on_alarm(rest, now));
+    }
+
+    /// Starts the audit that is due (R35).
+    pub(crate) fn poll_audit(&mut self, ctx: &Context<'_>) {
+        let now = ctx.now.mono;
+        let due = self.audit.poll(&self.shared.unlisted, ctx);
+        if let Some(ix) = due.and_then(|member| ctx.members.ix(&member)) {
+            self.update_listed(ix, ctx.members, now, |subject| subject.on_audit(now));
+        }
+    }
+
+    pub(crate) fn next_audit(&self) -> Mono {
+        self.audit.next()
+    }
+
+    /// Takes the members to name in an alarm, if one is due (R36).
+    pub(crate) fn poll_alarm(&mut self, now: Mono) -> Option<BTreeSet<MemberId>> {
+        self.shared.alarm.take_if(|alarm| alarm.due <= now).map(|alarm| alarm.members)
+    }
+
+    /// Verifies an answer to an outstanding probe. Returns its signer and the probe's route.
     pub(crate) fn on_answer(
         &mut self,
         answer: &Answer<'_>,
         trust: &mut Trust,
         ctx: &Context<'_>,
-    ) -> Option<(MemberId, Option<SocketAddr>)> {
+    ) -> Option<(MemberId, Route)> {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
         let (id, peer) = (ctx.members.id(ix), ctx.members.peer(ix));
-        let probe = self.subjects.get_mut(&id)?.prober().take_probe(&answer.nonce)?;
-        let signed = answer.signed(&id, probe.run, ctx.network)?;
+        let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
+
+        let signed = answer.signed(&id, answered.probe().challenge.run, ctx.network)?;
         if !trust.verify(&peer.certificate.key(), &signed) {
             return None;
         }
-        self.update(id, ctx.now.mono, |subject, shared| subject.on_answer(ix, probe, shared, ctx));
-        Some((id, probe.addr))
-    }
 
-    /// Restarts the wait for members that do not answer (R30), because the observer has been stalled
-    /// or cut off and may lack the accusations against them.
-    pub(crate) fn on_absence(&mut self, now: Mono) {
-        self.shared.last_unsettled = now;
+        self.update(id, ctx.now.mono, |subject, shared| {
+            subject.on_answer(ix, answered, shared, ctx)
+        });
+        Some((id, answered.probe().route))
     }
 
     pub(crate) fn on_full_speed(&mut self, now: Mono) {
@@ -280,11 +321,16 @@ impl Liveness {
     }
 
     /// Forgets a member that has expired or was revoked.
-    pub(crate) fn remove(&mut self, id: &MemberId) {
+    pub(crate) fn remove(&mut self, id: &MemberId, now: Mono) {
         let Some(mut subject) = self.subjects.remove(id) else { return };
         if let Some(at) = subject.next() {
             self.timers.remove(&(at, *id));
         }
+        if let Some(at) = subject.search_queued_at() {
+            self.searches.remove(&(at, *id));
+            self.admit_searches(now);
+        }
+
         subject.prober().cancel();
         self.removed.insert(*id, core::mem::take(subject.prober()));
         self.shared.unlisted.remove(id);
@@ -296,13 +342,14 @@ impl Liveness {
         while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now) {
             match ctx.members.ix(&id) {
                 Some(ix) => self.update(id, now, |subject, shared| subject.poll(ix, shared, ctx)),
-                None => self.remove(&id),
+                None => self.remove(&id, now),
             }
         }
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
-        self.timers.first().map(|(at, _)| *at)
+        let alarm = self.shared.alarm.as_ref().map(|alarm| alarm.due);
+        self.timers.first().map(|(at, _)| *at).into_iter().chain(alarm).min()
     }
 
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
@@ -315,22 +362,60 @@ impl Liveness {
         self.removed.retain(|_, prober| !prober.is_idle(now));
     }
 
+    /// Modifies the subject of a member if it is listed, and creates that subject if necessary.
+    fn update_listed(
+        &mut self,
+        ix: Ix,
+        members: &Membership,
+        now: Mono,
+        update: impl FnOnce(&mut Subject),
+    ) {
+        let id = members.id(ix);
+        if self.shared.unlisted.contains(&id) {
+            return;
+        }
+
+        let listed = || Subject::new(Verdict::Up, members.status_since(ix), Prober::default());
+        self.subjects.entry(id).or_insert_with(listed);
+        self.update(id, now, |subject, _| update(subject));
+    }
+
     /// Modifies a subject, and updates the indices that are derived from it.
     fn update(&mut self, id: MemberId, now: Mono, update: impl FnOnce(&mut Subject, &mut Shared)) {
         let Some(subject) = self.subjects.get_mut(&id) else { return };
         if let Some(at) = subject.next() {
             self.timers.remove(&(at, id));
         }
-        update(subject, &mut self.shared);
-        self.timers.extend(subject.next().map(|at| (at, id)));
-        if subject.verdict().0 != Verdict::Up {
-            self.shared.unlisted.insert(id);
-            return;
-        }
+        let was_queued_at = subject.search_queued_at();
 
-        self.shared.unlisted.remove(&id);
+        update(subject, &mut self.shared);
+
+        self.timers.extend(subject.next().map(|at| (at, id)));
+        let queued_at = subject.search_queued_at();
+        if subject.verdict().0 == Verdict::Up {
+            self.shared.unlisted.remove(&id);
+        } else {
+            self.shared.unlisted.insert(id);
+        }
         if subject.is_default(now) {
             self.subjects.remove(&id);
+        }
+
+        if queued_at != was_queued_at {
+            if let Some(at) = was_queued_at {
+                self.searches.remove(&(at, id));
+            }
+            self.searches.extend(queued_at.map(|at| (at, id)));
+            self.admit_searches(now);
+        }
+    }
+
+    /// Starts the searches at the head of the queue (R37).
+    fn admit_searches(&mut self, now: Mono) {
+        let first: Vec<MemberId> =
+            self.searches.iter().take(SEARCHES_MAX).map(|(_, id)| *id).collect();
+        for id in first {
+            self.update(id, now, |subject, _| subject.admit_search(now));
         }
     }
 }

@@ -36,7 +36,12 @@ const PROBE_LEN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE + 16 * DEPTH_MA
 /// A parsed probe or answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Packet<'a> {
-    Probe { target: IdPrefix, challenge: Challenge },
+    Probe {
+        target: IdPrefix,
+        challenge: Challenge,
+        /// The member that asks a relay to forward the probe (R37). It is not authenticated.
+        observer: Option<IdPrefix>,
+    },
     Answer(Answer<'a>),
 }
 
@@ -65,6 +70,7 @@ impl<'a> Packet<'a> {
             BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe {
                 target: member,
                 challenge: Challenge { nonce, run: reader.u64()? },
+                observer: Some(reader.array()?).filter(|observer| *observer != [0; 8]),
             }),
             BODY_ANSWER if bytes.len() <= PROBE_LEN => {
                 let values = reader.u64()?;
@@ -129,11 +135,17 @@ pub(crate) fn nonce(rng: &mut Rng) -> Nonce {
     (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
 }
 
-/// Encodes a probe.
-pub(crate) fn probe(target: &MemberId, challenge: &Challenge, network: &NetworkParams) -> Vec<u8> {
+/// Encodes a probe. One that is sent to a relay names its `observer`.
+pub(crate) fn probe(
+    target: &MemberId,
+    challenge: &Challenge,
+    observer: Option<&MemberId>,
+    network: &NetworkParams,
+) -> Vec<u8> {
     let mut out = Vec::with_capacity(PROBE_LEN);
     out.extend(header(BODY_PROBE, network).iter().chain(&target.prefix()).chain(&challenge.nonce));
     out.extend(challenge.run.to_be_bytes());
+    out.extend(observer.map(MemberId::prefix).unwrap_or_default());
     out.resize(PROBE_LEN, 0);
     out
 }
@@ -180,7 +192,7 @@ mod tests {
 
     #[test]
     fn r27_answers_verify_and_are_no_larger_than_probes() {
-        let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, &network(RINGS));
+        let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, None, &network(RINGS));
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {
                 assert!(verifies(&answer, 1, RUN) && answer.len() <= probe.len());

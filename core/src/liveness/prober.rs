@@ -1,13 +1,14 @@
-//! Sends the probes of one member's tests, and matches their answers (R27, R28).
+//! Runs the tests that one member's records call for, within their budget (R27 to R30).
 
 use super::{
-    Context, Path,
-    packet::{self, ANY_RUN, Challenge, Nonce},
+    Context, Shared,
+    packet::{ANY_RUN, Nonce},
+    route::{Probe, Route},
     schedule::{Schedule, Step},
 };
 use crate::{
-    Mono,
-    limits::{ADDRS_MAX, RETURN_ANSWERS, VOLLEY},
+    MemberId, Mono,
+    limits::{RETURN_ANSWERS, VOLLEY},
     params::Params,
     records::{accusation::Accusation, note::Note},
     util::rate_limit::{RateLimit, TokenBucket},
@@ -17,13 +18,15 @@ use core::net::SocketAddr;
 
 const ROUNDS: u64 = 2 * VOLLEY as u64;
 
-/// The running test of one member, and the budget that limits its tests.
+/// The running test of one member, the budget that limits its tests, and the routes that have reached it.
 #[derive(Debug, Default)]
 pub(super) struct Prober {
     test: Option<Test>,
     /// The address that answered last. Only that address saw the nonce, so the member owns it.
     validated: Option<SocketAddr>,
-    /// Rounds on any path. Bounds the traffic that a member can cause by signing notes.
+    /// The relay that returned the latest answer, unless that answer came directly (R37).
+    relay: Option<MemberId>,
+    /// Rounds on any route. Bounds the traffic that a member can cause by signing notes.
     rounds: TokenBucket,
     /// Rounds to other addresses, which may belong to a third party.
     unvalidated_rounds: TokenBucket,
@@ -38,21 +41,17 @@ struct Test {
     run: u64,
     addrs: Vec<SocketAddr>,
     schedule: Schedule,
-    /// Each unanswered probe: its nonce, its round, and its index in `addrs` unless it used the link.
-    /// Every path has its own nonces, so that one cannot spend another's.
-    outstanding: Vec<(Nonce, u8, Option<u8>)>,
+    outstanding: Vec<Matched>,
     rounds_sent: u8,
-    /// For each address and then the link, one bit for each round that was answered.
-    answered: [u64; ADDRS_MAX + 1],
+    /// The probes that were answered.
+    answered: Vec<Matched>,
 }
 
-/// A probe that has been answered, subject to the signature.
+/// A probe of the running test, and its round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Matched {
+    pub(super) probe: Probe,
     round: u8,
-    path: usize,
-    pub(super) addr: Option<SocketAddr>,
-    pub(super) run: u64,
 }
 
 /// A test that has failed.
@@ -73,7 +72,9 @@ impl Prober {
         let ready = self.rounds.ready_at(needed, limit(2, params));
         let is_covered = match is_decisive {
             true => note.addrs().iter().all(|addr| Some(*addr) == self.validated),
-            false => self.is_validated(note) || ctx.out.is_connected(&note.id()),
+            false => {
+                self.is_validated(note) || self.relay.is_some() || ctx.out.is_connected(&note.id())
+            }
         };
         if is_covered {
             return ready;
@@ -86,6 +87,10 @@ impl Prober {
         self.validated.is_some_and(|addr| note.addrs().contains(&addr))
     }
 
+    pub(super) fn relay(&self) -> Option<MemberId> {
+        self.relay
+    }
+
     pub(super) fn start(&mut self, accusation: Option<Arc<Accusation>>, note: &Note, at: Mono) {
         self.test = Some(Test {
             run: if accusation.is_some() { ANY_RUN } else { note.run() },
@@ -94,7 +99,7 @@ impl Prober {
             schedule: Schedule::new(at),
             outstanding: Vec::new(),
             rounds_sent: 0,
-            answered: [0; ADDRS_MAX + 1],
+            answered: Vec::new(),
         });
     }
 
@@ -122,51 +127,64 @@ impl Prober {
     }
 
     /// Sends a round of probes or ends the test, if either is due.
-    pub(super) fn poll(&mut self, note: &Note, ctx: &mut Context<'_>) -> Option<Failed> {
+    pub(super) fn poll(
+        &mut self,
+        note: &Note,
+        shared: &Shared,
+        ctx: &mut Context<'_>,
+    ) -> Option<Failed> {
         match self.test.as_mut()?.schedule.poll(ctx.members.params(), ctx.now.mono)? {
-            Step::Send => self.send_round(note, ctx),
+            Step::Send => self.send_round(&note.id(), shared, ctx),
             Step::Failed => return self.test.take().map(|test| Failed(test.accusation)),
         }
         None
     }
 
-    fn send_round(&mut self, note: &Note, ctx: &mut Context<'_>) {
+    fn send_round(&mut self, member: &MemberId, shared: &Shared, ctx: &mut Context<'_>) {
         let Some(test) = &mut self.test else { return };
-        let (id, params, now) = (note.id(), ctx.members.params(), ctx.now.mono);
+        let (params, now) = (ctx.members.params(), ctx.now.mono);
         let is_decisive = test.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
             return;
         }
-        let mut paths = Vec::new();
+
+        let mut routes = Vec::new();
         if ctx.has_packets {
             let is_validated = |addr: &SocketAddr| Some(*addr) == self.validated;
             let to_all = !test.addrs.iter().all(is_validated)
                 && (is_decisive || self.unvalidated_rounds.has(1, limit(1, params), now));
             self.unvalidated_rounds.take(to_all.into(), limit(1, params), now);
-            let addrs = test.addrs.iter().zip(0..).filter(|(addr, _)| to_all || is_validated(addr));
-            paths.extend(addrs.map(|(addr, index)| (Path::Addr(*addr, None), Some(index))));
+
+            let addrs = test.addrs.iter().filter(|addr| to_all || is_validated(addr));
+            routes.extend(addrs.copied().map(Route::Addr));
         } else {
             // The test's budget replaces the dial backoff, or a test could fail without any dial.
-            if is_decisive && !ctx.out.is_connected(&id) {
+            if is_decisive && !ctx.out.is_connected(member) {
                 self.unvalidated_rounds.take(1, limit(1, params), now);
-                ctx.dialer.reset_backoff(&id);
+                ctx.dialer.reset_backoff(member);
             }
-            ctx.dialer.dial(id, ctx.members, ctx.out, now);
+            ctx.dialer.dial(*member, ctx.members, ctx.out, now);
         }
+
         // The addresses get a head start, so that one of them is validated.
-        if ctx.out.is_connected(&id) && (test.rounds_sent > 0 || paths.is_empty()) {
-            paths.push((Path::Link(id), None));
+        if ctx.out.is_connected(member) && (test.rounds_sent > 0 || routes.is_empty()) {
+            routes.push(Route::Link);
         }
-        if paths.is_empty() {
+
+        routes.extend(self.relay.map(Route::Relay));
+        // An accused member can rebut instead, so an ordinary crash puts no load on relays.
+        let is_accused =
+            ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
+        if !is_decisive && !is_accused && test.schedule.latest_round() >= VOLLEY {
+            routes.extend(shared.relays.guess(member, ctx).into_iter().map(Route::Relay));
+        }
+
+        if routes.is_empty() {
             return;
         }
-        for (path, index) in paths {
-            let nonce = packet::nonce(ctx.rng);
-            test.outstanding.push((nonce, test.rounds_sent, index));
-            path.send(
-                packet::probe(&id, &Challenge { nonce, run: test.run }, ctx.network),
-                ctx.out,
-            );
+        for route in routes {
+            let probe = Probe::send(member, route, test.run, ctx);
+            test.outstanding.push(Matched { probe, round: test.rounds_sent });
         }
         test.rounds_sent += 1;
         self.rounds.take(1, limit(2, params), now);
@@ -175,25 +193,33 @@ impl Prober {
     /// Spends an outstanding nonce, which entitles one answer to a signature check.
     pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Matched> {
         let test = self.test.as_mut()?;
-        planted!(AnyNonce => return Some(Matched { round: 0, path: 0, addr: None, run: test.run }));
-        let at = test.outstanding.iter().position(|(sent, ..)| sent == nonce)?;
-        let (_, round, index) = test.outstanding.swap_remove(at);
-        Some(Matched {
-            round,
-            path: index.map_or(ADDRS_MAX, usize::from),
-            addr: index.map(|index| test.addrs[usize::from(index)]),
-            run: test.run,
-        })
+        planted!(AnyNonce => return Some(Matched { round: 0, probe: Probe {
+            challenge: super::packet::Challenge { nonce: *nonce, run: test.run },
+            route: Route::Link,
+        } }));
+        let at = test.outstanding.iter().position(|sent| sent.probe.has_nonce(nonce))?;
+        Some(test.outstanding.swap_remove(at))
+    }
+
+    /// Remembers the route of a verified answer to any probe.
+    pub(super) fn on_reached(&mut self, route: Route) {
+        self.relay = None;
+        match route {
+            Route::Addr(addr) => self.validated = Some(addr),
+            Route::Link => {}
+            Route::Relay(relay) => self.relay = Some(relay),
+        }
     }
 
     /// Records a verified answer. Ends the test and returns `true` once `needed` consecutive rounds
-    /// have been answered on one path.
-    pub(super) fn on_answer(&mut self, probe: Matched, needed: u8) -> bool {
-        self.validated = probe.addr.or(self.validated);
+    /// have been answered on one route.
+    pub(super) fn on_answer(&mut self, matched: Matched, needed: u8) -> bool {
         let has_passed = |test: &mut Test| {
-            let answered = &mut test.answered[probe.path];
-            *answered |= 1 << probe.round;
-            (0..needed).fold(u64::MAX, |streaks, shift| streaks & *answered >> shift) != 0
+            test.answered.push(matched);
+
+            let on_route = test.answered.iter().filter(|it| it.probe.route == matched.probe.route);
+            let rounds = on_route.fold(0u64, |rounds, it| rounds | (1 << it.round));
+            (0..needed).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift)) != 0
         };
         self.test.take_if(has_passed).is_some()
     }

@@ -47,6 +47,11 @@ impl Schedule {
         rest.due(params).max(self.next)
     }
 
+    /// Returns the number of the round that was sent last, counted from 0.
+    pub(super) fn latest_round(&self) -> usize {
+        self.sent.len().saturating_sub(1)
+    }
+
     /// Returns `true` while the test waits for its second volley.
     pub(super) fn is_between_volleys(&self) -> bool {
         self.sent.len() == VOLLEY

@@ -1,18 +1,26 @@
-//! What the observer concludes about one member, and when it tests that member (R29 to R31).
+//! What the observer concludes about one member, and when it probes that member (R29 to R31, R35, R36).
+//!
+//! | the member is | its records cause | regardless of records |
+//! |---|---|---|
+//! | listed | a test while it is accused: down if that fails | a [`Check`] after an audit or alarm: down if that fails |
+//! | not listed | a test after each new note: up if that passes | a retest every 5 s: a test if that is answered |
 
 use super::{
     Context, Shared,
+    check::{self, Check},
+    packet::{ANY_RUN, Nonce},
     prober::{Failed, Matched, Prober},
+    route::{Probe, Route},
 };
 use crate::{
     Mono,
     api::action::Notification,
-    limits::{FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS, RETURN_SILENCE},
+    limits::{FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
 };
-use alloc::sync::Arc;
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 /// The observer's conclusion. Only [`Verdict::Up`] is listed.
@@ -23,8 +31,24 @@ pub(crate) enum Verdict {
     /// The member has not been listed yet, and has failed a test.
     Silent,
     Up,
-    /// The member was accused and has failed a test.
+    /// The member was listed, and has failed a check or the test after an accusation.
     Down,
+}
+
+/// The probe that an answer claims to answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Answered {
+    Test(Matched),
+    Check(Probe),
+    Retest(Probe),
+}
+
+impl Answered {
+    pub(super) fn probe(&self) -> &Probe {
+        match self {
+            Self::Test(Matched { probe, .. }) | Self::Check(probe) | Self::Retest(probe) => probe,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -32,22 +56,34 @@ pub(super) struct Subject {
     verdict: Verdict,
     /// Time at which the member was last listed or unlisted.
     since: Mono,
+
     prober: Prober,
     /// Time at which the next test is due.
     test_at: Option<Mono>,
     /// An accusation against the current note that has been valid since the last test started. It causes
     /// the next test, so an attacker gains nothing by making it invalid whenever a test is due (R29).
     accusation: Option<Arc<Accusation>>,
-    /// Time at which a member that never answers may be listed as unreachable (R30).
-    fallback_at: Option<Mono>,
+
+    check: Option<Box<Check>>,
+    /// Time at which the next check is due. No record clears it (R35).
+    check_at: Option<Mono>,
+    /// Earliest time at which an alarm may cause another check (R36).
+    alarms_rest_until: Mono,
+
+    /// Time at which the next retest is due, and the unanswered probes of the last one (R30).
+    retest_at: Option<Mono>,
+    retest_probes: Vec<Probe>,
+    /// Time since which the member has been silent without becoming skippable.
+    silent_since: Option<Mono>,
+
     /// Time at which the member last returned after being down in its current run (R31).
     returned: Option<Mono>,
     /// Whether the application was last told that the member is accused.
     is_accused: bool,
+    /// Whether the application was told that only a relay reaches the member.
+    is_relayed: bool,
     /// Whether the member has restarted since it was last listed.
     has_restarted: bool,
-    /// Whether the member has been neither listed nor skippable since it became known.
-    is_new: bool,
 }
 
 impl Subject {
@@ -58,11 +94,16 @@ impl Subject {
             prober,
             test_at: None,
             accusation: None,
-            fallback_at: None,
+            check: None,
+            check_at: None,
+            alarms_rest_until: Mono(0),
+            retest_at: None,
+            retest_probes: Vec::new(),
+            silent_since: None,
             returned: None,
             is_accused: false,
+            is_relayed: false,
             has_restarted: false,
-            is_new: verdict == Verdict::Unconfirmed,
         }
     }
 
@@ -76,11 +117,29 @@ impl Subject {
 
     /// Returns the time at which [`Subject::poll`] is due.
     pub(super) fn next(&self) -> Option<Mono> {
-        let idle = || [self.test_at, self.fallback_at].into_iter().flatten().min();
-        self.prober.next().or_else(idle)
+        [self.next_test_step(), self.next_check_step(), self.retest_at].into_iter().flatten().min()
     }
 
-    /// Returns the time at which a listed member fails its next test.
+    fn next_test_step(&self) -> Option<Mono> {
+        self.prober.next().or(self.test_at)
+    }
+
+    fn next_check_step(&self) -> Option<Mono> {
+        self.check.as_ref().map_or(self.check_at, |check| check.next())
+    }
+
+    /// Returns the member's place among the searches, if its check has reached that stage.
+    pub(super) fn search_queued_at(&self) -> Option<Mono> {
+        self.check.as_ref()?.queued_at()
+    }
+
+    pub(super) fn admit_search(&mut self, now: Mono) {
+        if let Some(check) = &mut self.check {
+            check.admit(now);
+        }
+    }
+
+    /// Returns the time at which an accused member fails its next test.
     pub(super) fn down_at(&self, params: &Params) -> Option<Mono> {
         let scheduled = || Some(self.test_at? + params.test_duration());
         self.prober.fails_at(params).or_else(scheduled).filter(|_| self.is_listed())
@@ -90,13 +149,14 @@ impl Subject {
     pub(super) fn is_default(&self, now: Mono) -> bool {
         self.verdict == Verdict::Up
             && !self.is_accused
-            && self.test_at.is_none()
+            && self.next().is_none()
+            && self.check.is_none()
+            && self.alarms_rest_until <= now
+            && self.prober.relay().is_none()
             && self.prober.is_idle(now)
             && !self.has_just_returned(now)
     }
 
-    /// Returns `true` if the member is up. It is then tested because of accusations, rather than to
-    /// find it alive.
     fn is_listed(&self) -> bool {
         self.verdict == Verdict::Up
     }
@@ -115,6 +175,8 @@ impl Subject {
         self.verdict == Verdict::Down && !self.has_restarted
     }
 
+    // ---- reasons to probe ----
+
     /// Handles a note that replaces `previous`, or the member's first note.
     pub(super) fn on_note(
         &mut self,
@@ -128,23 +190,28 @@ impl Subject {
         let is_newer = previous.is_none_or(|previous| previous.epoch() < epoch);
         let has_restarted = previous.is_some_and(|previous| previous.run() != note.run());
         let was_running = previous.is_some_and(|previous| !previous.leaving());
-        if is_newer || note.leaving() {
-            self.prober.cancel();
-            (self.test_at, self.accusation) = (None, None);
-        }
+
         if note.leaving() {
             if was_running || previous.is_none() {
                 mark!(Left);
                 let died = |cause| Notification::Died { member, cause };
                 shared.notify(note.cause().map_or(Notification::Left { member }, died));
             }
-            let prober = core::mem::take(&mut self.prober);
-            *self = Self { is_new: false, ..Self::new(Verdict::Unconfirmed, now, prober) };
+            self.prober.cancel();
+            *self = Self::new(Verdict::Unconfirmed, now, core::mem::take(&mut self.prober));
             return;
+        }
+
+        if is_newer {
+            self.cancel_test();
+            if let Some(check) = &mut self.check {
+                check.on_newer_note(now);
+            }
         }
         if has_restarted {
             self.returned = None;
         }
+
         if self.is_listed() {
             if is_newer && core::mem::take(&mut self.is_accused) {
                 shared.notify(Notification::Rebutted { member, epoch });
@@ -158,21 +225,19 @@ impl Subject {
             }
             return;
         }
+
         if has_restarted {
             self.has_restarted |= !self.is_unconfirmed() || !was_running;
-            // A new run may have a shorter wait, but restarting must not postpone it.
-            self.fallback_at = self.fallback_at.min(Some(now + ctx.members.params().detection));
         }
         if !was_running && shared.is_young(ix, ctx) {
             self.list(note, shared, now);
-        } else if (is_newer || !was_running) && !self.is_listed() {
+        } else if is_newer || !was_running {
             self.test_at = Some(now);
-            let bounds = if self.may_be_lossy() { RETURN_SILENCE } else { 1 };
-            self.fallback_at.get_or_insert_with(|| now + ctx.members.params().detection * bounds);
+            self.silent_since.get_or_insert(now);
         }
     }
 
-    /// Tests an unlisted member at once, because it has been heard from over a link.
+    /// Tests an unlisted member at once, because it has been heard from.
     pub(super) fn on_contact(&mut self, now: Mono) {
         if !self.is_listed() && self.prober.is_quiet() {
             self.prober.cancel();
@@ -180,65 +245,87 @@ impl Subject {
         }
     }
 
-    /// Schedules the test that the member's accusations call for, and reports changes to them.
-    /// An unlisted member that may be alive is tested after `delay`.
-    pub(super) fn review(
-        &mut self,
-        ix: Ix,
-        delay: Duration,
-        shared: &mut Shared,
-        ctx: &Context<'_>,
-    ) {
+    /// Checks a listed member as soon as no other check is running (R35).
+    pub(super) fn on_audit(&mut self, now: Mono) {
+        self.check_at = Some(now);
+    }
+
+    /// Checks a listed member, at most once per `rest`. An early alarm is deferred, never dropped (R36).
+    pub(super) fn on_alarm(&mut self, rest: Duration, now: Mono) {
+        planted!(AlarmsDropped if now < self.alarms_rest_until => return);
+        planted!(NoAlarmRest => let rest = Duration::ZERO);
+        if self.check_at.is_none() {
+            let due = now.max(self.alarms_rest_until);
+            self.check_at = Some(due);
+            self.alarms_rest_until = due + rest;
+        }
+    }
+
+    /// Schedules the probes that the member's accusations call for, and reports changes to them.
+    pub(super) fn review(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (members, now) = (ctx.members, ctx.now.mono);
         if members.peer(ix).note.leaving() {
             return;
         }
-        let delay = if self.is_listed() {
-            self.accusation = members.evidence(ix, now).cloned().or_else(|| self.accusation.take());
-            self.accusation.as_ref().map(|_| members.params().push_time)
-        } else if members.is_live(ix) {
-            if self.is_unconfirmed() {
-                self.fallback_at.get_or_insert_with(|| now + members.params().detection);
+
+        if !self.is_listed() {
+            if !members.is_live(ix) {
+                self.silent_since = None;
             }
-            Some(delay)
-        } else {
-            self.fallback_at = None;
-            if core::mem::take(&mut self.is_new) {
-                shared.last_unsettled = now;
+            if needs_retests(ix, ctx) {
+                self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
             }
-            // Healing samples the skippable members. A quarantined one may never hear of the
-            // accusation, which is invalid in every view, so it would not rebut.
-            members.is_quarantined(ix).then_some(delay)
-        };
-        if self.test_at.is_none() && self.prober.next().is_none() {
-            self.test_at = delay.map(|delay| now + delay);
+            return;
         }
-        if self.verdict == Verdict::Up && self.is_accused != members.is_suspected(ix) {
+
+        let evidence = members.evidence(ix, now);
+        self.accusation = evidence.cloned().or_else(|| self.accusation.take());
+        if self.accusation.is_some() && self.next_test_step().is_none() {
+            self.test_at = Some(now + members.params().push_time);
+        }
+
+        if self.is_accused != members.is_suspected(ix) {
             self.is_accused = !self.is_accused;
-            shared.notify(match members.evidence(ix, now).filter(|_| self.is_accused) {
+            shared.notify(match evidence.filter(|_| self.is_accused) {
                 Some(accusation) => Notification::Accused { accusation: accusation.clone() },
                 None => Notification::Cleared { member: members.id(ix) },
             });
         }
     }
 
-    /// Performs the step that is due.
+    // ---- probing ----
+
+    /// Performs a step that is due.
     pub(super) fn poll(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
-        let (members, now) = (ctx.members, ctx.now.mono);
-        let note = &members.peer(ix).note;
-        if self.prober.next().is_some() {
-            if let Some(failed) = self.prober.poll(note, ctx) {
-                self.on_failed(failed, shared, ctx);
-                self.review(ix, RETEST_DELAY, shared, ctx);
+        let now = ctx.now.mono;
+        let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now);
+
+        if is_due(self.next_test_step()) {
+            self.poll_test(ix, shared, ctx);
+        } else if is_due(self.next_check_step()) {
+            self.poll_check(ix, shared, ctx);
+        } else if is_due(self.retest_at) {
+            self.retest(ix, shared, ctx);
+        }
+    }
+
+    fn poll_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        if self.prober.next().is_none() {
+            self.test_at = None;
+            return self.start_test(ix, shared, ctx);
+        }
+
+        match self.prober.poll(&ctx.members.peer(ix).note, shared, ctx) {
+            None => {}
+            Some(Failed(Some(accusation))) => {
+                shared.raise_alarm(accusation.accused, ctx);
+                self.report_down(ix, Some(accusation), shared, ctx);
             }
-        } else if self.test_at.take_if(|at| *at <= now).is_some() {
-            self.start_test(ix, shared, ctx);
-        } else if self.fallback_at.take_if(|at| *at <= now).is_some() {
-            if shared.is_merely_unreachable(ix, ctx) && !self.prober.is_validated(note) {
-                shared.notify(Notification::Unreachable { member: note.id() });
-                self.on_alive(ix, shared, ctx);
-            } else {
-                self.fallback_at = Some(now + members.params().rebuttal_timeout);
+            Some(Failed(None)) => {
+                self.test_at = None;
+                if self.verdict == Verdict::Unconfirmed {
+                    self.verdict = Verdict::Silent;
+                }
             }
         }
     }
@@ -246,58 +333,136 @@ impl Subject {
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
         let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_listed());
-        let earlier = self.accusation.as_ref().filter(|_| self.is_listed());
-        let accusation = evidence.or(earlier);
-        if note.leaving() || self.is_listed() && accusation.is_none() {
+        let accusation = evidence.or(self.accusation.as_ref());
+        if note.leaving() || (self.is_listed() && accusation.is_none()) {
             return;
         }
+
         let ready = self.prober.ready_at(accusation.is_some(), note, ctx);
         if ready > now {
             mark!(R28Postponed);
             self.test_at = Some(ready);
             return;
         }
+
         self.prober.start(accusation.cloned(), note, shared.reserve_start(now));
         self.accusation = evidence.cloned();
     }
 
-    /// **Reports a member down** (R29), if the test was caused by an accusation.
-    fn on_failed(&mut self, Failed(accusation): Failed, shared: &mut Shared, ctx: &Context<'_>) {
-        let Some(accusation) = accusation else {
-            self.test_at = None;
-            if self.verdict == Verdict::Unconfirmed {
-                self.verdict = Verdict::Silent;
-            }
+    fn cancel_test(&mut self) {
+        self.prober.cancel();
+        self.test_at = None;
+        self.accusation = None;
+    }
+
+    fn poll_check(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        let Some(check) = &mut self.check else {
+            self.check_at = None;
+            self.check = Some(Box::new(Check::new(shared.reserve_start(ctx.now.mono))));
             return;
         };
-        self.accusation = None;
-        if core::mem::replace(&mut self.verdict, Verdict::Down) != Verdict::Up {
+
+        let note = &ctx.members.peer(ix).note;
+        match check.poll(note, self.prober.relay(), shared, ctx) {
+            None => {}
+            Some(check::Failed::Test) => shared.raise_alarm(note.id(), ctx),
+            Some(check::Failed::Search) => {
+                mark!(R35Down);
+                self.report_down(ix, None, shared, ctx);
+            }
+        }
+    }
+
+    /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R30).
+    fn retest(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let member = note.id();
+        self.retest_at = None;
+        self.retest_probes = Vec::new();
+        if !needs_retests(ix, ctx) {
             return;
         }
 
-        mark!(R29Down);
-        let member = accusation.accused;
-        self.since = ctx.now.mono;
-        self.is_accused = false;
-        shared.notify(Notification::Down { accusation });
-        if self.has_just_returned(ctx.now.mono) {
-            shared.notify(Notification::Flapping { member });
+        if self.is_unreachable_without_relays(ix, ctx) {
+            shared.notify(Notification::Unreachable { member });
+            return self.on_alive(ix, shared, ctx);
         }
+
+        let mut routes = Vec::new();
+        if ctx.has_packets {
+            routes.extend(note.addrs().into_iter().map(Route::Addr));
+        } else {
+            ctx.dialer.dial(member, ctx.members, ctx.out, now);
+        }
+        routes.extend(ctx.out.is_connected(&member).then_some(Route::Link));
+        routes.extend(self.prober.relay().map(Route::Relay));
+        routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
+
+        let probes = routes.into_iter().map(|route| Probe::send(&member, route, ANY_RUN, ctx));
+        self.retest_probes = probes.collect();
+        self.retest_at = Some(now + ctx.members.params().stretch(RETEST_DELAY));
+    }
+
+    /// Returns `true` if the member is to be listed without an answer, during an upgrade from version 0.2.0.
+    /// Those peers do not relay, and the member's monitors would have accused it by now had it crashed.
+    fn is_unreachable_without_relays(&self, ix: Ix, ctx: &Context<'_>) -> bool {
+        let (members, now) = (ctx.members, ctx.now.mono);
+        let is_overdue = |since| now.since(since) >= members.params().slow_detection();
+
+        ctx.is_upgrading
+            && self.silent_since.is_some_and(is_overdue)
+            && members.suspicion(ix).is_none()
+            && !self.prober.is_validated(&members.peer(ix).note)
+    }
+
+    // ---- answers and verdicts ----
+
+    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Answered> {
+        if let Some(probe) = self.check.as_mut().and_then(|check| check.take_probe(nonce)) {
+            return Some(Answered::Check(probe));
+        }
+        if let Some(at) = self.retest_probes.iter().position(|probe| probe.has_nonce(nonce)) {
+            return Some(Answered::Retest(self.retest_probes.swap_remove(at)));
+        }
+        self.prober.take_probe(nonce).map(Answered::Test)
     }
 
     /// Handles a verified answer.
     pub(super) fn on_answer(
         &mut self,
         ix: Ix,
-        probe: Matched,
+        answered: Answered,
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        let needed = if self.may_be_lossy() { RETURN_ANSWERS } else { 1 };
-        planted!(OneAnswerReturns => let needed = 1);
-        if self.prober.on_answer(probe, needed) {
-            mark!(R28Passed);
-            self.on_alive(ix, shared, ctx);
+        let route = answered.probe().route;
+        self.prober.on_reached(route);
+        if let Route::Relay(relay) = route {
+            mark!(R37Relayed);
+            shared.relays.on_answer(relay);
+        }
+
+        match answered {
+            Answered::Check(_) => self.check = None,
+            Answered::Retest(_) => {
+                self.retest_probes = Vec::new();
+                self.on_contact(ctx.now.mono);
+            }
+            Answered::Test(matched) => {
+                let needed = if self.may_be_lossy() { RETURN_ANSWERS } else { 1 };
+                planted!(OneAnswerReturns => let needed = 1);
+                if self.prober.on_answer(matched, needed) {
+                    mark!(R28Passed);
+                    self.on_alive(ix, shared, ctx);
+                }
+            }
+        }
+
+        let was_relayed = self.is_relayed;
+        self.is_relayed = self.is_listed() && self.prober.relay().is_some();
+        if self.is_relayed && !was_relayed {
+            shared.notify(Notification::Unreachable { member: ctx.members.id(ix) });
         }
     }
 
@@ -307,10 +472,9 @@ impl Subject {
             self.list(&members.peer(ix).note, shared, now);
         }
 
-        self.fallback_at = None;
         let accusation = members.evidence(ix, now).or(self.accusation.as_ref());
         self.test_at = accusation.map(|_| now + members.params().ping_interval());
-        self.review(ix, RETEST_DELAY, shared, ctx);
+        self.review(ix, shared, ctx);
     }
 
     /// **Reports a member up** (R30).
@@ -320,11 +484,48 @@ impl Subject {
             self.returned = Some(now);
         }
 
-        self.is_new = false;
-        (self.verdict, self.since, self.fallback_at) = (Verdict::Up, now, None);
+        self.verdict = Verdict::Up;
+        self.since = now;
+        self.cancel_test();
+        self.retest_at = None;
+        self.retest_probes = Vec::new();
+        self.silent_since = None;
+
         shared.notify(Notification::Up { member, epoch: note.epoch() });
         if core::mem::take(&mut self.has_restarted) {
             shared.notify(Notification::Restarted { member });
         }
     }
+
+    /// **Reports a member down** (R29), after the test that `accusation` caused, or after a check.
+    fn report_down(
+        &mut self,
+        ix: Ix,
+        accusation: Option<Arc<Accusation>>,
+        shared: &mut Shared,
+        ctx: &Context<'_>,
+    ) {
+        mark!(R29Down);
+        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let (member, epoch) = (note.id(), note.epoch());
+
+        self.verdict = Verdict::Down;
+        self.since = now;
+        self.is_accused = false;
+        self.cancel_test();
+        self.check = None;
+        self.check_at = None;
+
+        shared.notify(Notification::Down { member, epoch, accusation });
+        if self.has_just_returned(now) {
+            shared.notify(Notification::Flapping { member });
+        }
+        self.review(ix, shared, ctx);
+    }
+}
+
+/// Returns `true` if an unlisted member could return without a new note. Healing makes a skippable member
+/// sign one. A quarantined member may never hear of the accusation, which is invalid in every view.
+fn needs_retests(ix: Ix, ctx: &Context<'_>) -> bool {
+    ctx.members.is_live(ix) || ctx.members.is_quarantined(ix)
 }

@@ -32,14 +32,26 @@ impl Observer {
         let mut members = world(&network);
         members.changes().take_unreviewed();
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
-        let (liveness, rng) = (Liveness::new(now(0)), RngSeed([1; 32]).rng());
+        let mut rng = RngSeed([1; 32]).rng();
+        let liveness = Liveness::new(members.params().audit_period(true), &mut rng, now(0));
         Self { liveness, members, network, out, rng, ms: 0, silent: BTreeSet::new(), probes: 0 }
     }
 
     fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
         let Self { liveness, members, network, out, rng, ms, .. } = self;
         let (dialer, now) = (&mut Dialer::default(), now(*ms));
-        call(liveness, &mut Context { members, network, has_packets: true, dialer, out, rng, now });
+        let mut ctx = Context {
+            me: id(0),
+            members,
+            network,
+            has_packets: true,
+            is_upgrading: false,
+            dialer,
+            out,
+            rng,
+            now,
+        };
+        call(liveness, &mut ctx);
     }
 
     fn run(&mut self, seconds: u64) {
@@ -52,10 +64,16 @@ impl Observer {
             self.call(Liveness::poll);
             self.liveness.sweep(now(self.ms).mono);
             while let Some(Action::Datagram { to, bytes, .. }) = self.out.pop() {
-                let nonce = nonce(&bytes[1..], &self.network);
+                // Nobody relays.
+                let Some(Packet::Probe { challenge, observer: None, .. }) =
+                    Packet::parse(&bytes[1..], &self.network)
+                else {
+                    continue;
+                };
+
                 self.probes += 1;
                 if !self.silent.contains(&to) {
-                    self.answer(to, &nonce);
+                    self.answer(to, &challenge.nonce);
                 }
             }
         }
@@ -64,7 +82,7 @@ impl Observer {
     fn answer(&mut self, member: MemberId, nonce: &packet::Nonce) {
         self.call(|liveness, ctx| {
             liveness.update(member, ctx.now.mono, |subject, shared| {
-                let probe = subject.prober().take_probe(nonce).unwrap();
+                let probe = subject.take_probe(nonce).unwrap();
                 subject.on_answer(ctx.members.ix(&member).unwrap(), probe, shared, ctx);
             });
         });
@@ -112,7 +130,7 @@ fn r28_expiry_does_not_reset_the_budget() {
     observer.run(120);
     let member = ix(&observer.members, 1);
     for _ in 0..10 {
-        observer.liveness.remove(&id(1));
+        observer.liveness.remove(&id(1), now(observer.ms).mono);
         observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
         observer.run(3);
     }
@@ -136,7 +154,8 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
         let mut nonces = [Vec::new(), Vec::new()];
         while nonces[0].len() < 2 * VOLLEY {
             observer.ms = prober.next().unwrap().0.div_ceil(1_000_000);
-            observer.call(|_, ctx| assert!(prober.poll(&note, ctx).is_none()));
+            observer
+                .call(|liveness, ctx| assert!(prober.poll(&note, &liveness.shared, ctx).is_none()));
             while let Some(action) = observer.out.pop() {
                 if let Action::Packet { to, bytes, .. } = action {
                     nonces[usize::from(to == addrs[1])].push(nonce(&bytes, &observer.network));
@@ -145,13 +164,14 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
         }
         assert_eq!(nonces[1].len(), 2 * VOLLEY);
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
+        prober.on_reached(probe.probe.route);
         assert!(prober.on_answer(probe, 1));
     }
 }
 
 #[test]
 fn r28_test_without_packets_dials_despite_the_backoff() {
-    let Observer { mut members, network, mut rng, .. } = Observer::new();
+    let Observer { liveness, mut members, network, mut rng, .. } = Observer::new();
     let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
     let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
     members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
@@ -160,9 +180,19 @@ fn r28_test_without_packets_dials_despite_the_backoff() {
     dialer.back_off(id(1), Mono(0));
     let (members, network, now) = (&members, &network, now(6_000));
     let (dialer, out, rng) = (&mut dialer, &mut out, &mut rng);
-    let mut ctx = Context { members, network, has_packets: false, dialer, out, rng, now };
+    let mut ctx = Context {
+        me: id(0),
+        members,
+        network,
+        has_packets: false,
+        is_upgrading: false,
+        dialer,
+        out,
+        rng,
+        now,
+    };
     prober.start(Some(accuse(network, 2, 1, 0, 2)), &note, now.mono);
-    prober.poll(&note, &mut ctx);
+    prober.poll(&note, &liveness.shared, &mut ctx);
     assert!(ctx.dialer.is_queued(&id(1)));
     assert!(prober.ready_at(true, &note, &ctx) > now.mono, "the dial must be charged");
 }

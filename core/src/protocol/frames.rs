@@ -50,6 +50,7 @@ impl Protocol {
                 self.lists.on_advertised(from, theirs, &self.membership, &mut self.out, now.mono);
             }
             Ok(Frame::Revocations(list)) => self.on_list(from, list, now),
+            Ok(Frame::Alarm(ids)) => self.on_alarm(from, &ids, now.mono),
             Ok(Frame::UpToDate(ids)) => {
                 for id in &ids {
                     self.on_records_response(id, &from, now.mono);
@@ -89,7 +90,7 @@ impl Protocol {
         self.counters.received.datagram(bytes);
         if let [DATAGRAM_PACKET, packet @ ..] = bytes {
             match Packet::parse(packet, self.trust.network()) {
-                Some(packet) => _ = self.on_packet(Path::Link(from), &packet, now),
+                Some(parsed) => _ = self.on_packet(Path::Link(from), &parsed, packet, now),
                 None => self.counters.unknown += 1,
             }
             return;

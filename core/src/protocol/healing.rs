@@ -56,7 +56,7 @@ impl Protocol {
 
         for addr in self.membership.by_id(&member).into_iter().flat_map(|peer| peer.note.addrs()) {
             let challenge = self.heal.challenge(member, addr, &mut self.rng);
-            let probe = packet::probe(&member, &challenge, self.trust.network());
+            let probe = packet::probe(&member, &challenge, None, self.trust.network());
             Path::Addr(addr, None).send(probe, &mut self.out);
         }
     }

@@ -73,9 +73,9 @@ impl Protocol {
 
     /// Ends the link to a member that has just been reported down.
     pub(super) fn end_link_if_down(&mut self, notification: &Notification) {
-        if let Notification::Down { accusation } = notification {
+        if let Notification::Down { member, .. } = notification {
             // The test has probed the link too.
-            self.disconnect(accusation.accused, DisconnectReason::Unresponsive);
+            self.disconnect(*member, DisconnectReason::Unresponsive);
         } else if let Notification::Died { member, .. } = notification {
             // R25: an owner that is still alive needs the link to receive its will and rebut it.
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);

@@ -7,8 +7,8 @@ use crate::{
     api::action::{Notification, Unreported},
     intake::trust::Trust,
     liveness::{
-        Context, Liveness, Path,
-        packet::{self, ANY_RUN, Packet},
+        Context, Liveness, Path, Route,
+        packet::{self, ANY_RUN, Answer, Challenge, Packet},
     },
     params::NetworkParams,
 };
@@ -17,50 +17,87 @@ use core::net::SocketAddr;
 
 impl Protocol {
     /// Calls `call` with the liveness component and its context, and reports the resulting changes.
-    fn with_liveness<T>(
+    pub(super) fn with_liveness<T>(
         &mut self,
         call: impl FnOnce(&mut Liveness, &mut Trust, &mut Context<'_>) -> T,
     ) -> T {
-        let (network, has_packets): (NetworkParams, _) = (*self.trust.network(), self.has_packets);
-        let Self { liveness, trust, membership: members, dialer, out, rng, now, .. } = self;
-        let mut ctx =
-            Context { members, network: &network, has_packets, dialer, out, rng, now: *now };
-        let result = call(liveness, trust, &mut ctx);
+        let network: NetworkParams = *self.trust.network();
+        let mut ctx = Context {
+            me: self.me,
+            members: &self.membership,
+            network: &network,
+            has_packets: self.has_packets,
+            is_upgrading: !network.audits && self.handshakes.has_legacy_peer(),
+            dialer: &mut self.dialer,
+            out: &mut self.out,
+            rng: &mut self.rng,
+            now: self.now,
+        };
+        let result = call(&mut self.liveness, &mut self.trust, &mut ctx);
+
         let notifications = self.liveness.take_notifications();
         self.publish(notifications);
         result
     }
 
-    /// Handles a probe or an answer (R27). Returns `true` if a turn must follow.
-    pub(super) fn on_packet(&mut self, from: Path, packet: &Packet<'_>, now: Now) -> bool {
-        let answer = match packet {
-            Packet::Probe { target, challenge } => {
-                let deadline = self.responder.next();
-                if *target == self.me.prefix() && [ANY_RUN, self.own.run()].contains(&challenge.run)
-                {
-                    self.responder.on_probe(from, *challenge);
-                    self.answer_probes(now.mono);
-                }
-                return self.responder.next() != deadline;
+    /// Handles a probe or an answer (R27), parsed from `bytes`. Returns `true` if a turn must follow.
+    pub(super) fn on_packet(
+        &mut self,
+        from: Path,
+        packet: &Packet<'_>,
+        bytes: &[u8],
+        now: Now,
+    ) -> bool {
+        match packet {
+            Packet::Probe { target, challenge, .. } if *target == self.me.prefix() => {
+                self.on_probe(from, *challenge, now.mono)
             }
-            Packet::Answer(answer) => answer,
-        };
+            Packet::Probe { target, challenge, observer: Some(observer) } => {
+                self.relay_probe(from, observer, target, challenge, now.mono);
+                false
+            }
+            // Another member used to have this address.
+            Packet::Probe { observer: None, .. } => false,
+            Packet::Answer(answer) => match self.forwarder.on_answer(&answer.nonce) {
+                Some(observer) => {
+                    observer.send(bytes.to_vec(), &mut self.out);
+                    false
+                }
+                None => self.on_answer(answer, now),
+            },
+        }
+    }
+
+    /// Answers a probe, at once or in the next batch. Returns `true` if that changes the next deadline.
+    fn on_probe(&mut self, from: Path, challenge: Challenge, now: Mono) -> bool {
+        let deadline = self.responder.next();
+        if [ANY_RUN, self.own.run()].contains(&challenge.run) {
+            self.responder.on_probe(from, challenge);
+            self.answer_probes(now);
+        }
+        self.responder.next() != deadline
+    }
+
+    /// Handles an answer to a local probe. Returns `true` if it is genuine.
+    fn on_answer(&mut self, answer: &Answer<'_>, now: Now) -> bool {
         if self.on_heal_answer(answer, now.mono) {
             return true;
         }
 
         let answered =
             self.with_liveness(|liveness, trust, ctx| liveness.on_answer(answer, trust, ctx));
-        let Some((member, addr)) = answered else { return false };
-        if let Some(addr) = addr {
+        let Some((member, route)) = answered else { return false };
+        if let Route::Addr(addr) = route {
+            self.outcomes.on_packet_answered();
             self.on_reachable(member, addr, now.mono);
         }
 
         let has_addrs =
             self.membership.by_id(&member).is_some_and(|peer| !peer.note.addrs().is_empty());
-        if self.has_packets && has_addrs && addr.is_none() {
+        if self.has_packets && has_addrs && route == Route::Link {
             self.outcomes.on_action(Unreported::Packet, now.mono);
         }
+
         self.values.expect(member, answer.values);
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
@@ -98,7 +135,7 @@ impl Protocol {
             if let Notification::Expired { member } | Notification::Revoked { member } =
                 notification
             {
-                self.liveness.remove(member);
+                self.liveness.remove(member, self.now.mono);
             } else if let Notification::Updated { member, .. } = *notification
                 && self.liveness.unlisted().contains(&member)
             {

@@ -4,6 +4,7 @@
 //! Each event is followed by one turn: received records are processed, timers fire, and each
 //! component then reacts to the changes. This module defines the order.
 
+mod audits;
 mod clocks;
 mod command;
 mod connections;
@@ -16,6 +17,7 @@ mod load;
 mod messages;
 mod readiness;
 mod records;
+mod relaying;
 mod revocations;
 mod values;
 pub mod view;
@@ -41,7 +43,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
     limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
-    liveness::{LinkChecks, Liveness, Path, Responder, packet::Packet},
+    liveness::{Forwarder, LinkChecks, Liveness, Path, Responder, packet::Packet},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -96,6 +98,7 @@ pub struct Protocol {
     detector: Detector,
     liveness: Liveness,
     responder: Responder,
+    forwarder: Forwarder,
     has_packets: bool,
     /// Whether the application is told about other members, which it is from the join onwards.
     has_view: bool,
@@ -216,6 +219,8 @@ impl Protocol {
         let contacts = membership.params().contacts;
         // The contacts get a head start, because they are a random sample (R16).
         let first_heal = membership.delta() * 2;
+        let audit_period = membership.params().audit_period(has_packets);
+        let liveness = Liveness::new(audit_period, &mut seed.child("audit").rng(), now);
         let mut member = Self {
             me: id,
             my_ix,
@@ -224,8 +229,9 @@ impl Protocol {
             trust: Trust::new(root, verifier, store),
             membership,
             detector: Detector::new(id, is_reachable, mono),
-            liveness: Liveness::new(now),
+            liveness,
             responder: Responder::default(),
+            forwarder: Forwarder::default(),
             has_packets,
             has_view: false,
             own,
@@ -344,7 +350,8 @@ impl Protocol {
                 self.counters.received.probes += bytes.len() as u64;
                 match Packet::parse(bytes, self.trust.network()) {
                     Some(packet) => {
-                        can_skip_turn = !self.on_packet(Path::Addr(from, local), &packet, now)
+                        can_skip_turn =
+                            !self.on_packet(Path::Addr(from, local), &packet, bytes, now)
                     }
                     None => self.on_will(bytes, now),
                 }
@@ -442,7 +449,9 @@ impl Protocol {
         self.review_members();
         // R28: only `Wake` fails a test or a check, so that a driver can pass in waiting answers first.
         if is_wake {
+            self.poll_audit(now.mono);
             self.poll_liveness();
+            self.send_alarm(now.mono);
             self.poll_link_checks(now.mono);
         }
         self.poll_bootstrap(now.mono);
@@ -478,9 +487,6 @@ impl Protocol {
         }
         if slowdown == 1 && self.has_view {
             self.liveness.on_full_speed(now.mono);
-        }
-        if late >= self.membership.params().patience || !self.is_monitoring() {
-            self.liveness.on_absence(now.mono);
         }
         if late >= STALL_REPORT_MIN {
             self.out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
@@ -578,6 +584,7 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
+        self.forwarder.sweep(self.membership.slow_delta() * 2, now.mono);
         // Links to skippable members help to heal a partition.
         let is_needed = |id: &MemberId| {
             let is_wanted = self.detector.is_neighbour(id) || self.membership.is_timed_out(id);
@@ -616,6 +623,7 @@ impl Protocol {
             (self.clock_check.next(), WaitReason::OwnNote),
             (self.own.next(), WaitReason::OwnNote),
             (self.next_test(), WaitReason::Suspicion),
+            (self.next_audit(), WaitReason::Monitor),
             (self.responder.next(), WaitReason::Suspicion),
             (self.link_checks.next(), WaitReason::Monitor),
             (self.membership.next_timer(), WaitReason::Suspicion),
@@ -674,6 +682,8 @@ impl Protocol {
     fn on_unresponsive(&mut self, member: MemberId, now: Now) {
         self.counters.ping_failures += 1;
         self.check_link(member, now.mono);
+        // The member may have disabled this monitor's rings, or attackers may void the accusation.
+        self.check_members(&[member.prefix()], now.mono);
         for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
             mark!(R5Accuse);
             self.accuse(accused, ring, now);

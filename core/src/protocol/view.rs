@@ -33,7 +33,7 @@ pub enum State {
     Live,
     /// The member is alive but has a valid accusation against it.
     Accused,
-    /// The member was accused and did not answer the local member's probes (R29), or its process has terminated
+    /// The member did not answer the local member's probes (R29), or its process has terminated
     /// (R25).
     Down,
     /// The member has left the network.

@@ -48,6 +48,11 @@ impl Rng {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
+    /// Returns a random item, or `None` if there is none.
+    pub(crate) fn choose<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        items.get(self.below(items.len() as u64) as usize)
+    }
+
     /// Reduces `items` to a random sample of `count` elements.
     pub(crate) fn sample<T>(&mut self, items: &mut Vec<T>, count: usize) {
         let count = count.min(items.len());

@@ -14,7 +14,8 @@ use crate::{
     MemberId, codes,
     crypto::{Hash, ShortHash},
     limits::{
-        ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX, WANT_MAX,
+        ALARM_MAX, ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, LISTS_ADVERTISED_MAX, VALUES_ASKED_MAX,
+        WANT_MAX,
     },
     merkle::walk::{WalkRequest, WalkResponse},
     records::{
@@ -153,6 +154,8 @@ pub(crate) enum Frame<'a> {
     Revocations(&'a [u8]),
     /// Response indicating that the sender has no newer records for these members.
     UpToDate(Vec<IdPrefix>),
+    /// Names members that have failed the sender's test (R36).
+    Alarm(Vec<IdPrefix>),
     /// Advertises the versions of the sender's value sets.
     ValuesAnnounce(Vec<AdvertisedSet>),
     /// Advertises the versions of the sender's value sets and requests newer ones.
@@ -225,6 +228,7 @@ impl<'a> Frame<'a> {
                 |version: &ListVersion| *version,
             )?)),
             codes::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
+            codes::FRAME_ALARM => Ok(Self::Alarm(list(body, ALARM_MAX, |id: &IdPrefix| *id)?)),
             codes::FRAME_UP_TO_DATE => {
                 Ok(Self::UpToDate(list(body, WANT_MAX, |id: &IdPrefix| *id)?))
             }
@@ -279,6 +283,7 @@ impl<'a> Frame<'a> {
             Self::ClockRequest => framed(codes::FRAME_CLOCK_REQUEST, &()),
             Self::ListVersions(versions) => framed(codes::FRAME_LIST_VERSIONS, versions),
             Self::Revocations(list) => framed(codes::FRAME_REVOCATIONS, list),
+            Self::Alarm(ids) => framed(codes::FRAME_ALARM, ids),
             Self::UpToDate(ids) => framed(codes::FRAME_UP_TO_DATE, ids),
             Self::ValuesAnnounce(sets) => framed(codes::FRAME_VALUES_ANNOUNCE, sets),
             Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
@@ -462,6 +467,7 @@ mod tests {
             Frame::WalkRequest(WalkRequest { nodes: alloc::vec![node] }),
             Frame::WalkResponse(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
             Frame::UpToDate(alloc::vec![id]),
+            Frame::Alarm(alloc::vec![id]),
         ];
         for frame in valid {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));

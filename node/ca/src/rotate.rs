@@ -1,4 +1,4 @@
-//! Replaces the root of a running network: with a new key, or only with new timing.
+//! Replaces the root of a running network: with a new key, or only with new parameters.
 
 use super::{
     OVERLAP_MIN,
@@ -10,7 +10,7 @@ use super::{
 use ifrit_core::{
     Wall,
     certificate::Root,
-    params::{NetworkParams, Preset},
+    params::{NetworkParams, ParamsChange},
     records::Revocations,
 };
 use ifrit_node::{
@@ -50,18 +50,17 @@ impl Ca {
     /// unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root
     /// file was not written; reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
-        self.rotate_with(overlap, None, None, now)
+        self.rotate_with(overlap, ParamsChange::default(), now)
     }
 
-    /// Like [`Ca::rotate`], but also changes the timing as [`Ca::set_timing`] does.
+    /// Like [`Ca::rotate`], but also changes parameters as [`Ca::change_params`] does.
     ///
     /// # Errors
     /// Returns the errors of both methods.
     pub fn rotate_with(
         &self,
         overlap: Duration,
-        preset: Option<Preset>,
-        patience: Option<Duration>,
+        change: ParamsChange,
         now: Wall,
     ) -> Result<Rotated, CaError> {
         let write = self.begin()?;
@@ -76,8 +75,7 @@ impl Ca {
         if until.since(now) < OVERLAP_MIN {
             return Err(CaError::ShortOverlap);
         }
-        let params =
-            old.root().params.with_timing(preset, patience).map_err(AuthorityError::from)?;
+        let params = old.root().params.with(change).map_err(AuthorityError::from)?;
         let (from, to) = (backdated(now, params.max_clock_skew_s), now + ROOT_VALIDITY);
         let authority = old.successor_with(&params, generate_key(), from, to, until)?;
         let mut lineage = self.lineage()?;
@@ -93,7 +91,7 @@ impl Ca {
         let changed = if params == old.root().params {
             String::new()
         } else {
-            format!("; {}", timing(&params))
+            format!("; {}", describe(&params))
         };
         let detail = format!(
             "root {}; both are valid for {} s{changed}",
@@ -106,27 +104,21 @@ impl Ca {
         Ok(Rotated { root, until, list })
     }
 
-    /// Changes the network's preset or patience, and returns the revocation list that announces the
-    /// change. A new preset brings its default patience, unless one is given.
+    /// Changes the network's preset, patience or audits, and returns the revocation list that announces
+    /// the change.
     ///
     /// The root is reissued with the same key, so certificates and invites stay valid, and this is
     /// possible at any time. Members apply the change as soon as they receive the list.
     ///
     /// # Errors
     /// Returns [`CaError::Authority`] if the patience is invalid, or a database error.
-    pub fn set_timing(
-        &self,
-        preset: Option<Preset>,
-        patience: Option<Duration>,
-        now: Wall,
-    ) -> Result<Revocations, CaError> {
+    pub fn change_params(&self, change: ParamsChange, now: Wall) -> Result<Revocations, CaError> {
         let write = self.begin()?;
-        let params =
-            self.root().params.with_timing(preset, patience).map_err(AuthorityError::from)?;
+        let params = self.root().params.with(change).map_err(AuthorityError::from)?;
         let authority =
             self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
         write.open_table(META)?.insert(REISSUED, &[][..])?;
-        log(&write, now, "timing", &timing(&params), OPERATOR)?;
+        log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
     }
 
@@ -141,7 +133,7 @@ impl Ca {
         let Some(root) = self.root().reissue(der, &RingVerifier) else { return Ok(()) };
         let authority = Authority::open(self.authority().key().clone(), &root.bundle())?;
         write.open_table(META)?.insert(REISSUED, &[][..])?;
-        log(&write, now, "recover", &timing(&root.params), from)?;
+        log(&write, now, "recover", &describe(&root.params), from)?;
         self.install(write, authority, now).map(drop)
     }
 
@@ -172,7 +164,9 @@ impl Ca {
     }
 }
 
-fn timing(params: &NetworkParams) -> String {
-    format!("the patience is {} ms, and the preset is {:?}", params.patience_ms, params.preset)
+fn describe(params: &NetworkParams) -> String {
+    let NetworkParams { patience_ms, preset, .. } = params;
+    let audits = if params.audits { "on" } else { "off" };
+    format!("the patience is {patience_ms} ms, the preset is {preset:?}, and audits are {audits}")
         .to_lowercase()
 }

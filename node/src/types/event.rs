@@ -77,7 +77,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member does not answer this member's probes. It is listed only because no monitor accuses it.
+    /// A live member does not answer this member's probes directly, but through a relay. Requests to it
+    /// may fail.
     Unreachable {
         /// The member.
         member: Member,
@@ -215,13 +216,19 @@ pub enum Event {
     },
 }
 
-/// The reason a member is down. Serialised in JSON under the key `evidence` or `cause`.
+/// The reason a member is down. Serialised in JSON under the key `evidence`, `unanswered` or `cause`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum DownReason {
     /// The member did not answer the probes that followed this signed accusation.
     Evidence(Evidence),
+    /// The member did not answer the probes of an audit or an alarm, directly or through any relay. No
+    /// accusation was involved, so there is no evidence that others could verify.
+    Unanswered {
+        /// The epoch of the member's note.
+        epoch: u64,
+    },
     /// The member's host reported that its process exited (see
     /// `publish_will`).
     Cause(Cause),
@@ -231,6 +238,7 @@ impl fmt::Display for DownReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Evidence(evidence) => write!(f, "accused by {}", evidence.accuser.short()),
+            Self::Unanswered { .. } => f.write_str("no answer, directly or through any relay"),
             Self::Cause(cause) => cause.fmt(f),
         }
     }
@@ -300,7 +308,11 @@ impl Event {
             Notification::Cleared { member: id } => {
                 Self::Cleared { member: member(id, State::Live) }
             }
-            Notification::Down { accusation } => {
+            Notification::Down { member: id, epoch, accusation: None } => Self::Down {
+                member: member(id, State::Down),
+                reason: DownReason::Unanswered { epoch: *epoch },
+            },
+            Notification::Down { accusation: Some(accusation), .. } => {
                 let (member, evidence) = accused(accusation, State::Down);
                 Self::Down { member, reason: DownReason::Evidence(evidence) }
             }
@@ -449,8 +461,8 @@ impl fmt::Display for Event {
             ),
             Self::Unreachable { member } => write!(
                 f,
-                "{} does not answer this member's probes, and is listed only because no monitor \
-                 accuses it: check that its addresses are reachable from here",
+                "{} does not answer this member's probes, and is listed only because other members \
+                 reach it: check that its addresses are reachable from here",
                 name(member)
             ),
             Self::ValuesMissing { member } => {

@@ -30,10 +30,10 @@ impl Invariant for FalseRemoval {
         observation: &Observation,
         findings: &mut Findings,
     ) {
-        let Notification::Down { accusation } = &observation.notice else { return };
-        let (observer, subject) = (observation.observer, snapshot.world.index(&accusation.accused));
+        let Notification::Down { member, epoch, .. } = observation.notice else { return };
+        let (observer, subject) = (observation.observer, snapshot.world.index(&member));
         let now = snapshot.now();
-        let is_excused = match snapshot.truth.removal(observer, subject, accusation.epoch, now) {
+        let is_excused = match snapshot.truth.removal(observer, subject, epoch, now) {
             Removal::False => false,
             Removal::Excused(Excuse::SlowNetwork) => true,
             Removal::Excused(_) | Removal::Legitimate => return,
@@ -86,8 +86,12 @@ mod tests {
         let (views, params) = (Views::full(16, world.now()), world.params());
         let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
         let mut findings = Findings::default();
-        let observation =
-            Observation { at: world.now(), observer: 1, notice: Notification::Down { accusation } };
+        let notice = Notification::Down {
+            member: accusation.accused,
+            epoch: accusation.epoch,
+            accusation: Some(accusation),
+        };
+        let observation = Observation { at: world.now(), observer: 1, notice };
         FalseRemoval::default().on_notice(&snapshot, &observation, &mut findings);
         findings
     }

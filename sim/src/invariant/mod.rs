@@ -9,6 +9,7 @@
 //!
 #![doc = include_str!("checks.md")]
 
+mod audit_bound;
 mod blame;
 mod bounds;
 mod certified;
@@ -83,6 +84,7 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("false-removal", Box::<false_removal::FalseRemoval>::default()),
         ("stays-listed", Box::<stays_listed::StaysListed>::default()),
         ("crash-detected", Box::<crash_detected::CrashDetected>::default()),
+        ("audit-bound", Box::<audit_bound::AuditBound>::default()),
         ("join", Box::<join::Join>::default()),
         ("spread", Box::<spread::Spread>::default()),
         ("stays-dead", Box::<stays_dead::StaysDead>::default()),

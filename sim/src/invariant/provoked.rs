@@ -1,4 +1,4 @@
-//! Byzantine members cannot force correct members to send unbounded traffic (R3, R12, R13). See
+//! Byzantine members cannot force correct members to send unbounded traffic (R3, R12, R13, R36). See
 //! "Traffic that attackers can provoke" in PROTOCOL.md for a breakdown of the bound.
 //!
 //! Only the bytes that members choose to send are counted, excluding transport headers and
@@ -6,7 +6,10 @@
 //! t Byzantine direct predecessors.
 
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
-use crate::world::{Observation, snapshot::Snapshot};
+use crate::{
+    wire::PROBE_LEN,
+    world::{Observation, snapshot::Snapshot},
+};
 use ifrit_core::{
     Mono, Notification,
     internals::{
@@ -74,7 +77,12 @@ impl Invariant for Provoked {
         let records = per_member(records.saturating_sub(before.1))
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
-        let shared = span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
+        // R36: each member that an alarm names costs a probe and an answer, at most once per rest.
+        let rests = 1.0 + span / params.alarm_rest(members as usize).as_secs_f64();
+        let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
+        let alarms = checks * 2.0 * PROBE_LEN as f64;
+
+        let shared = alarms + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;
         let mean = per_member(sent.saturating_sub(before.0));
         if mean > allowed {
@@ -97,4 +105,11 @@ fn totals(snapshot: &Snapshot<'_>) -> (u64, u64) {
             (bytes + sent, records + counters.new_records)
         },
     )
+}
+
+/// Returns the number of short ids in the alarms that all correct members have received.
+fn named_in_alarms(snapshot: &Snapshot<'_>) -> u64 {
+    let members =
+        (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
+    members.map(|member| snapshot.world.member(member).counters().received.alarms / 8).sum()
 }

@@ -21,8 +21,8 @@ impl Invariant for ValidAccusations {
         observation: &Observation,
         findings: &mut Findings,
     ) {
-        let (Notification::Accused { accusation } | Notification::Down { accusation }) =
-            &observation.notice
+        let (Notification::Accused { accusation }
+        | Notification::Down { accusation: Some(accusation), .. }) = &observation.notice
         else {
             return;
         };

@@ -97,7 +97,7 @@ pub(super) fn removals(trace: &Trace) -> Markup {
                             td.n { (numbers::count(removal.observers as u64)) }
                             td.n { (numbers::time_range(removal.first_s.into(), removal.last_s.into())) }
                             td { "member " (removal.observer) }
-                            td { "accusation by member " (removal.accuser) " on ring " (removal.ring) ", epoch " (removal.epoch) }
+                            td { (removal.cause()) ", epoch " (removal.epoch) }
                         }
                     }
                 }

@@ -238,7 +238,7 @@ fn worst(trace: &Trace) -> Vec<String> {
         |removal| {
             let (by, first) =
                 (numbers::members(removal.observers), numbers::seconds(removal.first_s.into()));
-            let why = format!("accused by {} on ring {}", removal.accuser, removal.ring);
+            let why = removal.cause();
             format!(
                 "  member {}: falsely removed by {by}, first at {first}, {why}",
                 removal.subject

@@ -117,6 +117,8 @@ pub struct NetworkParams {
     /// Validity period of a note.
     #[serde(with = "value::duration")]
     pub lease: Option<Duration>,
+    /// Whether members audit each other and raise alarms. `false` tests the rings alone.
+    pub audits: Option<bool>,
 }
 
 /// Characteristics of the simulated links.
@@ -252,6 +254,7 @@ impl Scenario {
             patience: params.patience,
             lease: params.lease,
             values_rate: default.values_rate,
+            audits: params.audits.unwrap_or(default.audits),
         }
     }
 

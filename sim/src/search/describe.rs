@@ -104,6 +104,22 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
             let (what, to) = (playout.frames(step).0, recipients(playout, step));
             format!("{} sends {what} to {to}", speaker(playout, step))
         }
+        Kind::Alarm => {
+            let named =
+                playout.alarmed(step).map_or_else(|| "everybody".into(), |member| names([member]));
+            format!(
+                "{} names {named} in an alarm to {}",
+                speaker(playout, step),
+                recipients(playout, step)
+            )
+        }
+        Kind::RelayFlood => {
+            format!(
+                "{} floods {} with probes to relay",
+                speaker(playout, step),
+                recipients(playout, step)
+            )
+        }
         Kind::Expire if step[plan::NEAR] > 1 => {
             "all correct members have 200 s left on their certificates".into()
         }

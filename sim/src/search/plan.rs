@@ -10,7 +10,7 @@ use core::{fmt, str::FromStr};
 /// Number of possible values for each world gene.
 pub(super) const WORLD: [u8; 9] = [
     SIZES.len() as u8,   // SIZE
-    12,                  // SEED of the network: ids and keys
+    12,                  // SEED of the network: ids and keys. Every fourth has no audits
     3,                   // LIARS: two, three or one Byzantine member
     10,                  // VICTIM
     11,                  // RING on which the attackers directly precede the victim
@@ -40,7 +40,7 @@ pub(super) const LOSSES: [u32; 4] = [0, 0, 10_000, 50_000];
 
 /// Number of possible values for each step gene.
 pub(super) const STEP: [u8; 10] = [
-    23, // KIND: see `Kind::of`
+    25, // KIND: see `Kind::of`
     6,  // WHO: the acting or affected member
     4,  // NEAR: the message sent to the target group
     4,  // FAR: the message sent to all other members
@@ -101,6 +101,10 @@ pub(super) enum Kind {
     Pause,
     /// An unmodified copy of a member starts. Partitions separate the two.
     Twin,
+    /// A Byzantine member names one member or everybody in an alarm.
+    Alarm,
+    /// A Byzantine member asks for more relayed probes than its share allows.
+    RelayFlood,
 }
 
 impl Kind {
@@ -118,7 +122,9 @@ impl Kind {
             16..=19 => Self::Frame,
             20 => Self::Expire,
             21 => Self::Pause,
-            _ => Self::Twin,
+            22 => Self::Twin,
+            23 => Self::Alarm,
+            _ => Self::RelayFlood,
         }
     }
 
@@ -129,7 +135,16 @@ impl Kind {
 
     /// Returns `true` for the steps that no Byzantine member performs.
     pub(super) fn is_fault(self) -> bool {
-        !matches!(self, Self::Note | Self::Accuse | Self::Replay | Self::Silence | Self::Frame)
+        !matches!(
+            self,
+            Self::Note
+                | Self::Accuse
+                | Self::Replay
+                | Self::Silence
+                | Self::Frame
+                | Self::Alarm
+                | Self::RelayFlood
+        )
     }
 }
 

@@ -123,6 +123,8 @@ impl<'a> Playout<'a> {
         if rings == 35 {
             setup.spec = NetworkSpec::default();
         }
+        // Audits would conceal an attack on the rings' own bound.
+        setup.spec.audits = plan.world[plan::SEED] % 4 != 3;
         // The last process is reserved for a twin.
         setup.newcomers = newcomers.len() + 1;
         setup.disk = None;
@@ -248,6 +250,8 @@ impl<'a> Playout<'a> {
                 self.send(self.speaker(step), &self.recipients(step), &old);
             }
             Kind::Frame => self.send_frame(step),
+            Kind::Alarm => self.raise_alarm(step),
+            Kind::RelayFlood => self.flood_relays(step),
             Kind::Silence => self.withhold(step, !again),
             Kind::Crash if again => self.world.start(self.roles.bystander(step[plan::WHO])),
             Kind::Crash => self.world.crash(self.roles.bystander(step[plan::WHO])),

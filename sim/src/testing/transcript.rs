@@ -254,7 +254,10 @@ impl Transcript {
             Notification::Rebutted { member, epoch } => {
                 format!("{} rebuts ({})", name(member), self.note(member, *epoch))
             }
-            Notification::Down { accusation } => {
+            Notification::Down { member, accusation: None, .. } => {
+                format!("{} is down because it has failed a check", name(member))
+            }
+            Notification::Down { accusation: Some(accusation), .. } => {
                 format!(
                     "{} is down because {}",
                     name(&accusation.accused),

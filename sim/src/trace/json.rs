@@ -72,7 +72,9 @@ impl Trace {
         check_indices(
             "outs",
             members,
-            self.removals.iter().flat_map(|out| [out.subject, out.observer, out.accuser]),
+            self.removals
+                .iter()
+                .flat_map(|out| [out.subject, out.observer].into_iter().chain(out.accuser)),
         )?;
         check_indices(
             "rings",

@@ -212,12 +212,22 @@ pub struct Removal {
     pub last_s: Seconds,
     /// The first observer.
     pub observer: usize,
-    /// The accuser in the first observer's evidence.
-    pub accuser: usize,
+    /// The accuser in the first observer's evidence, or `None` if the member failed a check.
+    pub accuser: Option<usize>,
     /// The ring of the accusation in the first observer's evidence.
-    pub ring: u8,
-    /// The epoch of the accusation in the first observer's evidence.
+    pub ring: Option<u8>,
+    /// The epoch of the member's note in the first observer's view.
     pub epoch: u64,
+}
+
+impl Removal {
+    /// Describes what made the first observer probe the member.
+    pub fn cause(&self) -> String {
+        match self.accuser.zip(self.ring) {
+            Some((accuser, ring)) => format!("accused by {accuser} on ring {ring}"),
+            None => "checked after an audit or an alarm".to_owned(),
+        }
+    }
 }
 
 /// The actual state of a member when it was declared down.

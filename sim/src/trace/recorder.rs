@@ -8,7 +8,7 @@ use super::{
     bins::Bins,
     heat_map::HeatMapBuilder,
     labels,
-    removals::RemovalLog,
+    removals::{RemovalLog, Report},
     samples,
 };
 use crate::{
@@ -274,11 +274,17 @@ impl Listener for TraceRecorder {
             Notification::Accused { accusation } | Notification::AccusedMyself { accusation } => {
                 self.accusations.accused(key(accusation), at);
             }
-            Notification::Down { accusation } => {
-                let key = key(accusation);
-                self.accusations.down(key, at);
-                let was = subject_state(snapshot.truth, observation.observer, &key, observation.at);
-                self.removals.down(observation.observer, key, was, at.into());
+            Notification::Down { member, epoch, accusation } => {
+                let accusation = accusation.as_deref().map(key);
+                if let Some(key) = accusation {
+                    self.accusations.down(key, at);
+                }
+
+                let report =
+                    Report { subject: snapshot.world.index(member), epoch: *epoch, accusation };
+                let was =
+                    subject_state(snapshot.truth, observation.observer, &report, observation.at);
+                self.removals.down(observation.observer, report, was, at.into());
             }
             Notification::Rebutted { member, epoch }
             | Notification::Updated { member, epoch }
@@ -336,20 +342,15 @@ impl Listener for TraceRecorder {
     }
 }
 
-fn subject_state(
-    truth: &GroundTruth,
-    observer: usize,
-    key: &AccusationKey,
-    at: Mono,
-) -> SubjectState {
-    let fact = &truth.facts[key.accused];
+fn subject_state(truth: &GroundTruth, observer: usize, report: &Report, at: Mono) -> SubjectState {
+    let fact = &truth.facts[report.subject];
     if !fact.correct {
         SubjectState::Liar
-    } else if !fact.is_running() || fact.left.is_some() || key.epoch < fact.first_epoch {
+    } else if !fact.is_running() || fact.left.is_some() || report.epoch < fact.first_epoch {
         SubjectState::Gone
-    } else if !truth.connected(observer, key.accused) {
+    } else if !truth.connected(observer, report.subject) {
         SubjectState::Apart
-    } else if truth.removal(observer, key.accused, key.epoch, at)
+    } else if truth.removal(observer, report.subject, report.epoch, at)
         == crate::world::snapshot::Removal::False
     {
         SubjectState::Healthy

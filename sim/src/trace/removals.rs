@@ -17,31 +17,39 @@ struct RemovalEntry {
     observers: Vec<u64>,
 }
 
+/// An observer's report that a member is down.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Report {
+    pub(super) subject: usize,
+    pub(super) epoch: u64,
+    /// `None` if the member failed a check.
+    pub(super) accusation: Option<AccusationKey>,
+}
+
 impl RemovalLog {
     /// Records that `observer` declared a member down because of the given accusation.
     pub(super) fn down(
         &mut self,
         observer: usize,
-        key: AccusationKey,
+        Report { subject, epoch, accusation }: Report,
         was: SubjectState,
         at: Seconds,
     ) {
-        let AccusationKey { accuser, accused, epoch, ring } = key;
         let first = || RemovalEntry {
             removal: Removal {
-                subject: accused,
+                subject,
                 was,
                 observers: 0,
                 first_s: at,
                 last_s: at,
                 observer,
-                accuser,
-                ring,
+                accuser: accusation.map(|key| key.accuser),
+                ring: accusation.map(|key| key.ring),
                 epoch,
             },
             observers: Vec::new(),
         };
-        let entry = self.0.entry((was, accused)).or_insert_with(first);
+        let entry = self.0.entry((was, subject)).or_insert_with(first);
         entry.removal.last_s = at;
         let word = observer / 64;
         if entry.observers.len() <= word {
@@ -73,7 +81,11 @@ mod tests {
     #[test]
     fn false_removals_sort_first_and_keep_first_evidence() {
         let mut removals = RemovalLog::default();
-        let key = |accuser| AccusationKey { accuser, accused: 5, epoch: 9, ring: 1 };
+        let key = |accuser| Report {
+            subject: 5,
+            epoch: 9,
+            accusation: Some(AccusationKey { accuser, accused: 5, epoch: 9, ring: 1 }),
+        };
         removals.down(70, key(2), SubjectState::Gone, Seconds(1000));
         removals.down(70, key(1), SubjectState::Healthy, Seconds(2000));
         removals.down(70, key(3), SubjectState::Healthy, Seconds(3000));
@@ -93,7 +105,10 @@ mod tests {
             .collect();
         assert_eq!(
             reported,
-            [(SubjectState::Healthy, 2, 1, 2000, 4000), (SubjectState::Gone, 1, 2, 1000, 1000)]
+            [
+                (SubjectState::Healthy, 2, Some(1), 2000, 4000),
+                (SubjectState::Gone, 1, Some(2), 1000, 1000)
+            ]
         );
     }
 }

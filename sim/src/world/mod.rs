@@ -147,6 +147,12 @@ impl Setup {
         self.spec.rings = Some(rings);
         self
     }
+
+    /// Disables audits and alarms (R35, R36), which would conceal faults of the rings.
+    pub fn without_audits(mut self) -> Self {
+        self.spec.audits = false;
+        self
+    }
 }
 
 /// A notification that an application received.
@@ -398,6 +404,11 @@ impl World {
     /// Returns the secret scalar of a member's key, for tests that sign on its behalf.
     pub fn scalar(&self, index: usize) -> [u8; 32] {
         self.processes[index].credentials.scalar
+    }
+
+    /// Returns `true` if the members' transport can send packets without a link.
+    pub fn has_packets(&self) -> bool {
+        self.setup.has_packets
     }
 
     /// Returns the network's keys, certificates and parameters.

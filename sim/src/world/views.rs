@@ -133,9 +133,7 @@ impl World {
     pub fn removals(&self, since: Mono) -> Vec<(Mono, usize, usize)> {
         let correct: BTreeSet<_> = self.correct().into_iter().collect();
         let downs = self.observations_since(since).iter().filter_map(|seen| match &seen.notice {
-            Notification::Down { accusation } => {
-                Some((seen.at, seen.observer, self.index(&accusation.accused)))
-            }
+            Notification::Down { member, .. } => Some((seen.at, seen.observer, self.index(member))),
             _ => None,
         });
         downs

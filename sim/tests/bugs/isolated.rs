@@ -22,7 +22,7 @@ pub(crate) fn ms(milliseconds: u64) -> Duration {
 
 /// Returns a converged network with 7 rings.
 pub(crate) fn converged(members: usize, seed: u64) -> World {
-    World::converged(Setup::new(members, seed).rings(7))
+    World::converged(Setup::new(members, seed).rings(7).without_audits())
 }
 
 /// Returns a copy of the bundle with the last bit of the note's signature flipped.

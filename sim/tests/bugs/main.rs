@@ -9,6 +9,7 @@
 //! alters the random runs.
 #![cfg(ifrit_bug)]
 
+mod audits;
 mod first_hand;
 mod isolated;
 mod list;
@@ -81,6 +82,7 @@ fn every_planted_bug_is_caught() {
             .iter()
             .chain(message_flow::SCRIPTS)
             .chain(first_hand::SCRIPTS)
+            .chain(audits::SCRIPTS)
             .chain(revoked::SCRIPTS)
             .chain(values::SCRIPTS)
             .find(|(scripted, ..)| *scripted == bug)

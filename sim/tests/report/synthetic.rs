@@ -123,8 +123,8 @@ fn removal(subject: usize, was: SubjectState, observers: usize, accuser: usize) 
         first_s: Seconds(24_000),
         last_s: Seconds(25_200),
         observer: 1,
-        accuser,
-        ring: 0,
+        accuser: Some(accuser),
+        ring: Some(0),
         epoch: 12,
     }
 }

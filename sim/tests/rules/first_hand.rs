@@ -29,7 +29,7 @@ impl Interceptor for NoGossip {
 /// Returns every member that any member, correct or not, has reported down.
 fn reported_down(world: &World) -> BTreeSet<usize> {
     let downs = world.observations().iter().filter_map(|seen| match &seen.notice {
-        Notification::Down { accusation } => Some(world.index(&accusation.accused)),
+        Notification::Down { member, .. } => Some(world.index(member)),
         _ => None,
     });
     downs.collect()

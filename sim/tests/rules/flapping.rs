@@ -17,7 +17,7 @@ fn changes(world: &World, subject: usize, since: Mono) -> usize {
         {
             let is_live = match &seen.notice {
                 Notification::Up { member, .. } if *member == id => true,
-                Notification::Down { accusation } if accusation.accused == id => false,
+                Notification::Down { member, .. } if *member == id => false,
                 _ => continue,
             };
             count += usize::from(is_live != live);

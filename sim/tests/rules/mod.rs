@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accused;
+mod audits;
 mod crash;
 mod first_hand;
 mod flapping;

@@ -158,7 +158,9 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
 fn r14_preset_can_change_back_and_forth_without_a_removal() {
     let mut world = World::converged(Setup::new(12, 1).rings(7));
     let lan = *world.pki().params();
-    let wan = lan.with_timing(Some(Preset::Wan), None).unwrap();
+    let to_wan =
+        ifrit_core::params::ParamsChange { preset: Some(Preset::Wan), ..Default::default() };
+    let wan = lan.with(to_wan).unwrap();
     let lists =
         [(1, wan), (2, lan), (3, wan)].map(|(n, params)| (world.pki().reissue(n, &params), params));
     world.crash(5);

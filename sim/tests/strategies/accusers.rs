@@ -106,8 +106,8 @@ fn mutual_accusers() {
         .observations()
         .iter()
         .filter(|seen| {
-            matches!(&seen.notice, Notification::Down { accusation }
-        if ATTACKERS.contains(&world.index(&accusation.accused)))
+            matches!(&seen.notice, Notification::Down { member, .. }
+        if ATTACKERS.contains(&world.index(member)))
         })
         .count();
     assert!(down > 0 || !follow_each_other(&world), "attackers should remove each other");

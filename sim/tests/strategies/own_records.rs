@@ -133,12 +133,14 @@ fn outcast() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R17: a member's crash is detected if it has t Byzantine predecessors, but not if it has t+1.
+/// R17: the rings detect a member's crash if it has t Byzantine predecessors. With t+1, that takes an alarm.
 #[test]
 fn mask_abuser() {
     let strategy = adversary::strategy("mask-abuser").unwrap();
-    for (count, found) in [(4, true), (5, false)] {
-        let mut world = converged();
+    for (count, audits, found) in [(4, false, true), (5, false, false), (5, true, true)] {
+        let mut setup = ifrit_sim::Setup::new(MEMBERS, 1).rings(7);
+        setup.spec.audits = audits;
+        let mut world = ifrit_sim::World::converged(setup);
         let ids: Vec<_> = (0..MEMBERS).map(|node| world.id(node)).collect();
         let params = toml::from_str("around = 7\ninside = true\ncrash = \"10s\"").unwrap();
         let around = adversary::members_around(&params, Some(count), &ids, world.pki().params());

@@ -61,3 +61,40 @@ fn probe_reflector() {
     let limit = probes as u64 * ifrit_sim::wire::PROBE_LEN as u64;
     assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
 }
+
+#[test]
+fn false_alarmer() {
+    let mut world = run_attack("false-alarmer", "every = \"100ms\"", s(30));
+    assert!(stats(&world).sent > 3_000);
+
+    // Each member checks each other once per rest, and audits one.
+    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_rest(world.len()));
+    let checks = (world.len() * world.len()) as f64 * rests;
+    let answers = sum(&world, |counters| counters.answer_batches);
+    assert!((100..checks as u64).contains(&answers), "{answers} answers");
+    assert_crash_detected(&mut world, 2);
+}
+
+#[test]
+fn relay_flooder() {
+    let mut world = converged();
+    corrupt(&mut world, "relay-flooder", &super::ATTACKERS, "victim = 1");
+    world.net.conditions.cut(0, 1);
+    world.net.conditions.cut(1, 0);
+    world.run_for(world.params().audit_period(true) * world.len() as u32 / 4);
+    world.inject_frame(
+        world.along(0, 0, -1),
+        0,
+        ifrit_core::Lane::Records,
+        &ifrit_sim::wire::alarm(&[world.id(1)]),
+    );
+    world.run_for(s(10));
+
+    assert_unharmed(&world);
+    let is_relayed = |seen: &&ifrit_sim::world::Observation| {
+        seen.observer == 0 && matches!(seen.notice, ifrit_core::Notification::Unreachable { .. })
+    };
+    assert_eq!(world.observations().iter().filter(is_relayed).count(), 1);
+    assert!(stats(&world).sent > 100_000);
+    assert_crash_detected(&mut world, 2);
+}

@@ -125,6 +125,7 @@ fn epoch(event: &Event) -> Option<u64> {
             Some(member.epoch)
         }
         Event::Equivocation { epoch, .. }
+        | Event::Down { reason: DownReason::Unanswered { epoch }, .. }
         | Event::IdentityInUse { epoch }
         | Event::EpochOverrun { epoch } => Some(*epoch),
         event => event.evidence().map(|evidence| evidence.epoch),
@@ -137,7 +138,7 @@ fn detail(event: &Event) -> Option<String> {
         Event::Joined { unconfirmed: true } => {
             "not confirmed yet: too few contacts from the CA or the settings have responded; retrying".to_owned()
         }
-        Event::Down { reason: DownReason::Cause(cause), .. } => cause.to_string(),
+        Event::Down { reason: reason @ (DownReason::Cause(_) | DownReason::Unanswered { .. }), .. } => reason.to_string(),
         Event::Revoked { .. } => "the CA has revoked this member".to_owned(),
         Event::RootRotated { until_ms } => format!(
             "the network has a new root; certificates issued under the old root are valid until {}",

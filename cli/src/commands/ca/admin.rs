@@ -17,7 +17,7 @@ use anyhow::bail;
 use axum::{Json, Router, http::Method, routing::post};
 use ifrit_ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall};
 use ifrit_client::store::CERTIFICATE_FILE;
-use ifrit_core::{certificate::Grant, crypto::PublicKey, params::Preset};
+use ifrit_core::{certificate::Grant, crypto::PublicKey, params::ParamsChange};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},
@@ -82,8 +82,7 @@ pub(super) enum Request {
     /// Without an overlap, the key stays the same.
     Rotate {
         overlap_ms: Option<u64>,
-        preset: Option<Preset>,
-        patience_ms: Option<u64>,
+        change: ParamsChange,
     },
 }
 
@@ -122,6 +121,7 @@ pub(super) enum Response {
         fingerprint: Vec<u8>,
         until_ms: Option<u64>,
         patience_ms: u32,
+        audits: bool,
         list: String,
     },
     Revocations {
@@ -292,13 +292,12 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response
                 row: RevocationsRow::new(set.sequence(), set.entries()),
             })
         }),
-        Request::Rotate { overlap_ms, preset, patience_ms } => {
-            let patience = patience_ms.map(Duration::from_millis);
+        Request::Rotate { overlap_ms, change } => {
             let until = match overlap_ms.map(Duration::from_millis) {
-                Some(overlap) => ca
-                    .rotate_with(overlap, *preset, patience, wall())
-                    .map(|rotated| Some(rotated.until.0)),
-                None => ca.set_timing(*preset, patience, wall()).map(|_| None),
+                Some(overlap) => {
+                    ca.rotate_with(overlap, *change, wall()).map(|rotated| Some(rotated.until.0))
+                }
+                None => ca.change_params(*change, wall()).map(|_| None),
             };
             until.and_then(|until_ms| {
                 let (root, list) = (ca.root(), all_lists(ca)?);
@@ -306,6 +305,7 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response
                     fingerprint: root.fingerprint.to_vec(),
                     until_ms,
                     patience_ms: root.params.patience_ms,
+                    audits: root.params.audits,
                     list,
                 })
             })

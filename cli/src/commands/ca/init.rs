@@ -97,6 +97,7 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         patience: args.patience,
         lease: args.lease,
         values_rate: args.values_rate,
+        audits: true,
     };
     if args.if_missing {
         match Ca::open(&args.dir) {

@@ -1,11 +1,14 @@
-//! `ifrit ca rotate`: changes the CA's key, the patience or the preset.
+//! `ifrit ca rotate`: changes the CA's key, the patience, the preset or the audits.
 
 use super::{
     admin::{Request, Response, call, unexpected},
     revoke::write,
 };
 use crate::{
-    commands::{args::Preset, revocations::import},
+    commands::{
+        args::{Preset, Switch},
+        revocations::import,
+    },
     output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
     settings::values::parse_duration,
 };
@@ -13,6 +16,7 @@ use anyhow::Context;
 use clap::Args;
 use ifrit_ca::DATABASE_FILE;
 use ifrit_client::store::ROOT_FILE;
+use ifrit_core::params::ParamsChange;
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 
@@ -23,11 +27,12 @@ Examples:
   ifrit ca list --dir ca --previous-root       list members that have not renewed yet
   ifrit ca rotate --dir ca --patience 1s       change the patience, and keep the key
   ifrit ca rotate --dir ca --preset wan        prepare for a second region
+  ifrit ca rotate --dir ca --audits on         finish the upgrade from version 0.2.0
 
 The network keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
 and forward it to their peers.
 
-With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
+With --patience, --preset or --audits alone, the key stays the same. Certificates and invites remain valid, and agents \
 apply the change without a restart. No other parameter can change.
 
 Otherwise, the old key signs a new one and is deleted. Agents renew their certificates during the first half \
@@ -38,7 +43,7 @@ pub(crate) struct RotateArgs {
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
     /// Replace the key, and accept certificates from both keys for this long [default: 30d, unless
-    /// only the timing changes]
+    /// only parameters change]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
     /// Deployment environment. Also resets the patience to the preset's default. [default: unchanged]
@@ -47,6 +52,10 @@ pub(crate) struct RotateArgs {
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
+    /// Whether members audit each other, so that attackers cannot hide a crash. Upgrade all agents
+    /// from version 0.2.0 first. [default: unchanged]
+    #[arg(long, value_enum)]
+    pub(crate) audits: Option<Switch>,
     /// Cannot be changed. Accepted only so that attempts produce a helpful error.
     #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "lease"])]
     pub(crate) rings: Option<String>,
@@ -69,19 +78,21 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience and --preset can change in a running network. Rings and lease determine what members accept from \
+            "only --patience, --preset and --audits can change in a running network. Rings and lease determine what members accept from \
              each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
         ));
     }
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let is_timing_only = args.patience.is_some() || args.preset.is_some();
-    let overlap = args.overlap.or_else(|| (!is_timing_only).then_some(DEFAULT_OVERLAP));
-    let request = Request::Rotate {
-        overlap_ms: overlap.map(to_ms),
+    let change = ParamsChange {
         preset: args.preset.map(Into::into),
-        patience_ms: args.patience.map(to_ms),
+        patience: args.patience,
+        audits: args.audits.map(Switch::is_on),
     };
-    let Response::Rotated { fingerprint, until_ms, patience_ms, list } = call(&args.dir, &request)?
+    let overlap =
+        args.overlap.or_else(|| (change == ParamsChange::default()).then_some(DEFAULT_OVERLAP));
+    let request = Request::Rotate { overlap_ms: overlap.map(to_ms), change };
+    let Response::Rotated { fingerprint, until_ms, patience_ms, audits, list } =
+        call(&args.dir, &request)?
     else {
         return unexpected();
     };
@@ -118,10 +129,11 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
             )
         ),
         None => format!(
-            "The network's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
+            "The network's patience is now {patience}, and audits are {}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
+            paint(BOLD, if audits { "on" } else { "off" }),
             paint(DIM, next)
         ),
     };
     let (fingerprint, notified) = (hex(&fingerprint), args.notify.is_some());
-    out.print(&json!({ "fingerprint": fingerprint, "until_ms": until_ms, "patience_ms": patience_ms, "notified": notified }), text)
+    out.print(&json!({ "fingerprint": fingerprint, "until_ms": until_ms, "patience_ms": patience_ms, "audits": audits, "notified": notified }), text)
 }

@@ -42,12 +42,26 @@ fn issuance_is_deterministic_and_accepted_by_core() {
 /// with the version of rcgen.
 #[test]
 fn certificate_encoding_is_stable() {
-    let (ca, key) = (authority(1), signer(2).public_key());
+    let spec = NetworkSpec { epsilon_ppm: 1_000, audits: false, ..NetworkSpec::default() };
+    let ca =
+        Authority::create(signer(1), NetworkId([1; 32]), &spec, START, END).expect("valid spec");
+    let key = signer(2).public_key();
     let next = ca.successor(signer(3), START, END, END).expect("valid rotation");
     let member = ca.issue(&key, MemberId([9; 32]), START, Wall(4_102_444_800_000), u64::MAX);
     let service = ca.issue_service(&key, START, END, 8);
     let digest = ifrit_core::crypto::hash(b"", &[&next.root().bundle(), &member, &service]);
     assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "7a76f160326976d6");
+}
+
+#[test]
+fn r35_reissued_root_switches_audits() {
+    let new = authority(1);
+    assert!(new.root().params.audits);
+
+    let params = NetworkParams { audits: false, ..new.root().params };
+    let reissued =
+        new.reissue(&params, START + core::time::Duration::from_secs(1)).expect("valid change");
+    assert_eq!(reissued.root().params, params);
 }
 
 #[test]

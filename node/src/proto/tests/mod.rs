@@ -271,6 +271,8 @@ fn seed_retry_resolves_name_again_and_tries_all_addresses() {
 #[test]
 #[cfg(debug_assertions)]
 fn different_minor_versions_interoperate() {
+    const LATER: u16 = u16::MAX;
+
     let mut world = World::joined(3);
     let set_minor = |world: &mut World, n, minor| {
         world.handle(n, Input::Command(Command::SetProtocolMinor(minor)));
@@ -285,12 +287,12 @@ fn different_minor_versions_interoperate() {
             world.until(|world| world.all_live(2));
         }
         world.start(n, if n == 1 { &[2] } else { &[1] });
-        set_minor(&mut world, n, 1);
+        set_minor(&mut world, n, LATER);
         // The member's next note contains a flag and a field that no build recognises.
         world.handle(n, Input::Command(Command::SetTags(tags_for(n))));
         world.until(|world| {
             let minor = |peer| world.ends[&peer].view().explain(&id(n)).and_then(|why| why.minor);
-            world.ends.keys().filter(|peer| **peer != n).all(|peer| minor(*peer) == Some(1))
+            world.ends.keys().filter(|peer| **peer != n).all(|peer| minor(*peer) == Some(LATER))
         });
         world.until(|world| world.all_live(3));
         let tags = |node: &NodeHost| node.view().member(&id(n)).map(|member| member.tags);
@@ -299,7 +301,7 @@ fn different_minor_versions_interoperate() {
         assert!(world.all_live(3));
     }
     let is_unexpected = |event: &NodeEvent| match event {
-        NodeEvent::Member(Notification::Down { accusation }) => accusation.accused != id(2),
+        NodeEvent::Member(Notification::Down { member, .. }) => *member != id(2),
         NodeEvent::Member(Notification::Misbehaviour { .. }) => true,
         _ => false,
     };

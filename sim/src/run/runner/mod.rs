@@ -313,16 +313,16 @@ impl<'a> Runner<'a> {
         if changed {
             self.expected.changed(observer, subject, live, now);
         }
-        if let Notification::Down { accusation } = &observed.notice {
+        if let Notification::Down { epoch, .. } = observed.notice {
             truth.facts[subject].overloaded_at =
                 world.overloaded_at(subject).max(world.overflowed_at(observer));
-            self.stats.down(observer, subject, accusation.epoch, truth, now);
+            self.stats.down(observer, subject, epoch, truth, now);
         }
         if changed {
             self.stats.changed(observer, subject, live, truth, now);
         }
-        if let Notification::Down { accusation } = &observed.notice {
-            self.held_out.down(&self.state.snapshot(), observer, subject, accusation.epoch);
+        if let Notification::Down { epoch, .. } = observed.notice {
+            self.held_out.down(&self.state.snapshot(), observer, subject, epoch);
         }
     }
 

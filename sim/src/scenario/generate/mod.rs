@@ -28,7 +28,7 @@ const NAME: &str = "generated:";
 ///
 /// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme,
 /// which combines conditions that independent sampling would rarely produce together. `features.rs`
-/// classifies the resulting scenarios.
+/// classifies the resulting scenarios. A quarter have no audits, which would conceal faults of the rings.
 ///
 /// Generated scenarios stay within the protocol's guarantees: they have no expectations about
 /// removals if packets may take longer than Δ, and only sparse worlds have more Byzantine members
@@ -37,6 +37,10 @@ const NAME: &str = "generated:";
 /// or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
+    if seed % 8 >= 6 {
+        text = text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1);
+    }
+
     let scenario = Scenario::parse("generated", &text, None).expect("generated scenario is valid");
     text += "\n[expect]\n";
     if meets_delta(&scenario) {

@@ -62,7 +62,9 @@ impl Playout<'_> {
                     .find(|member| self.runs(*member))
             });
             let is_monitored = monitors.any(|monitor| hops.contains_key(&monitor));
-            return is_monitored.then_some((HarmKind::HiddenCrash, calm, detection));
+            let audit = params.audits.then(|| params.audit_bound(self.ids.len() as u32, true));
+            let bound = if is_monitored { detection } else { audit? };
+            return Some((HarmKind::HiddenCrash, calm, bound));
         }
         if !is_live && self.roles.covered.contains(&subject) && view.joined() {
             return Some(match self.joined.get(&observer) {

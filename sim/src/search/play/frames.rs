@@ -7,7 +7,9 @@ use crate::{
 };
 use ifrit_core::{
     Lane, MemberId,
-    internals::{BODY_PROBE, DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_RESPONSE},
+    internals::{
+        BODY_PROBE, DATAGRAM_PACKET, FRAME_VALUES_WANT, FRAME_WALK_RESPONSE, RELAYED_BURST,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +24,7 @@ const WITHHELD: [(Traffic, &str); 6] = [
     (Traffic::Sync, "comparisons and values"),
     (Traffic::Datagrams, "pings and pongs"),
     (Traffic::Packets, "all packets, including acknowledgements,"),
-    (Traffic::Answers, "answers to probes"),
+    (Traffic::Answers, "answers and relayed probes"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,6 +134,38 @@ impl Playout<'_> {
                 if *lane == Lane::Sync {
                     self.tap(step).muted.entry(Traffic::Sync).or_default().insert(self.ids[to]);
                 }
+            }
+        }
+    }
+
+    /// Returns the only member that a step's alarm names, or `None` if it names everybody.
+    pub(in crate::search) fn alarmed(&self, step: Step) -> Option<usize> {
+        match step[plan::MORE] {
+            0 => Some(self.roles.victim),
+            1 => Some(self.roles.bystander(step[plan::WHO])),
+            _ => None,
+        }
+    }
+
+    pub(super) fn raise_alarm(&mut self, step: Step) {
+        let named =
+            self.alarmed(step).map_or_else(|| self.ids.clone(), |member| vec![self.ids[member]]);
+        let (liar, frame) = (self.speaker(step), wire::alarm(&named));
+        for to in self.recipients(step) {
+            dial(&mut self.world, liar, to);
+            self.world.inject_frame(liar, to, Lane::Records, &frame);
+        }
+    }
+
+    pub(super) fn flood_relays(&mut self, step: Step) {
+        let (liar, network) = (self.speaker(step), *self.world.pki().params());
+        let (observer, target) = (self.ids[liar], self.ids[self.roles.victim]);
+        for to in self.recipients(step) {
+            dial(&mut self.world, liar, to);
+            for index in 0..=RELAYED_BURST as u128 {
+                let nonce = (u128::from(self.world.now().0) << 64) | index;
+                let probe = wire::relayed_probe(&network, &observer, &target, &nonce.to_be_bytes());
+                self.world.inject_datagram(liar, to, &[&[DATAGRAM_PACKET], &probe[..]].concat());
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Grants, grace periods, restores and turnover.
 
 use super::*;
+use ifrit_core::params::ParamsChange;
 use ifrit_core::{internals::REVOKED_MAX, params::Preset};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -203,13 +204,15 @@ fn r14_timing_change_keeps_certificates_and_blocks_no_rotation() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let (_, certificate) = member(&ca, &Grant::default(), NOW);
-    let list = ca.set_timing(Some(Preset::Wan), None, NOW).expect("timing is valid");
+    let to_wan = ParamsChange { preset: Some(Preset::Wan), ..ParamsChange::default() };
+    let list = ca.change_params(to_wan, NOW).expect("timing is valid");
     assert_eq!((list.succession(), ca.root().params.patience_ms), (&ca.root().bundle()[..], 8_000));
     assert_eq!(parse(&ca, certificate.der()), certificate);
     restored.recover_root(ca.root().der(), "", NOW).expect("write succeeds");
     assert_eq!(restored.root(), ca.root());
     ca.rotate(HOUR, NOW).expect("rotation is not blocked");
-    ca.set_timing(None, Some(Duration::from_secs(9)), NOW).expect("change is not blocked");
+    let slower = ParamsChange { patience: Some(Duration::from_secs(9)), ..ParamsChange::default() };
+    ca.change_params(slower, NOW).expect("change is not blocked");
     assert!(parse(&ca, certificate.der()).is_issued_by_former());
 }
 

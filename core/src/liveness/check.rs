@@ -1,0 +1,203 @@
+//! A *check*: the demand that a listed member answer, which needs no accusation (R35 to R37).
+//!
+//! ```text
+//!  one probe ── no answer ──► a test ── failed: alarm ──► a search: a test through every relay ──► down
+//! ```
+//!
+//! Any answer passes the check, also a late one from an earlier stage. Records cannot cancel it, so it
+//! shares no state with the tests that they start and cancel ([`prober`](super::prober)).
+
+use super::{
+    Context, Shared,
+    packet::{ANY_RUN, Nonce},
+    relays::random_successor,
+    route::{Probe, Route},
+    schedule::{Schedule, Step},
+};
+use crate::{
+    MemberId, Mono,
+    limits::{SEARCH_RELAYS_MAX, VOLLEY},
+    records::note::Note,
+};
+use alloc::vec::Vec;
+
+/// Number of relays in each round of a search, so that one volley covers them all.
+const RELAYS_PER_ROUND: usize = SEARCH_RELAYS_MAX / VOLLEY;
+
+#[derive(Debug)]
+pub(super) struct Check {
+    stage: Stage,
+    outstanding: Vec<Probe>,
+    has_restarted: bool,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The first probe is due at this time.
+    Starting(Mono),
+    /// The first probe times out at this time. It nearly always suffices.
+    FirstProbe(Mono),
+    Test(Schedule),
+    /// The search has waited since this time for others to end.
+    Queued(Mono),
+    Search(Search),
+}
+
+#[derive(Debug)]
+struct Search {
+    queued_at: Mono,
+    schedule: Schedule,
+    /// Chosen in the first round.
+    relays: Vec<MemberId>,
+}
+
+/// A stage that has ended without an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failed {
+    /// The check continues with the search.
+    Test,
+    /// The check has failed.
+    Search,
+}
+
+impl Check {
+    pub(super) fn new(start: Mono) -> Self {
+        Self { stage: Stage::Starting(start), outstanding: Vec::new(), has_restarted: false }
+    }
+
+    /// Returns the time of the next step, or `None` while the search is queued.
+    pub(super) fn next(&self) -> Option<Mono> {
+        match &self.stage {
+            Stage::Starting(at) | Stage::FirstProbe(at) => Some(*at),
+            Stage::Test(schedule) | Stage::Search(Search { schedule, .. }) => Some(schedule.next()),
+            Stage::Queued(_) => None,
+        }
+    }
+
+    /// Returns the check's place among the searches, if it has reached that stage.
+    pub(super) fn queued_at(&self) -> Option<Mono> {
+        match self.stage {
+            Stage::Queued(queued_at) | Stage::Search(Search { queued_at, .. }) => Some(queued_at),
+            Stage::Starting(_) | Stage::FirstProbe(_) | Stage::Test(_) => None,
+        }
+    }
+
+    /// Starts the search, if it is queued.
+    pub(super) fn admit(&mut self, now: Mono) {
+        if let Stage::Queued(queued_at) = self.stage {
+            let schedule = Schedule::new(now);
+            self.stage = Stage::Search(Search { queued_at, schedule, relays: Vec::new() });
+        }
+    }
+
+    /// Starts over, because the member may just have returned. It does so only once, since a note does not
+    /// prove when it was signed.
+    pub(super) fn on_newer_note(&mut self, now: Mono) {
+        planted!(NotesExcuse => self.has_restarted = false);
+        let has_missed_answers = !matches!(self.stage, Stage::Starting(_) | Stage::FirstProbe(_));
+        if has_missed_answers && !self.has_restarted {
+            self.has_restarted = true;
+            self.stage = Stage::Starting(now);
+        }
+    }
+
+    /// Performs the step that is due. `known_relay` is the relay that last reached this member.
+    pub(super) fn poll(
+        &mut self,
+        note: &Note,
+        known_relay: Option<MemberId>,
+        shared: &Shared,
+        ctx: &mut Context<'_>,
+    ) -> Option<Failed> {
+        let (params, now) = (ctx.members.params(), ctx.now.mono);
+        let member = note.id();
+
+        let mut routes = match &mut self.stage {
+            Stage::Starting(_) => {
+                // A distant member must not cost a whole volley in every audit.
+                self.stage = Stage::FirstProbe(now + params.slow_rtt());
+                direct_routes(note, ctx).into_iter().take(1).collect()
+            }
+            Stage::FirstProbe(_) => {
+                self.stage = Stage::Test(Schedule::new(now));
+                return None;
+            }
+            Stage::Test(schedule) => match schedule.poll(params, now)? {
+                Step::Send => direct_routes(note, ctx),
+                Step::Failed => {
+                    planted!(NoSearch => return Some(Failed::Search));
+                    self.stage = Stage::Queued(now);
+                    return Some(Failed::Test);
+                }
+            },
+            Stage::Queued(_) => return None,
+            Stage::Search(search) => match search.schedule.poll(params, now)? {
+                Step::Send => {
+                    [direct_routes(note, ctx), search.round(&member, shared, ctx)].concat()
+                }
+                Step::Failed => return Some(Failed::Search),
+            },
+        };
+
+        routes.extend(known_relay.map(Route::Relay));
+        for route in routes {
+            self.outstanding.push(Probe::send(&member, route, ANY_RUN, ctx));
+        }
+        None
+    }
+
+    /// Spends an outstanding nonce, which entitles one answer to a signature check.
+    pub(super) fn take_probe(&mut self, nonce: &Nonce) -> Option<Probe> {
+        let at = self.outstanding.iter().position(|probe| probe.has_nonce(nonce))?;
+        Some(self.outstanding.swap_remove(at))
+    }
+}
+
+impl Search {
+    /// Returns the relays of the current round. Both volleys use them in the same order, so each relay
+    /// gets a turn outside any tolerated pause.
+    fn round(&mut self, member: &MemberId, shared: &Shared, ctx: &mut Context<'_>) -> Vec<Route> {
+        let round = self.schedule.latest_round();
+        if round == 0 {
+            mark!(R37Search);
+            self.relays = shared.relays.all(member, &shared.unlisted, ctx);
+        }
+        if round == VOLLEY - 1 {
+            self.dial(member, ctx);
+        }
+
+        let turns = self.relays.iter().cycle().skip(round % VOLLEY * RELAYS_PER_ROUND);
+        turns.take(RELAYS_PER_ROUND.min(self.relays.len())).copied().map(Route::Relay).collect()
+    }
+
+    /// Opens links for the second volley. One to the member hides the probes from an eavesdropper. One to
+    /// its successor works even if both the member and the observer only connect outwards.
+    fn dial(&mut self, member: &MemberId, ctx: &mut Context<'_>) {
+        let successor = random_successor(member, ctx).filter(|successor| *successor != ctx.me);
+        for peer in successor.into_iter().chain([*member]) {
+            ctx.dialer.dial(peer, ctx.members, ctx.out, ctx.now.mono);
+        }
+
+        if let Some(successor) = successor.filter(|successor| !self.relays.contains(successor))
+            && let Some(last) = self.relays.last_mut()
+        {
+            *last = successor;
+        }
+    }
+}
+
+/// Returns the member's addresses and its link. A transport without packets dials it instead.
+fn direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
+    let member = note.id();
+    let mut routes = Vec::new();
+    if ctx.has_packets {
+        routes.extend(note.addrs().into_iter().map(Route::Addr));
+    } else {
+        // Otherwise the check could fail without any dial.
+        ctx.dialer.reset_backoff(&member);
+        ctx.dialer.dial(member, ctx.members, ctx.out, ctx.now.mono);
+    }
+
+    routes.extend(ctx.out.is_connected(&member).then_some(Route::Link));
+    routes
+}

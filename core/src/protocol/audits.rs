@@ -1,0 +1,66 @@
+//! Starts checks without an accusation: audits (R35), and alarms between neighbours (R36).
+
+use super::Protocol;
+use crate::{
+    MemberId, Mono,
+    api::input::Lane,
+    limits::{ALARM_MAX, RING_STEP_WORK},
+    types::id::IdPrefix,
+    wire::Frame,
+};
+use alloc::vec::Vec;
+
+impl Protocol {
+    /// Returns `true` if the network has audits, and this member has a view that they can correct.
+    fn is_auditing(&self) -> bool {
+        self.membership.params().audits && self.has_view && !self.own.is_leaving()
+    }
+
+    pub(super) fn next_audit(&self) -> Option<Mono> {
+        let lists_others = self.membership.len() > 1 + self.liveness.unlisted().len();
+        (self.is_auditing() && lists_others).then(|| self.liveness.next_audit())
+    }
+
+    pub(super) fn poll_audit(&mut self, now: Mono) {
+        if self.next_audit().is_some_and(|at| at <= now) {
+            self.with_liveness(|liveness, _, ctx| liveness.poll_audit(ctx));
+        }
+    }
+
+    /// Handles an alarm. Only ring neighbours may raise one, so an attacker can provoke checks at few members.
+    pub(super) fn on_alarm(&mut self, from: MemberId, named: &[IdPrefix], now: Mono) {
+        if self.detector.is_neighbour(&from) {
+            self.work.charge(from, RING_STEP_WORK * named.len() as u64, self.links.len(), now);
+            self.check_members(named, now);
+        }
+    }
+
+    /// Checks those of the `named` members that are listed.
+    pub(super) fn check_members(&mut self, named: &[IdPrefix], now: Mono) {
+        if !self.is_auditing() {
+            return;
+        }
+
+        // A new member would count as listed until it is reviewed.
+        self.review_members();
+
+        let known = named.iter().filter_map(|id| self.membership.ix_by_prefix(id));
+        for ix in known.filter(|ix| *ix != self.my_ix) {
+            self.liveness.on_alarm(ix, &self.membership, now);
+        }
+    }
+
+    /// Sends the alarm that is due to all ring neighbours.
+    pub(super) fn send_alarm(&mut self, now: Mono) {
+        let Some(members) = self.liveness.poll_alarm(now) else { return };
+        mark!(R36Alarm);
+
+        let named: Vec<IdPrefix> = members.iter().map(MemberId::prefix).collect();
+        for chunk in named.chunks(ALARM_MAX) {
+            let frame = Frame::Alarm(chunk.to_vec()).encode();
+            for neighbour in self.detector.neighbours().iter() {
+                self.out.send(*neighbour, Lane::Records, frame.clone());
+            }
+        }
+    }
+}

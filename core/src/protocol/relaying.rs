@@ -1,0 +1,57 @@
+//! Forwards the probes that are meant for another member (R37).
+
+use super::Protocol;
+use crate::{
+    MemberId, Mono,
+    liveness::{
+        Path, Requester,
+        packet::{self, Challenge},
+    },
+    types::id::IdPrefix,
+};
+
+impl Protocol {
+    /// Forwards a probe to `target`, if a member has asked for that and its share allows it.
+    pub(super) fn relay_probe(
+        &mut self,
+        from: Path,
+        observer: &IdPrefix,
+        target: &IdPrefix,
+        challenge: &Challenge,
+        now: Mono,
+    ) {
+        planted!(NoRelaying => return);
+        let Some(requester) = self.requester(from, observer) else { return };
+        let Some(ix) = self.membership.ix_by_prefix(target) else { return };
+        let target = self.membership.id(ix);
+        let Some(to) = self.path_to(&target) else { return };
+
+        if self.forwarder.on_probe(requester, challenge.nonce, from, now) {
+            // The copy names no observer, so it travels no further.
+            to.send(packet::probe(&target, challenge, None, self.trust.network()), &mut self.out);
+        }
+    }
+
+    /// Returns whose share a request uses. A packet must come from a host that the observer advertises.
+    fn requester(&self, from: Path, observer: &IdPrefix) -> Option<Requester> {
+        match from {
+            Path::Link(peer) => Some(Requester::Linked(peer)),
+            Path::Addr(source, _) => {
+                let note = &self.membership.peer(self.membership.ix_by_prefix(observer)?).note;
+                let is_advertised = note.addrs().iter().any(|addr| addr.ip() == source.ip());
+                is_advertised.then(|| Requester::Unlinked(note.id()))
+            }
+        }
+    }
+
+    /// Returns the link to a member, or else one of its addresses. Using all would amplify the request.
+    fn path_to(&mut self, member: &MemberId) -> Option<Path> {
+        if self.out.is_connected(member) {
+            return Some(Path::Link(*member));
+        }
+
+        let addrs = self.membership.by_id(member)?.note.addrs();
+        let addr = self.rng.choose(&addrs).filter(|_| self.has_packets)?;
+        Some(Path::Addr(*addr, None))
+    }
+}

@@ -1,0 +1,72 @@
+//! Completeness (R17, R35): a crashed member is down in every correct view within the audit bound, and
+//! only a young run lists it again.
+//!
+//! This assumes a secret key and a running observer. Rings, masks, leases, gossip, other members' clocks
+//! and the number of attackers are no excuse.
+
+use super::{Findings, Invariant, overdue::Overdue};
+use crate::world::{Observation, snapshot::Snapshot};
+use core::time::Duration;
+use ifrit_core::{Notification, Wall, internals::YOUNG_RUN};
+
+#[derive(Debug, Default)]
+pub(super) struct AuditBound {
+    overdue: Overdue,
+}
+
+impl Invariant for AuditBound {
+    fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
+        let mut crashes = snapshot.truth.facts.iter().filter_map(|fact| fact.crashed);
+        snapshot.params.audits && crashes.any(|at| snapshot.now().since(at) > bound(snapshot))
+    }
+
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        if !snapshot.params.audits {
+            return;
+        }
+
+        let bound = bound(snapshot);
+        let crashed = snapshot.bits(|fact| fact.crashed.is_some());
+        let listed = |word: usize, row: u64| crashed[word] & row;
+        let is_overdue = |observer: usize, _, listed_for| {
+            listed_for > bound
+                && snapshot.truth.facts[observer].paused_until + bound <= snapshot.now()
+        };
+
+        for (observer, subject) in self.overdue.update(snapshot, listed, |_, _| true, is_overdue) {
+            let detail =
+                format!("{observer} still lists {subject} more than {bound:?} after it crashed");
+            findings.violation(Some(subject), detail);
+        }
+    }
+
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, findings: &mut Findings) {
+        let Notification::Up { member, .. } = &seen.notice else { return };
+        let Some(subject) = snapshot.world.find(member) else { return };
+        let Some(crashed) = snapshot.truth.facts[subject].crashed else { return };
+        let Some(view) = snapshot.correct_view(seen.observer) else { return };
+
+        // An answer may have been under way, or have waited for the observer's join or the end of its pause.
+        let observer = &snapshot.truth.facts[seen.observer];
+        let can_learn_from =
+            crashed.max(observer.paused_until).max(observer.joined.unwrap_or(seen.at));
+        let is_answered = seen.at.since(can_learn_from)
+            <= snapshot.params.test_duration() * snapshot.truth.slowdown;
+
+        let run = Wall(view.member(member).map_or(0, |member| member.run));
+        let age = snapshot.world.clocks(seen.observer).wall.since(run);
+        if !is_answered && age > YOUNG_RUN * snapshot.truth.slowdown {
+            let detail = format!(
+                "{} lists {subject} {:?} after it crashed",
+                seen.observer,
+                seen.at.since(crashed)
+            );
+            findings.violation(Some(subject), detail);
+        }
+    }
+}
+
+fn bound(snapshot: &Snapshot<'_>) -> Duration {
+    let members = snapshot.world.len() as u32;
+    snapshot.params.audit_bound(members, snapshot.world.has_packets()) * snapshot.truth.slowdown
+}

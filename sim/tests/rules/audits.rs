@@ -1,0 +1,223 @@
+//! Audits, alarms and relays (R35 to R37): no attacker hides a crash, and no cluster pays with a false report.
+
+use super::s;
+use ifrit_core::{
+    Command, MemberId, Mono, Notification, internals::DATAGRAM_PACKET, params::NetworkSpec,
+    view::State,
+};
+use ifrit_sim::{
+    Setup, World, adversary,
+    wire::{Bundle, is_relayed_probe},
+    world::{AdversaryCtx, Interceptor, Message},
+};
+use std::{net::SocketAddr, ops::Range, time::Duration};
+
+/// Returns a setup with the defaults of `ifrit ca init`.
+fn shipped(members: usize, seed: u64) -> Setup {
+    Setup { spec: NetworkSpec::default(), ..Setup::new(members, seed) }
+}
+
+/// Returns the time in which every member has audited every other.
+fn lap(world: &World) -> Duration {
+    world.params().audit_bound(world.len() as u32, world.has_packets())
+}
+
+fn separate(world: &mut World, one: Range<usize>, other: Range<usize>) {
+    for a in one {
+        for b in other.clone() {
+            world.net.conditions.cut(a, b);
+            world.net.conditions.cut(b, a);
+        }
+    }
+}
+
+fn drop_all_frames(world: &mut World, members: Range<usize>) {
+    let strategy = adversary::strategy("gossip-dropper").unwrap();
+    world.corrupt_all(strategy, &Vec::from_iter(members), &toml::Table::new()).unwrap();
+}
+
+fn notifications_about(world: &World, observer: usize, subject: usize) -> Vec<&Notification> {
+    let seen = world.observations().iter().filter(|seen| seen.observer == observer);
+    seen.map(|seen| &seen.notice).filter(|it| it.subject() == Some(world.id(subject))).collect()
+}
+
+#[test]
+fn r35_crash_is_reported_without_any_gossip_and_stays_reported() {
+    for (seed, has_packets) in [(1, true), (2, true), (3, false)] {
+        let mut world = World::converged(Setup { has_packets, ..Setup::new(12, seed).rings(3) });
+        drop_all_frames(&mut world, 0..12);
+        world.crash(0);
+
+        world.run_for(lap(&world));
+        assert!((1..12).all(|observer| !world.sees_live(observer, 0)), "{}", world.explain());
+
+        world.take_observations();
+        world.run_for(lap(&world));
+        assert!(world.observations().iter().all(|seen| seen.notice.liveness().is_none()));
+    }
+}
+
+#[test]
+fn r35_down_names_an_accusation_only_if_one_caused_it() {
+    let mut world = World::converged(Setup::new(12, 1).rings(1));
+    let (monitor, stranger) = (world.along(0, 0, -1), world.along(0, 0, 6));
+    drop_all_frames(&mut world, 0..12);
+    world.crash(0);
+    world.run_for(lap(&world));
+
+    let has_accusation = |observer| match notifications_about(&world, observer, 0)[..] {
+        [.., Notification::Down { accusation, .. }] => accusation.is_some(),
+        ref other => panic!("{other:?}"),
+    };
+    assert!(has_accusation(monitor) && !has_accusation(stranger));
+    assert_eq!(world.member(stranger).counters().accusations, 0);
+}
+
+#[test]
+fn r35_withheld_notes_only_delay_the_report() {
+    let mut world = World::converged(shipped(10, 1));
+    let notes: Vec<_> =
+        (1..=40).map(|index| world.note(0, index * 20, |it| it.rebuttal = true)).collect();
+    world.mark_byzantine(1);
+    world.crash(0);
+
+    for (index, note) in notes.iter().enumerate() {
+        world.send_records_to_all(1, &[Bundle::of(world.id(0)).note(note)]);
+        world.run_for(s(3) / 2);
+        assert!(index < 15 || world.all_see(0, State::Down), "{}", world.explain());
+    }
+}
+
+#[test]
+fn r35_member_that_failed_a_check_returns_without_a_note() {
+    let mut world = World::converged(Setup::new(12, 1).rings(1));
+    let observer = world.along(0, 0, 6);
+    drop_all_frames(&mut world, 0..12);
+
+    for _ in 0..2 {
+        world.partition(&[vec![observer]], false);
+        world.run_until_condition(lap(&world), |world| !world.sees_live(observer, 0)).unwrap();
+
+        world.heal();
+        world.run_for(s(6));
+        assert!(world.sees_live(observer, 0));
+    }
+}
+
+#[test]
+fn r35_checks_tolerate_pauses_and_loss() {
+    let mut world = World::converged(shipped(10, 1));
+    let strategy = adversary::strategy("false-alarmer").unwrap();
+    world.corrupt_all(strategy, &[9], &toml::Table::new()).unwrap();
+    world.net.conditions.loss_ppm = 200_000;
+
+    for round in 0..60 {
+        world.pause(round % 9, world.params().patience);
+        world.run_for(s(3));
+    }
+    assert_eq!(world.removals(Mono(0)), []);
+}
+
+#[test]
+fn r37_groups_stay_listed_through_a_single_bridge() {
+    for (seed, rings, loss_ppm) in [(1, 35, 0), (2, 35, 10_000), (3, 11, 0)] {
+        let mut world = World::converged(shipped(13, seed).rings(rings));
+        separate(&mut world, 0..6, 6..12);
+        world.net.conditions.loss_ppm = loss_ppm;
+
+        world.run_for(lap(&world));
+        assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
+    }
+}
+
+#[test]
+fn r37_members_without_addresses_stay_listed_without_a_common_neighbour() {
+    let mut world = World::converged(Setup::new(24, 1).rings(1));
+    for member in [0, world.along(0, 0, 12)] {
+        world.command(member, Command::SetAddrs(Vec::new())).unwrap();
+    }
+
+    world.run_for(lap(&world));
+    assert_eq!(world.removals(Mono(0)), []);
+}
+
+#[test]
+fn r37_relayed_member_is_reported_once_per_outage() {
+    let mut world = World::converged(Setup::new(6, 1).rings(1));
+    let observer = world.along(0, 0, 3);
+
+    for outages in 1..=2 {
+        separate(&mut world, 0..1, observer..observer + 1);
+        world.run_for(lap(&world) * 2);
+        world.heal();
+        world.run_for(lap(&world));
+
+        let unreachable = Notification::Unreachable { member: world.id(0) };
+        assert_eq!(notifications_about(&world, observer, 0), vec![&unreachable; outages]);
+    }
+}
+
+#[test]
+fn r37_newcomer_lists_members_that_only_relays_reach() {
+    let mut world = World::converged(Setup { newcomers: 1, ..shipped(10, 1) });
+    separate(&mut world, 10..11, 0..3);
+    world.set_seeds(10, (3..10).collect());
+    world.start(10);
+
+    let lists_all = |world: &World| world.live_view(10).len() == 11;
+    assert!(world.run_until_condition(s(4), lists_all).is_some(), "{}", world.explain());
+}
+
+/// A member of version 0.2.0, as far as relays are concerned.
+#[derive(Debug)]
+struct DoesNotRelay;
+
+impl Interceptor for DoesNotRelay {
+    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Datagram([DATAGRAM_PACKET, packet @ ..]) if is_relayed_probe(packet))
+    }
+
+    fn on_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, bytes: &[u8]) -> bool {
+        !is_relayed_probe(bytes)
+    }
+}
+
+/// Lets member 10 join ten members that say that they run version 0.2.0. It cannot reach member 0.
+#[cfg(debug_assertions)]
+fn join_legacy_members(setup: Setup) -> World {
+    let mut world = World::converged(Setup { newcomers: 1, ..setup });
+    for member in 0..10 {
+        world.command(member, Command::SetProtocolMinor(0)).unwrap();
+        world.corrupt(member, Box::new(DoesNotRelay));
+    }
+
+    separate(&mut world, 10..11, 0..1);
+    world.set_seeds(10, (1..10).collect());
+    world.start(10);
+    world
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn r37_broken_pair_stays_listed_during_an_upgrade() {
+    let mut world = join_legacy_members(shipped(10, 1).without_audits());
+    world.run_for(lap(&world) * 2);
+
+    assert_eq!(world.live_view(10).len(), 11);
+    assert!(
+        world.observations().iter().all(|seen| !matches!(seen.notice, Notification::Down { .. }))
+    );
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn r35_claimed_version_does_not_switch_audits_off() {
+    let mut world = join_legacy_members(shipped(10, 1).rings(1));
+    let victim = [5, 6].map(|steps| world.along(0, 10, steps)).into_iter().max().unwrap();
+    world.run_for(s(10));
+    drop_all_frames(&mut world, 0..10);
+    world.crash(victim);
+
+    world.run_for(lap(&world));
+    assert!(!world.sees_live(10, victim));
+}
