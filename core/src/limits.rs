@@ -241,8 +241,6 @@ pub const WILL_EVERY: Duration = Duration::from_millis(50);
 /// Interval at which one will per member bypasses the rate limit (R25). Further wills are limited
 /// like any other note.
 pub(crate) const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
-/// Window in which two accusations on a ring disable that ring, even if neither is valid (R3).
-pub(crate) const RING_MEMORY: Duration = Duration::from_secs(600);
 /// Initial time for which a ring is disabled (R3). Doubles up to [`RING_DISABLE_MAX`].
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
 /// Maximum time for which a ring is disabled (R3).

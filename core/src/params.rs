@@ -258,11 +258,8 @@ impl NetworkParams {
         Duration::from_secs(self.max_clock_skew_s.into())
     }
 
-    /// Returns the shortest certificate lifetime for which the guarantees hold (R9): four times the
-    /// max clock skew, and at least two seconds.
-    ///
-    /// Members stop relying on a certificate a quarter of its validity period before it expires.
-    /// That period is backdated by the skew, so the margin is then 1.25 times the skew.
+    /// Returns the shortest certificate lifetime (R9): four times the max clock skew, and at least two
+    /// seconds. A renewal then reaches all members well before the old certificate expires on any clock.
     pub fn certificate_lifetime_min(&self) -> Duration {
         (self.max_clock_skew() * 4).max(Duration::from_secs(2))
     }
@@ -287,8 +284,8 @@ impl NetworkParams {
         self.rings / 2
     }
 
-    /// Returns the largest number of Byzantine members that can hide a crash among `members` live
-    /// members with probability at most ε (R17).
+    /// Returns the largest number of Byzantine members among `members` that can hide a crash from the
+    /// rings with probability at most ε (R17). It is then found by an alarm or an audit.
     pub fn tolerated_byzantine(&self, members: u32) -> u32 {
         tolerated_byzantine(members, epsilon(self.epsilon_ppm), |attackers| {
             self.risk_with(members, attackers)
@@ -296,71 +293,30 @@ impl NetworkParams {
     }
 
     /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide
-    /// the crash of some correct member (R17).
+    /// the crash of some correct member from the rings (R17).
     pub fn risk_with(&self, members: u32, byzantine: u32) -> f64 {
-        risk(self.rings, self.ring_policy().disabled_max(members), members, byzantine.into(), 0)
+        risk(self.rings, self.tolerance(), members, byzantine.into(), 0)
     }
 
-    fn ring_policy(&self) -> RingPolicy {
-        let members = self.members.max(SIZED_FOR_MIN);
-        let is_tolerant =
-            risk(self.rings, self.tolerance(), members, 1.0, 0) <= epsilon(self.epsilon_ppm);
-        RingPolicy { rings: self.rings, epsilon_ppm: is_tolerant.then_some(self.epsilon_ppm) }
-    }
-
-    /// Returns how many of the expected members may be Byzantine at the same time (R17): the
-    /// fraction for which the rings were sized, but at least two, capped at what the rings
-    /// tolerate.
+    /// Returns how many of the expected members may be Byzantine without delaying a detection (R17): the
+    /// fraction for which the rings were sized, capped at what the rings tolerate.
     pub fn byzantine_max(&self) -> u32 {
-        self.tolerated_byzantine(self.members).min(
-            (byzantine_count(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_BYZANTINE),
-        )
+        let sized_for = byzantine_count(self.members, self.byzantine_ppm) as u32;
+        self.tolerated_byzantine(self.members).min(sized_for)
     }
 
     /// Returns an upper bound on the probability that the tolerated Byzantine members precede some
     /// correct member on all its enabled rings, at any time before `replaced` members have been
     /// replaced (R17).
     pub fn risk(&self, replaced: u32) -> f64 {
-        let disabled = self.ring_policy().disabled_max(self.members);
+        let disabled = self.tolerance();
         risk(self.rings, disabled, self.members, self.byzantine_max().into(), replaced)
     }
 }
 
-/// Number of Byzantine members tolerated by clusters of five or more, even if it exceeds the
-/// fraction p (R17).
-const SMALL_CLUSTER_BYZANTINE: u32 = 2;
-/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four
-/// members would need 99 rings before t of them could be disabled.
+/// Minimum network size used to choose k. Four members would need 99 rings, and their audits find any
+/// crash within a minute anyway (R35).
 const SIZED_FOR_MIN: u32 = 7;
-
-/// Limits the number of rings that a member may disable (R3).
-///
-/// Attackers control which rings get disabled, because they can also provoke rebuttals on the rings
-/// of correct monitors. In a small cluster they precede a member on up to half of its rings, so
-/// disabling t rings could leave it without a correct monitor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RingPolicy {
-    rings: u8,
-    /// Accepted risk (ε), or `None` if the operator chose too few rings to tolerate any Byzantine
-    /// member.
-    epsilon_ppm: Option<u32>,
-}
-
-impl RingPolicy {
-    fn disabled_max(self, live: u32) -> u8 {
-        let tolerance = self.rings / 2;
-        planted!(SmallClusterDisables => return tolerance);
-        let Some(epsilon_ppm) = self.epsilon_ppm else { return tolerance };
-        // Attackers that pretend to have left are not counted in `live`, which errs on the
-        // safe side.
-        let is_affordable = |disabled: &u8| {
-            live > 2 * SMALL_CLUSTER_BYZANTINE + 1
-                && risk(self.rings, *disabled, live, SMALL_CLUSTER_BYZANTINE.into(), 0)
-                    <= epsilon(epsilon_ppm)
-        };
-        (1..=tolerance).rev().find(is_affordable).unwrap_or(0)
-    }
-}
 
 fn epsilon(ppm: u32) -> f64 {
     f64::from(ppm) / 1e6
@@ -560,7 +516,6 @@ pub struct Params {
     pub rings: u8,
     /// Number of rings on which a member may have a Byzantine predecessor (t).
     pub tolerance: u8,
-    pub(crate) ring_policy: RingPolicy,
     /// Byzantine fraction (p), in parts per million.
     pub byzantine_ppm: u32,
     /// Lease duration of a note (R9).
@@ -620,7 +575,6 @@ impl Params {
             note_spread: delta / 2 * hops(network.members).max(2),
             rings: network.rings,
             tolerance: network.tolerance(),
-            ring_policy: network.ring_policy(),
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
             values_rate: network.values_rate,
@@ -670,12 +624,6 @@ impl Params {
     /// Returns the longest duration of a test at an observer that is not stalled (R28).
     pub fn test_duration(&self) -> Duration {
         self.patience.max(self.probe_spacing * VOLLEY as u32) + self.volley_duration()
-    }
-
-    /// Returns how many rings a member may disable with `live` live members (R3): t in a large
-    /// cluster, none with five or fewer.
-    pub fn disabled_rings_max(&self, live: usize) -> u8 {
-        self.ring_policy.disabled_max(u32::try_from(live).unwrap_or(u32::MAX))
     }
 
     /// Returns the interval between pings from a single monitor when all rings are enabled (R5).

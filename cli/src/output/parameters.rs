@@ -46,8 +46,8 @@ pub(crate) fn preset(preset: Preset) -> &'static str {
 /// Describes the fault tolerance provided by the network's rings.
 pub(crate) fn describe_tolerance(network: &NetworkParams) -> String {
     format!(
-        "a crash is detected as long as the member has Byzantine monitors on at most {} of them",
-        network.rings - 1 - Params::derive(network).disabled_rings_max(network.members as usize)
+        "a crash is detected quickly as long as the member has Byzantine monitors on at most {} of them",
+        network.rings - 1 - Params::derive(network).tolerance
     )
 }
 

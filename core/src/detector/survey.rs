@@ -75,8 +75,6 @@ impl Survey {
                 let may_be_back =
                     members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
                 self.monitor(ix, ring, behind && may_be_back);
-            } else if !behind && members.needs_direct_accusation(ix, ring) {
-                self.monitor(ix, ring, false);
             }
             behind = true;
         }

@@ -27,7 +27,7 @@ use crate::{
     limits::CERTIFICATE_MAX,
     links::LinkTable,
     membership::{AccusationCheck, Ix, Membership},
-    rebuttal::{LocalNote, Reaction},
+    rebuttal::LocalNote,
     records::{
         accusation::{Accusation, AccusationError},
         note::{Note, NoteError},
@@ -282,7 +282,7 @@ impl Intake<'_> {
         &mut self,
         accusation: Accusation,
     ) -> Result<Arc<Accusation>, Rejection> {
-        let check = self.members.check(&accusation, self.now.mono);
+        let check = self.members.check(&accusation);
         count(self.counts, check);
         match check {
             AccusationCheck::Fresh => {}
@@ -310,23 +310,23 @@ impl Intake<'_> {
         Ok(self.trust.intern_accusation(accusation))
     }
 
-    /// Verifies an accusation against the local member and returns the required reaction (R3).
+    /// Verifies an accusation against the local member (R3).
     pub(crate) fn accusation_against_self(
         &mut self,
         accusation: Accusation,
         own: &LocalNote,
-    ) -> Result<(Arc<Accusation>, Reaction), Rejection> {
-        let Some(reaction) = own.check(&accusation, self.members, self.now.mono) else {
+    ) -> Result<Arc<Accusation>, Rejection> {
+        if !own.is_new(&accusation, self.members) {
             self.counts.duplicate += 1;
             return Err(Rejection::Duplicate);
-        };
+        }
         if self.members.ix(&accusation.accuser).is_none() {
             self.counts.unknown_accuser += 1;
             return Err(needs_accuser(&accusation));
         }
         self.verify_accusation(&accusation)?;
         self.counts.of_self += 1;
-        Ok((self.trust.intern_accusation(accusation), reaction))
+        Ok(self.trust.intern_accusation(accusation))
     }
 
     /// Parses an accusation against `accused`. The rings must be up to date before the accusation

@@ -228,11 +228,10 @@ impl Liveness {
         &self,
         me: &MemberId,
         members: &Membership,
-        now: Mono,
     ) -> Vec<Notification> {
         let describe = |(id, ix): (&MemberId, Ix)| {
             let up = Notification::Up { member: *id, epoch: members.peer(ix).note.epoch() };
-            let accusation = members.evidence(ix, now).filter(|_| members.is_suspected(ix));
+            let accusation = members.evidence(ix);
             let accused = accusation.map(|it| Notification::Accused { accusation: it.clone() });
             [up].into_iter().chain(accused)
         };

@@ -278,15 +278,15 @@ impl Subject {
             return;
         }
 
-        let evidence = members.evidence(ix, now);
+        let evidence = members.evidence(ix);
         self.accusation = evidence.cloned().or_else(|| self.accusation.take());
         if self.accusation.is_some() && self.next_test_step().is_none() {
             self.test_at = Some(now + members.params().push_time);
         }
 
-        if self.is_accused != members.is_suspected(ix) {
+        if self.is_accused != evidence.is_some() {
             self.is_accused = !self.is_accused;
-            shared.notify(match evidence.filter(|_| self.is_accused) {
+            shared.notify(match evidence {
                 Some(accusation) => Notification::Accused { accusation: accusation.clone() },
                 None => Notification::Cleared { member: members.id(ix) },
             });
@@ -332,7 +332,7 @@ impl Subject {
 
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
         let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
-        let evidence = ctx.members.evidence(ix, now).filter(|_| self.is_listed());
+        let evidence = ctx.members.evidence(ix).filter(|_| self.is_listed());
         let accusation = evidence.or(self.accusation.as_ref());
         if note.leaving() || (self.is_listed() && accusation.is_none()) {
             return;
@@ -472,7 +472,7 @@ impl Subject {
             self.list(&members.peer(ix).note, shared, now);
         }
 
-        let accusation = members.evidence(ix, now).or(self.accusation.as_ref());
+        let accusation = members.evidence(ix).or(self.accusation.as_ref());
         self.test_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
     }

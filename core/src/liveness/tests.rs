@@ -2,9 +2,8 @@
 
 use super::{packet::Packet, *};
 use crate::{
-    RngSeed, Wall,
+    RngSeed,
     api::action::Action,
-    certificate::Certificate,
     limits::VOLLEY,
     membership::fixture::{
         DummySigner, MEMBERS, accuse, before, certificate, id, ix, network, note, note_fields, now,
@@ -57,7 +56,6 @@ impl Observer {
     fn run(&mut self, seconds: u64) {
         for _ in 0..seconds * 100 {
             self.ms += 10;
-            self.members.review_parked(now(self.ms).mono);
             for (ix, previous) in self.members.changes().take_unreviewed() {
                 self.call(|liveness, ctx| liveness.on_changed(ix, previous.as_deref(), ctx));
             }
@@ -238,27 +236,4 @@ fn r31_flapping_member_is_reported_and_returns_at_once() {
         observer.run(6);
         assert_eq!(observer.verdict(1), Verdict::Up);
     }
-}
-
-#[test]
-fn r32_parked_accusation_starts_a_test_once_the_skipped_member_is_close_to_expiry() {
-    let mut observer = Observer::new();
-    let skipped = before(&observer.members, 1, 0)[0];
-    observer.members = Membership::new(&observer.network, Mono(0));
-    for member in 0..MEMBERS {
-        let expiry = Wall(if member == skipped { 100_000 } else { u64::MAX / 2 });
-        let certificate = Arc::new(Certificate::unsigned(id(member), expiry));
-        let note = note(&observer.network, member, 1, &[], false);
-        observer.members.apply_note(certificate, note, now(0));
-    }
-    observer.members.add_newcomers(Mono(0));
-    // The accusation arrives while the skipped member is away.
-    observer.set_leaving(skipped, true);
-    observer.accuse(1, 1);
-    observer.set_leaving(skipped, false);
-    observer.members.changes().take_unreviewed();
-    observer.run(60);
-    assert_eq!(observer.probes, 0);
-    observer.run(1200);
-    assert_eq!(observer.verdict(1), Verdict::Down);
 }

@@ -78,7 +78,6 @@ impl Membership {
     /// Makes a member skippable (R4). If it already is, ends its quarantine and makes it live
     /// again (R6). Does nothing if the timer has not expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
-        self.reopen_expiring_accusations(ix, now);
         let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
         if suspicion.timer.is_none_or(|at| at > now) {
             return;
@@ -95,18 +94,6 @@ impl Membership {
             self.set_status(ix, Status::TimedOut, now);
         }
         self.unjudged.insert(ix);
-        self.judge_pending(now);
-    }
-
-    /// Re-evaluates accusations whose accuser may now have expired, so that they stop ageing.
-    fn reopen_expiring_accusations(&mut self, ix: Ix, now: Mono) {
-        let accusers =
-            self.suspicion(ix).map(|suspicion| suspicion.slots.iter().map(|slot| slot.accuser));
-        for accuser in accusers.into_iter().flatten().collect::<Vec<_>>() {
-            if self.may_have_expired(accuser, now) {
-                self.reopen_accusations_by(accuser);
-            }
-        }
         self.judge_pending(now);
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct Changes {
     touched: Option<Touched>,
     unreviewed: BTreeMap<Ix, Option<Arc<Note>>>,
     notifications: Vec<Notification>,
-    /// Accusations to push: the first valid and the first parked one against each member (R7).
+    /// Accusations to push: the first valid one against each member (R7).
     pushes: Vec<Arc<Accusation>>,
 }
 

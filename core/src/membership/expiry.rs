@@ -40,32 +40,10 @@ impl Membership {
         kept.max(now.mono + end.since(now.wall))
     }
 
-    pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono, now: Mono) {
-        let was_expiring = self.expires_soon(ix, now);
+    pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono) {
         let before = core::mem::replace(&mut self.roster[ix].until, until);
         self.expiries.remove(&(before, ix));
         self.expiries.insert((until, ix));
-        if was_expiring {
-            self.doubts.insert(ix, now); // R3: peers may still have the expiring record
-            self.reopen_accusations_by(ix);
-        }
-    }
-
-    /// Returns `true` if the member's lease or certificate may have expired, or is about to, on
-    /// another correct member's clock (R9). For short-lived certificates, the margin is a quarter
-    /// of their lifetime. Otherwise their owners would always be close to expiry. The CA refuses lifetimes for which that is less than the skew
-    /// ([`NetworkParams::certificate_lifetime_min`]), but a rotation can cut any certificate short.
-    pub(super) fn expires_soon(&self, ix: Ix, now: Mono) -> bool {
-        let Peer { certificate, until, .. } = &self.roster[ix];
-        let lifetime = certificate.not_after.since(certificate.not_before);
-        let full = self.params.max_clock_skew * 2;
-        let margin = if certificate.is_issued_by_former() { full } else { full.min(lifetime / 4) };
-        *until <= now + margin
-    }
-
-    /// Returns `true` if the member may already have been removed by a member whose clock is ahead.
-    pub(super) fn may_have_expired(&self, ix: Ix, now: Mono) -> bool {
-        self.roster[ix].until <= now + self.params.max_clock_skew
     }
 
     /// Returns the time at which the next lease or certificate expires.
@@ -81,8 +59,7 @@ impl Membership {
             // The wall clock may have been ahead when the records arrived.
             let until = self.expiry(&self.roster[ix].certificate, &self.roster[ix].note, now);
             if until > now.mono {
-                self.set_expiry(ix, until.min(now.mono + self.params.lease), now.mono);
-                self.judge_pending(now.mono);
+                self.set_expiry(ix, until.min(now.mono + self.params.lease));
             } else if ix != me {
                 self.remove_member(ix, Notification::Expired { member: self.id(ix) }, now.mono);
             }
@@ -159,7 +136,6 @@ impl Membership {
         self.tree.remove(ix, &self.roster);
         self.live -= usize::from(self.is_live(ix));
         self.timed_out.remove(&ix);
-        self.doubts.remove(&ix);
         self.roster.remove(ix);
         self.changes.on_removed(ix, notification);
         changed.into_iter().for_each(|accused| self.tree.invalidate(accused));

@@ -30,7 +30,6 @@ impl Membership {
                 mark!(R16Silent);
                 (suspicion.rank, suspicion.pushed_valid) = (Some(UNSUPPORTED), true);
                 self.timed_out.insert(ix, now);
-                self.doubts.insert(ix, now);
                 self.live -= 1;
                 self.support_lost = true;
             }
@@ -41,7 +40,7 @@ impl Membership {
         self.judge_pending(now);
         self.is_joining = false;
         // R7: a suspected member may not have received any accusation yet.
-        let accusation = |ix: &Ix| self.evidence(*ix, now).map(Arc::clone);
+        let accusation = |ix: &Ix| self.evidence(*ix).map(Arc::clone);
         let pushes = self.suspects.iter().filter_map(accusation).collect();
         self.changes.set_pushes(pushes);
         self.resume_ages(now);

@@ -77,8 +77,6 @@ pub(crate) struct Membership {
     suspects: BTreeSet<Ix>,
     /// Members against which an accusation has timed out, with the time of the timeout.
     timed_out: BTreeMap<Ix, Mono>,
-    /// Time at which each member was last accused or not live (R3).
-    doubts: BTreeMap<Ix, Mono>,
     /// Expiry time of each member's lease or certificate.
     expiries: Sorted<(Mono, Ix)>,
     /// Times at which suspected members become skippable or quarantines end.
@@ -119,7 +117,6 @@ impl Membership {
             spanned: Mask::default(),
             suspects: BTreeSet::new(),
             timed_out: BTreeMap::new(),
-            doubts: BTreeMap::new(),
             expiries: Sorted::default(),
             timers: BTreeSet::new(),
             newcomers: Vec::new(),
@@ -362,8 +359,7 @@ impl Membership {
         let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
         mark!(R14Renewed);
         self.set_certificate(ix, certificate, now.mono);
-        self.set_expiry(ix, until, now.mono);
-        self.judge_pending(now.mono);
+        self.set_expiry(ix, until);
         self.tree.invalidate(ix);
     }
 
@@ -392,9 +388,8 @@ impl Membership {
             let certificate = Arc::new(self.roster[ix].certificate.with_former_issuer(until));
             let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
             self.roster[ix].certificate = certificate;
-            self.set_expiry(ix, until, now.mono);
+            self.set_expiry(ix, until);
         }
-        self.judge_pending(now.mono);
     }
 
     fn insert_newcomer(
@@ -459,10 +454,7 @@ impl Membership {
         peer.note = note;
         peer.note_since = now;
         self.set_certificate(ix, certificate, now);
-        self.set_expiry(ix, until, now);
-        if self.is_in_doubt(ix, now) {
-            self.doubts.insert(ix, now);
-        }
+        self.set_expiry(ix, until);
         // A newer note rebuts all accusations for older epochs.
         let rebutted = self.end_suspicion(ix);
         let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
@@ -514,15 +506,8 @@ impl Membership {
         }
         if was_live != is_live {
             self.live = if is_live { self.live + 1 } else { self.live - 1 };
-            self.doubts.insert(ix, now);
             self.invalidate_dependents(ix);
         }
-    }
-
-    /// Returns the last time at which peers may have considered the member skippable, because it was
-    /// accused, not live or unknown in the local view (R3).
-    fn last_doubt(&self, ix: Ix) -> Mono {
-        self.doubts.get(&ix).copied().unwrap_or_else(|| self.roster[ix].known_since)
     }
 
     // ---- leases and revocation ----

@@ -1,7 +1,6 @@
 //! Debug-build check of the incrementally updated state against a full recomputation.
 
 use super::{Ix, Membership};
-use crate::Mono;
 use alloc::collections::BTreeSet;
 
 /// Number of ring comparisons that each change adds to the budget. Large views are checked less
@@ -10,7 +9,7 @@ const CREDIT: usize = 100;
 
 impl Membership {
     /// Asserts that validity, the least fixpoint and the timers match a full recomputation.
-    pub(super) fn compare_with_oracle(&mut self, now: Mono) {
+    pub(super) fn compare_with_oracle(&mut self) {
         if !cfg!(debug_assertions) || self.suspicions.is_empty() {
             return;
         }
@@ -20,10 +19,10 @@ impl Membership {
             return;
         }
         self.oracle_credit = 0;
-        self.compare_all(now);
+        self.compare_all();
     }
 
-    fn compare_all(&self, now: Mono) {
+    fn compare_all(&self) {
         for (ix, suspicion) in &self.suspicions {
             for slot in &suspicion.slots {
                 assert_eq!(
@@ -39,10 +38,7 @@ impl Membership {
                     slot.since.is_none() || ages,
                     "R6: accusations that skip a quarantined member must not age"
                 );
-                assert!(
-                    slot.since.is_some() || !ages || self.may_have_expired(slot.accuser, now),
-                    "R4: all other valid accusations must age"
-                );
+                assert!(slot.since.is_some() || !ages, "R4: all other valid accusations must age");
             }
             assert_eq!(
                 suspicion.timer,

@@ -189,8 +189,6 @@ pub(crate) struct Suspicion {
     pub(crate) timer: Option<Mono>,
     /// Whether the first valid accusation has been pushed (R7).
     pub(super) pushed_valid: bool,
-    /// Whether the first parked accusation has been pushed (R7).
-    pub(super) pushed_parked: bool,
 }
 
 /// The accusation from the closest accuser against one member on one ring (R2).
@@ -200,8 +198,6 @@ pub(crate) struct Slot {
     pub(crate) ring: u8,
     pub(crate) accuser: Ix,
     pub(crate) accusation: Arc<Accusation>,
-    /// Time at which the accusation was received.
-    pub(crate) received: Mono,
     /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become
     /// valid.
     pub(crate) valid: bool,
@@ -214,10 +210,10 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>, received: Mono) -> Self {
+    pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>) -> Self {
         let (ring, since) = (accusation.ring, None);
         let (valid, unjudged, is_pushed) = (false, true, false);
-        Self { ring, accuser, accusation, received, valid, unjudged, is_pushed, since }
+        Self { ring, accuser, accusation, valid, unjudged, is_pushed, since }
     }
 }
 
@@ -246,7 +242,7 @@ impl Suspicion {
 
     /// Resets the accusations so that they are re-evaluated from scratch.
     pub(super) fn restarted(self) -> Self {
-        let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation, slot.received);
+        let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation);
         let slots = self.slots.into_iter().map(restarted).collect();
         Self { slots, ..Self::default() }
     }

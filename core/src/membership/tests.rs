@@ -40,7 +40,7 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
         }
         Record::Accusation { accuser, accused, ring, epoch } => {
             let new = accuse(network, *accuser, *accused, *ring, *epoch);
-            if state.check(&new, at.mono) == AccusationCheck::Fresh {
+            if state.check(&new) == AccusationCheck::Fresh {
                 state.accuse(new, at.mono);
             }
         }
@@ -166,32 +166,23 @@ fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let (near, far) = (chain[0], chain[1]);
-    assert_eq!(state.check(&accuse(&network, far, 0, 0, 1), now(5).mono), AccusationCheck::Blocked);
-    assert_eq!(state.check(&accuse(&network, near, 0, 0, 2), now(5).mono), AccusationCheck::Future);
-    assert_eq!(state.check(&accuse(&network, near, 0, 0, 0), now(5).mono), AccusationCheck::Stale);
-    assert_eq!(
-        state.check(&accuse(&network, 99, 0, 0, 1), now(5).mono),
-        AccusationCheck::UnknownAccuser
-    );
-    assert_eq!(
-        state.check(&accuse(&network, near, 99, 0, 1), now(5).mono),
-        AccusationCheck::NotAccusable
-    );
+    assert_eq!(state.check(&accuse(&network, far, 0, 0, 1)), AccusationCheck::Blocked);
+    assert_eq!(state.check(&accuse(&network, near, 0, 0, 2)), AccusationCheck::Future);
+    assert_eq!(state.check(&accuse(&network, near, 0, 0, 0)), AccusationCheck::Stale);
+    assert_eq!(state.check(&accuse(&network, 99, 0, 0, 1)), AccusationCheck::UnknownAccuser);
+    assert_eq!(state.check(&accuse(&network, near, 99, 0, 1)), AccusationCheck::NotAccusable);
     state.apply_note(certificate(near), note(&network, near, 2, &[], true), now(5));
     let skips_departed = accuse(&network, far, 0, 0, 1);
-    assert_eq!(state.check(&skips_departed, now(5).mono), AccusationCheck::Fresh);
+    assert_eq!(state.check(&skips_departed), AccusationCheck::Fresh);
     state.accuse(Arc::clone(&skips_departed), now(5).mono);
     assert!(state.is_suspected(ix(&state, 0)));
-    assert_eq!(state.check(&skips_departed, now(5).mono), AccusationCheck::Duplicate);
+    assert_eq!(state.check(&skips_departed), AccusationCheck::Duplicate);
     // The accuser's own state is irrelevant (R2).
     state.apply_note(certificate(far), note(&network, far, 2, &[], true), now(6));
     assert!(state.is_suspected(ix(&state, 0)));
     // Accusations on a disabled ring are rejected.
     state.apply_note(certificate(0), note(&network, 0, 2, &[0], false), now(7));
-    assert_eq!(
-        state.check(&accuse(&network, far, 0, 0, 2), now(5).mono),
-        AccusationCheck::RingDisabled
-    );
+    assert_eq!(state.check(&accuse(&network, far, 0, 0, 2)), AccusationCheck::RingDisabled);
 }
 
 #[test]
@@ -223,12 +214,12 @@ fn r1_suspected_member_cannot_be_skipped() {
     let (near, far) = (chain[0], chain[1]);
     state.accuse(accuse(&network, far, near, 0, 1), now(SETTLED + 1).mono);
     assert!(state.is_suspected(ix(&state, near)));
-    // The accusation is parked: stored and pushed, but neither valid nor hashed.
+    // The accusation is parked: stored, but neither valid, hashed nor pushed.
     let root = state.rehash();
     state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
-    assert_eq!(state.changes.clone().take_pushes().len(), 2);
+    assert_eq!(state.changes.clone().take_pushes().len(), 1);
     // The accusation becomes valid once the skipped member is skippable.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
@@ -357,30 +348,6 @@ fn r4_transitive_dependency_change_restarts_age() {
     );
     fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
     assert!(!state.is_live(ix(&state, victim)));
-}
-
-/// By the accused's clock, the accuser may already have expired and been removed.
-#[test]
-fn r4_accusation_by_expiring_accuser_does_not_age() {
-    let network = network(RINGS);
-    let mut state = world(&network);
-    let near = before(&state, 0, 0)[0];
-    let (lease, max_clock_skew) =
-        (state.params.lease.as_millis() as u64, state.params.max_clock_skew.as_millis() as u64);
-    let soon = lease - max_clock_skew + 1;
-    for member in (0..MEMBERS).filter(|member| *member != near) {
-        state.apply_note(certificate(member), note(&network, member, soon, &[], false), now(soon));
-    }
-    state.accuse(accuse(&network, near, 0, 0, soon), now(soon).mono);
-    fire_all(&mut state, now(soon + 60_000));
-    assert!(state.is_suspected(ix(&state, 0)) && state.is_live(ix(&state, 0)));
-    state.apply_note(
-        certificate(near),
-        note(&network, near, soon + 60_000, &[], false),
-        now(soon + 60_000),
-    );
-    fire_all(&mut state, now(soon + 60_000 + 2 * half(&network)));
-    assert!(!state.is_live(ix(&state, 0)), "accuser has renewed its lease");
 }
 
 #[test]

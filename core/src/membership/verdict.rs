@@ -4,7 +4,7 @@
 //! are *skippable*: they have left, or an accusation against them has timed out ([`ages`](super::ages)).
 //!
 //! Nothing here removes a member. A valid accusation only causes a test
-//! ([`liveness`](crate::liveness)). The rules matter for completeness, because a monitor stops
+//! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor stops
 //! pinging a skippable member, and they make the digests of correct members converge.
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
@@ -12,7 +12,7 @@ use crate::{
     MemberId, Mono,
     records::{accusation::Accusation, mask::Mask},
 };
-use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc};
 
 /// The result of checking everything about an accusation except its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(crate) enum AccusationCheck {
 
 impl Membership {
     /// Checks an accusation against R1 and R2, without verifying its signature.
-    pub(crate) fn check(&self, accusation: &Accusation, now: Mono) -> AccusationCheck {
+    pub(crate) fn check(&self, accusation: &Accusation) -> AccusationCheck {
         let Some(accused) = self.roster.ix(&accusation.accused) else {
             return AccusationCheck::NotAccusable;
         };
@@ -70,8 +70,7 @@ impl Membership {
             return reason;
         }
         let mut between = self.between_members(accusation.ring, accuser, accused);
-        let may_be_skipped =
-            |ix| !self.is_live(ix) || self.is_in_doubt(ix, now) || self.expires_soon(ix, now);
+        let may_be_skipped = |ix| !self.is_live(ix) || self.is_suspected(ix);
         if self.is_joining || between.all(may_be_skipped) {
             AccusationCheck::Fresh
         } else {
@@ -144,16 +143,14 @@ impl Membership {
 
     /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a
     /// quarantined member; otherwise two unresponsive members with accusations that skip each other
-    /// would alternate between quarantined and skippable forever. Nor does it age once the accuser may have
-    /// expired elsewhere: it could then stop a monitor without starting the others' tests (R32).
-    fn is_ageing(&self, accused: Ix, slot: &Slot, now: Mono) -> bool {
-        !self.may_have_expired(slot.accuser, now)
-            && !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
+    /// would alternate between quarantined and skippable forever.
+    fn is_ageing(&self, accused: Ix, slot: &Slot) -> bool {
+        !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
     }
 
     /// Stores an accusation that is [`AccusationCheck::Fresh`] and has a valid signature.
     pub(crate) fn accuse(&mut self, accusation: Arc<Accusation>, now: Mono) {
-        debug_assert_eq!(self.check(&accusation, now), AccusationCheck::Fresh);
+        debug_assert_eq!(self.check(&accusation), AccusationCheck::Fresh);
         let (Some(accused), Some(accuser)) =
             (self.roster.ix(&accusation.accused), self.roster.ix(&accusation.accuser))
         else {
@@ -165,7 +162,7 @@ impl Membership {
         let suspicion = self.suspicions.entry(accused).or_default();
         let ring = accusation.ring;
         let at = suspicion.slots.partition_point(|slot| slot.ring < ring);
-        let mut slot = Slot::new(accuser, accusation, now);
+        let mut slot = Slot::new(accuser, accusation);
         match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
             Some(stored) => {
                 // R2: the closer accuser wins. R4: the age restarts, because the accused has not
@@ -181,21 +178,6 @@ impl Membership {
         }
         self.unjudged.insert(accused);
         self.judge_pending(now);
-        self.push_parked(accused);
-    }
-
-    /// Pushes the first parked accusation for each member and epoch (R7).
-    fn push_parked(&mut self, accused: Ix) {
-        planted!(ParkedKept => return);
-        let Some(suspicion) = self.suspicions.get_mut(&accused) else { return };
-        if !suspicion.is_valid()
-            && !suspicion.pushed_parked
-            && let Some(slot) = suspicion.slots.first()
-        {
-            mark!(R7PushParked);
-            suspicion.pushed_parked = true;
-            self.changes.push(Arc::clone(&slot.accusation));
-        }
     }
 
     /// Marks for re-evaluation the accusations that skip `ix` on any ring, since their validity
@@ -234,16 +216,6 @@ impl Membership {
         }
     }
 
-    /// Marks all accusations by `accuser` for re-evaluation.
-    pub(super) fn reopen_accusations_by(&mut self, accuser: Ix) {
-        for (accused, suspicion) in &mut self.suspicions {
-            for slot in suspicion.slots.iter_mut().filter(|slot| slot.accuser == accuser) {
-                slot.unjudged = true;
-                self.unjudged.insert(*accused);
-            }
-        }
-    }
-
     /// Re-evaluates all marked accusations until the state converges.
     pub(super) fn judge_pending(&mut self, now: Mono) {
         debug_assert!(self.newcomers.is_empty(), "newcomers must be added to the rings first");
@@ -256,7 +228,7 @@ impl Membership {
             }
             self.recompute_support(now);
         }
-        self.compare_with_oracle(now);
+        self.compare_with_oracle();
     }
 
     fn judge(&mut self, ix: Ix, now: Mono) {
@@ -270,19 +242,17 @@ impl Membership {
                 self.spanned.enable(suspicion.slots[at].ring);
             }
             let valid = self.is_valid(ix, &suspicion.slots[at]);
-            let is_ageing = valid && self.is_ageing(ix, &suspicion.slots[at], now);
+            let is_ageing = valid && self.is_ageing(ix, &suspicion.slots[at]);
             let start = || self.earliest_age_start(ix, &suspicion.slots[at]).max(now);
             let since = is_ageing.then(|| suspicion.slots[at].since.unwrap_or_else(start));
             let slot = &mut suspicion.slots[at];
-            match (slot.valid, valid) {
-                (false, false) => mark!(R2Parked),
-                (false, true) if suspicion.pushed_parked => mark!(R2Unparked),
-                (_, _) => {}
+            if !slot.valid && !valid {
+                mark!(R2Parked);
             }
             if slot.valid || valid {
                 self.tree.invalidate(ix);
             }
-            if slot.valid && !valid || suspicion.rank.is_some() {
+            if slot.valid && !valid {
                 self.changes.mark_changed(ix); // R5, R6: the monitors' duties may have changed
             }
             slot.valid = valid;
@@ -290,7 +260,6 @@ impl Membership {
         }
         let is_valid = suspicion.is_valid();
         if was_valid != is_valid {
-            self.doubts.insert(ix, now);
             self.changes.mark_changed(ix);
         }
         self.mark_unreviewed(ix);
@@ -352,36 +321,9 @@ impl Membership {
         slots.iter().filter(|slot| slot.valid).map(|slot| &*slot.accusation)
     }
 
-    /// Returns `true` if a skippable member must still be pinged on `ring` (R5), because no accusation
-    /// against it is *direct*: ageing, and skipping nobody. Only a direct one is evidence in every view.
-    pub(crate) fn needs_direct_accusation(&self, ix: Ix, ring: u8) -> bool {
-        let is_direct =
-            |slot: &Slot| slot.since.is_some() && self.between_slot(ix, slot).next().is_none();
-        let lacks_one = |it: &Suspicion| it.is_timed_out() && !it.slots.iter().any(is_direct);
-        self.is_ring_enabled(ix, ring) && self.suspicion(ix).is_some_and(lacks_one)
-    }
-
-    /// Returns an accusation that calls for a test of the member (R29): a valid one, or else one that
-    /// is valid for a member whose clock is ahead (R32). The member's monitor may have accepted the
-    /// latter, and stopped pinging.
-    pub(crate) fn evidence(&self, ix: Ix, now: Mono) -> Option<&Arc<Accusation>> {
-        let slots = &self.suspicion(ix)?.slots;
-        let is_valid_elsewhere = |slot: &&Slot| {
-            let is_gone = |other| !self.is_live(other) || self.expires_soon(other, now);
-            self.is_ring_enabled(ix, slot.ring) && self.between_slot(ix, slot).all(is_gone)
-        };
-        let valid = slots.iter().find(|slot| slot.valid);
-        valid.or_else(|| slots.iter().find(is_valid_elsewhere)).map(|slot| &slot.accusation)
-    }
-
-    /// Has the live members reviewed against which only R32 yields [`Membership::evidence`]. Such
-    /// evidence can appear through time alone.
-    pub(crate) fn review_parked(&mut self, now: Mono) {
-        let parked = self.suspicions.iter().filter(|(_, it)| it.rank.is_none() && !it.is_valid());
-        let due = parked.map(|(ix, _)| *ix).filter(|ix| self.evidence(*ix, now).is_some());
-        for ix in due.collect::<Vec<_>>() {
-            self.mark_unreviewed(ix);
-        }
+    /// Returns a valid accusation, which calls for a test of the member (R29).
+    pub(crate) fn evidence(&self, ix: Ix) -> Option<&Arc<Accusation>> {
+        self.suspicion(ix)?.slots.iter().find(|slot| slot.valid).map(|slot| &slot.accusation)
     }
 
     /// Returns the live members with a valid accusation against them.
@@ -392,38 +334,6 @@ impl Membership {
     /// Returns `true` if there is a valid accusation against the member, which may already be skippable.
     pub(crate) fn is_suspected(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
-    }
-
-    /// Returns `true` if the stored accusations suggest that peers may consider the member skippable
-    /// (R3): there is a valid accusation, or a parked one that the member should have rebutted by
-    /// now.
-    pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
-        let unanswered = self.params.delta * 3 / 2;
-        // The accused may never rebut an accusation that skips a blocker, so that counts only for D.
-        let allowed = |slot: &Slot| usize::from(now.since(slot.received) <= self.params.detection);
-        let is_rebuttable =
-            |slot: &Slot| self.blockers(&slot.accusation, now).nth(allowed(slot)).is_none();
-        let counts = |slot: &Slot| {
-            slot.valid || now.since(slot.received) >= unanswered && is_rebuttable(slot)
-        };
-        self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
-    }
-
-    /// Returns `true` if peers may consider all members that an accusation skips skippable (R3): each is not
-    /// live or close to expiry, except for one that was in doubt or not live in the last two rebuttal timeouts.
-    ///
-    /// An attacker can put every member in doubt at once. If it could then skip them all, it could
-    /// force rebuttals on every ring.
-    pub(crate) fn may_be_valid_elsewhere(&self, accusation: &Accusation, now: Mono) -> bool {
-        let span = (self.params.rebuttal_timeout * 2).max(self.params.note_spread);
-        let is_doubted = |ix| self.is_in_doubt(ix, now) || now.since(self.last_doubt(ix)) <= span;
-        let mut live = self.blockers(accusation, now);
-        live.next().is_none_or(|ix| is_doubted(ix) && live.next().is_none())
-    }
-
-    /// Returns the members that an accusation skips although they are live and not close to expiry.
-    fn blockers(&self, accusation: &Accusation, now: Mono) -> impl Iterator<Item = Ix> {
-        self.live_between(accusation).filter(move |ix| !self.expires_soon(*ix, now))
     }
 }
 

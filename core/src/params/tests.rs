@@ -47,13 +47,13 @@ fn r16_epsilon_bounds_risk_across_all_joins() {
 #[test]
 fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
     for byzantine_ppm in [50_000, 100_000, 200_000] {
-        for members in (4..=60).chain([100, 333, 1_000, 100_000]) {
+        for members in (7..=60).chain([100, 333, 1_000, 100_000]) {
             let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
             let spec = NetworkSpec { members, byzantine_ppm, ..spec_with_23_rings() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
             assert_eq!(
                 u64::from(network.byzantine_max()),
-                byzantine.max(if members < 5 { 1 } else { 2 }),
+                byzantine.max(1),
                 "{members} {byzantine_ppm}"
             );
             assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
@@ -79,39 +79,11 @@ fn r17_infeasible_byzantine_fraction_reports_maximum() {
 fn r17_smaller_clusters_tolerate_fewer_attackers() {
     let network =
         NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-    for (members, byzantine) in [
-        (0, 0),
-        (1, 0),
-        (2, 0),
-        (3, 1),
-        (4, 1),
-        (5, 2),
-        (6, 2),
-        (10, 2),
-        (50, 7),
-        (100, 13),
-        (1_000, 108),
-    ] {
+    for (members, byzantine) in
+        [(0, 0), (1, 0), (2, 0), (5, 0), (7, 1), (10, 1), (50, 7), (100, 13), (1_000, 108)]
+    {
         assert_eq!(network.tolerated_byzantine(members), byzantine, "{members} members");
     }
-}
-
-#[test]
-fn r17_small_clusters_tolerate_one_or_two_attackers() {
-    let network =
-        NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-    let params = Params::derive(&network);
-    for members in 3..=1_000 {
-        let byzantine = if members < 5 { 1 } else { 2 };
-        let max = if members <= 5 { 4e-7 } else { 1e-3 };
-        assert!(network.risk_with(members, byzantine) <= max, "{members}");
-        // Attackers that leave lower the live count, which must never raise the limit.
-        assert!(
-            params.disabled_rings_max(members as usize - 1)
-                <= params.disabled_rings_max(members as usize)
-        );
-    }
-    assert_eq!([5, 6, 10, 14].map(|live| params.disabled_rings_max(live)), [0, 5, 9, 11]);
 }
 
 /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.

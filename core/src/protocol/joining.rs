@@ -87,7 +87,7 @@ impl Protocol {
         self.out.notify(Notification::Joined { unconfirmed: !is_confirmed });
         if !core::mem::replace(&mut self.has_view, true) {
             let Self { liveness, membership, me, .. } = self;
-            let notifications = liveness.initial_notifications(me, membership, now);
+            let notifications = liveness.initial_notifications(me, membership);
             self.publish(notifications);
         }
         self.membership.end_joining(self.liveness.unlisted(), now);

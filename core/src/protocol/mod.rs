@@ -574,7 +574,6 @@ impl Protocol {
         }
         self.next_sweep = now.mono + self.membership.delta() * 4;
         self.membership.settle_timing(now.mono);
-        self.membership.review_parked(now.mono);
         self.dialer.sweep(now.mono);
         self.out.sweep(now.mono);
         self.messages.outgoing().sweep(&mut self.out);
@@ -750,7 +749,7 @@ impl Protocol {
             accuser: self.me,
         };
         let accusation = fields.sign(self.trust.network(), &mut *self.signer);
-        if self.membership.check(&accusation, now.mono) != AccusationCheck::Fresh {
+        if self.membership.check(&accusation) != AccusationCheck::Fresh {
             return;
         }
         self.reconciler.on_new_records(1);

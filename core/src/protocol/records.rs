@@ -11,7 +11,6 @@ use crate::{
     dissemination::frames::{self, want_newer},
     intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
     limits::RECORD_MAX,
-    rebuttal::Reaction,
     records::{accusation::Accusation, note::Note},
     wire::Bundle,
 };
@@ -293,11 +292,7 @@ impl Protocol {
         now: Now,
     ) -> Result<(), Rejection> {
         let checked = intake!(self, now).accusation_against_self(accusation, &self.own);
-        if matches!(checked, Err(Rejection::Duplicate)) {
-            // R3: a stored accusation may now require a rebuttal simply because time has passed.
-            self.own.wake(now.mono);
-        }
-        let (accusation, reaction) = checked?;
+        let accusation = checked?;
         self.membership
             .changes()
             .notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
@@ -306,10 +301,8 @@ impl Protocol {
         {
             self.out.notify(flood);
         }
-        self.own.on_accusation(accusation, reaction);
-        if reaction == Reaction::Store {
-            self.membership.changes().mark_self_changed();
-        }
+        self.own.on_accusation(accusation);
+        self.membership.changes().mark_self_changed();
         Ok(())
     }
 

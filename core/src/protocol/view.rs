@@ -518,7 +518,7 @@ impl View<'_> {
             (peer.note.addrs(), peer.note.tags())
         };
         let judged = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
-        // An accusation that does not age (R32) counts as new.
+        // An accusation that does not age (R6) counts as new.
         let accused = Some(members.suspected_since(ix).unwrap_or(Mono::NEVER));
         let since = if self.state(ix) == State::Accused { accused } else { judged };
         MemberView {

@@ -11,7 +11,6 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Epochs {
     current: u64,
-    previous: u64,
     /// First epoch of this run, or 0 before the first note.
     run: u64,
     /// Highest epoch seen in a validly signed note with this member's id that this process did not
@@ -44,7 +43,6 @@ impl Epochs {
         planted!(EpochRepeats => let current = 0);
         Self {
             current,
-            previous: 0,
             run: 0,
             foreign: 0,
             has_twin: false,
@@ -61,10 +59,6 @@ impl Epochs {
 
     pub(super) fn run(&self) -> u64 {
         self.run
-    }
-
-    pub(super) fn previous(&self) -> u64 {
-        self.previous
     }
 
     /// Returns the highest known epoch of any note with this member's id.
@@ -124,7 +118,6 @@ impl Epochs {
                 (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
             self.jump_next = now.mono + self.jump_backoff;
         }
-        self.previous = self.current;
         self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
         if is_new_run {
             self.run = self.current;

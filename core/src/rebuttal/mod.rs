@@ -1,16 +1,8 @@
 //! The local member's note, and its rebuttals of accusations (R3).
 //!
-//! A rebuttal is a new note with a higher epoch. The member also rebuts a correctly signed
-//! accusation that may be valid in another view, even if it is not valid locally; see
-//! [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`]
+//! A rebuttal is a new note with a higher epoch. [`rings`] decides which rings it disables, and [`epochs`]
 //! ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of
 //! [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
-//!
-//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its
-//! rebuttal. The next note treats it as rebutted, which disables its ring if it is still valid. Without this,
-//! an attacker could accuse the member on many rings and let the accusations that skip suspected members arrive first. Those
-//! are rebutted but disable nothing, because they are not valid. The valid accusation would always
-//! arrive after the rebuttal, at no cost to the attacker.
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
 //! `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an
@@ -21,21 +13,7 @@
 //!   disabled, all by valid accusations, they are exactly the bad rings, so no further valid
 //!   accusation can re-enable one. A ring is re-enabled after 10 min, so this costs one
 //!   rebuttal per bad ring, and another each time the ring is re-enabled.
-//! * An accusation that skips attackers is also on a bad ring. Attackers can stay suspected
-//!   forever, so such accusations could require rebuttals forever, but the second one disables the
-//!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
-//!   bad rings, however, so all of them end up disabled once accusations on other rings stop.
-//! * No ring stays disabled for an accusation that skips several live members. Attackers that stay close to
-//!   expiry, or keep leaving and returning, can therefore exceed these bounds at the members that they precede.
-//! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
-//!   after a valid accusation against that member: one for the timeout itself and two for the
-//!   period of doubt that follows. A parked accusation against it has the same effect for up to D. The first
-//!   two points bound the number of such accusations.
-//!
-//! While fewer than t rings are disabled, this amounts to about 3 rebuttals per ring and correct member
-//! every 10 min, or 3·k·N in total: 0.21·N kB/s per member at k = 35. The simulator's attackers are
-//! held to 2 per ring in every run without other faults. A victim that is directly preceded by more than t
-//! attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
+//! * A victim with more than t bad rings rebuts once per Δ/2 indefinitely.
 
 mod epochs;
 mod rings;
@@ -68,10 +46,8 @@ pub(crate) struct LocalNote {
     has_ended: bool,
     epochs: Epochs,
     rings: DisabledRings,
-    /// Closest accusation for the current epoch on each ring, whether or not it needs a rebuttal.
+    /// Closest accusation for the current epoch on each ring, whether or not it is valid.
     accusations: BTreeMap<u8, Arc<Accusation>>,
-    /// Valid accusations for the previous epoch that arrived after the rebuttal, by ring.
-    late: BTreeMap<u8, Arc<Accusation>>,
     /// Whether a new note is needed for a reason other than an accusation.
     is_stale: bool,
     /// Whether a peer considers this member skippable or dead. The next note is then a rebuttal.
@@ -86,15 +62,6 @@ pub(crate) struct LocalNote {
     /// Number of notes triggered by each peer that skips this member, and the time at which that count
     /// expires.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
-}
-
-/// The action to take for an accusation against this member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reaction {
-    /// Store the accusation, and rebut it if [`LocalNote::must_rebut`] returns `true`.
-    Store,
-    /// The accusation arrived after the rebuttal: the next note treats it as rebutted.
-    DisableRing,
 }
 
 /// An unsigned note.
@@ -124,7 +91,6 @@ impl LocalNote {
             epochs: Epochs::new(ceiling, now),
             rings: DisabledRings::new(k),
             accusations: BTreeMap::new(),
-            late: BTreeMap::new(),
             is_stale: true,
             is_skipped_by_peer: false,
             next: Some(now),
@@ -197,18 +163,8 @@ impl LocalNote {
 
     // ---- incoming accusations and reports ----
 
-    /// Returns the reaction to an accusation against this member, assuming that its signature is
-    /// valid (R3). Returns `None` if it has no effect, in which case the signature need not be
-    /// verified.
-    pub(crate) fn check(
-        &self,
-        accusation: &Accusation,
-        members: &Membership,
-        now: Mono,
-    ) -> Option<Reaction> {
-        if self.is_late(accusation, members, now) {
-            return Some(Reaction::DisableRing);
-        }
+    /// Returns `true` if an accusation against this member is worth verifying (R3).
+    pub(crate) fn is_new(&self, accusation: &Accusation, members: &Membership) -> bool {
         let is_current =
             accusation.epoch >= self.epoch() && accusation.epoch <= self.epochs.highest();
         let is_better = |stored: &Arc<Accusation>| {
@@ -218,29 +174,14 @@ impl LocalNote {
                 members.is_closer(accusation.ring, &self.me, &accusation.accuser, &stored.accuser)
             }
         };
-        let is_new = is_current
+        is_current
             && self.rings.is_enabled(accusation.ring)
-            && self.accusations.get(&accusation.ring).is_none_or(is_better);
-        is_new.then_some(Reaction::Store)
-    }
-
-    fn is_late(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
-        accusation.epoch == self.epochs.previous()
-            && self.last_signed.is_some_and(|last| now.since(last) <= members.delta())
-            && self.rings.is_enabled(accusation.ring)
-            && !self.late.contains_key(&accusation.ring)
-            && members.live_between(accusation).next().is_none()
+            && self.accusations.get(&accusation.ring).is_none_or(is_better)
     }
 
     /// Applies an accusation whose signature has been verified.
-    pub(crate) fn on_accusation(&mut self, accusation: Arc<Accusation>, reaction: Reaction) {
-        match reaction {
-            Reaction::Store => _ = self.accusations.insert(accusation.ring, accusation),
-            Reaction::DisableRing => {
-                mark!(R3Late);
-                self.late.insert(accusation.ring, accusation);
-            }
-        }
+    pub(crate) fn on_accusation(&mut self, accusation: Arc<Accusation>) {
+        self.accusations.insert(accusation.ring, accusation);
     }
 
     /// Returns `true` if a note with this member's id needs a signature check (R15): either its
@@ -300,20 +241,18 @@ impl LocalNote {
 
     // ---- note scheduling ----
 
-    /// Returns `true` if an accusation may be valid in another view (R3): it is for the current
-    /// epoch, its ring is enabled, and the members that it skips may be skippable in that view.
-    fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
-        planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
+    /// Returns `true` if an accusation is valid (R1).
+    fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership) -> bool {
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
-            && members.may_be_valid_elsewhere(accusation, now)
+            && members.live_between(accusation).next().is_none()
     }
 
-    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid
-    /// in another view or a peer skips this member.
-    pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
+    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation is valid
+    /// or a peer skips this member.
+    pub(crate) fn must_rebut(&self, members: &Membership) -> bool {
         let is_accused =
-            || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
+            || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members));
         self.is_skipped_by_peer || (!self.is_leaving && is_accused())
     }
 
@@ -341,7 +280,7 @@ impl LocalNote {
         let spacing = limit.period;
         planted!(SlowAnswer => let spacing = spacing * 8);
         let earliest = self.last_signed.map_or(now, |last| last + spacing);
-        if self.must_rebut(members, now) {
+        if self.must_rebut(members) {
             return Some(earliest.max(self.notes.ready_at(1, limit)));
         }
         let reserved = if self.is_leaving { 0 } else { u64::from(NOTE_BUCKET_REBUTTALS) };
@@ -349,7 +288,7 @@ impl LocalNote {
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
-        if self.rings.due(members, now).is_some() {
+        if self.rings.due(now).is_some() {
             return Some(later);
         }
         let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
@@ -359,18 +298,16 @@ impl LocalNote {
     /// Creates the next note. The caller must sign, apply and disseminate it.
     pub(crate) fn draft(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Draft {
         let previous = self.epoch();
-        let rebutted = self.rebutted(members, now.mono);
+        let rebutted = self.rebutted(members);
         let is_rebuttal = !rebutted.is_empty() || self.is_skipped_by_peer;
         if rebutted.is_empty()
-            && let Some(at) = self.rings.due(members, now.mono)
+            && let Some(at) = self.rings.due(now.mono)
         {
             mark!(R3RingBack);
             self.rings.enable(at);
         }
-        self.rings.enable_unjustified(members);
-        for accusation in rebutted.into_iter().chain(core::mem::take(&mut self.late).into_values())
-        {
-            self.rings.on_rebutted(accusation, members, now.mono);
+        for accusation in rebutted {
+            self.rings.disable(accusation.ring, members, now.mono);
         }
         let reservation = self.epochs.advance(now, members.delta());
         // The new note rebuts all accusations for older epochs.
@@ -384,9 +321,9 @@ impl LocalNote {
     }
 
     /// Returns the accusations that the next note rebuts.
-    fn rebutted(&self, members: &Membership, now: Mono) -> Vec<Arc<Accusation>> {
+    fn rebutted(&self, members: &Membership) -> Vec<Arc<Accusation>> {
         planted!(UnanswerableDisables => return self.accusations.values().cloned().collect());
-        let needs_rebuttal = |stored: &&Arc<Accusation>| self.needs_rebuttal(stored, members, now);
+        let needs_rebuttal = |stored: &&Arc<Accusation>| self.needs_rebuttal(stored, members);
         self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }
 
@@ -410,13 +347,4 @@ fn renewal_delay(params: &Params, rng: &mut Rng) -> Duration {
     let half = params.lease / 2;
     let spread = u64::try_from((half / 2).as_nanos()).unwrap_or(u64::MAX);
     half + Duration::from_nanos(rng.below(spread))
-}
-
-#[cfg(ifrit_bug)]
-impl LocalNote {
-    fn is_valid_locally(&self, accusation: &Accusation, members: &Membership) -> bool {
-        accusation.epoch >= self.epoch()
-            && self.rings.is_enabled(accusation.ring)
-            && members.live_between(accusation).next().is_none()
-    }
 }

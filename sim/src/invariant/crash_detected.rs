@@ -1,10 +1,9 @@
-//! Completeness (R17): a crashed member is down in every correct view within the detection bound,
+//! The speed of the rings (R17): a crashed member is down in every correct view within the detection bound,
 //! and does not reappear (R5, R6). This assumes that on some enabled ring, its closest predecessor
 //! that cannot be skipped is correct, and that throughout the bound this monitor and the observer
 //! were running and could [talk](crate::world::History::could_talk).
 //!
-//! The rings must provide such a monitor: Byzantine monitors on all enabled rings are no excuse,
-//! unless there are more Byzantine members than the cluster tolerates.
+//! Without such a monitor, only the [audit bound](super::audit_bound) applies.
 //!
 //! A member that left or was revoked needs no monitor. During a partition, a revocation only
 //! applies on the sides that have the revocation list (R14).
@@ -58,8 +57,7 @@ fn is_member(fact: &MemberFacts) -> bool {
     fact.is_running() && fact.left.is_none()
 }
 
-/// Returns `true` if `subject` has had a monitor that could inform `observer` ever since `since`,
-/// or if the rings should have guaranteed one.
+/// Returns `true` if `subject` has had a monitor that could inform `observer` ever since `since`.
 fn is_monitored(
     order: &RingOrder,
     snapshot: &Snapshot<'_>,
@@ -78,15 +76,9 @@ fn is_monitored(
                 .is_none_or(|it| !it.state.is_live() && it.since <= local_since)
     };
     let monitor = |ring| order.before(ring, subject).find(|member| !is_skipped(*member));
-    let monitors = || entry.mask.rings().filter_map(monitor);
+    let mut monitors = entry.mask.rings().filter_map(monitor);
     let is_reliable = |monitor| {
         truth.is_awake(monitor, since) && truth.history.could_talk(monitor, observer, since)
     };
-    let is_tolerated = || {
-        let members = (0..world.len()).filter(|member| *member == subject || !is_skipped(*member));
-        let attackers = members.clone().filter(|member| !truth.facts[*member].correct).count();
-        attackers <= world.pki().params().tolerated_byzantine(members.count() as u32) as usize
-    };
-    monitors().any(is_reliable)
-        || monitors().all(|monitor| !truth.facts[monitor].correct) && is_tolerated()
+    monitors.any(is_reliable)
 }

@@ -1,7 +1,7 @@
 //! A correct member disables a ring only in response to an accusation (R3) that
 //! targets the member's current epoch on that ring, and skips only members that are
 //! not live in the accused's view, are themselves accused (validly or not), or have recently
-//! started or changed state, and at most one that is close to expiry.
+//! started or changed state.
 //!
 //! The condition is checked when the accusation arrives, and then every second until a newer note
 //! supersedes the accusation.
@@ -13,10 +13,9 @@ use super::{
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{
-    MemberId, Mono, Notification, Wall,
-    certificate::Certificate,
+    Mono, Notification,
     records::{Accusation, Mask},
-    view::{State, View},
+    view::State,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -145,8 +144,8 @@ impl DisabledRings {
             let is_new = fact
                 .started
                 .is_some_and(|started| snapshot.now().since(started) < snapshot.bound());
-            // R3 allows two rebuttal timeouts or a note's propagation time. Events are observed up
-            // to a second late.
+            // The member may have been skippable when the note was signed. Events are observed up to
+            // a second late.
             let window = (snapshot.params.rebuttal_timeout * 2).max(snapshot.params.note_spread)
                 + Duration::from_secs(1);
             let is_accused = || {
@@ -158,22 +157,9 @@ impl DisabledRings {
                 || changed_at != Mono(0) && snapshot.now().since(changed_at) <= window
         };
         let accuser = snapshot.world.index(&accusation.accuser);
-        let wall = snapshot.world.clocks(accused).wall;
         let mut steady = self.ring_order.between(accusation.ring, accuser, accused).filter(|it| {
             state(snapshot.world, &view, *it) == Some(State::Live) && !changed_recently(*it)
         });
-        let Some(member) = steady.next() else { return true };
-        expires_soon(&view, &snapshot.world.id(member), wall) && steady.next().is_none()
+        steady.next().is_none()
     }
-}
-
-/// Returns `true` if the certificate or lease of `id` is close to expiry, as R3 defines it.
-fn expires_soon(view: &View<'_>, id: &MemberId, now: Wall) -> bool {
-    let certificate = view.certificate(id).map(|der| Certificate::parse(der, view.root()));
-    let (Some(member), Some(Ok(certificate))) = (view.member(id), certificate) else { return true };
-    let mut margin = view.params().max_clock_skew * 2;
-    if !certificate.is_issued_by_former() {
-        margin = margin.min(certificate.not_after.since(certificate.not_before) / 4);
-    }
-    certificate.not_after.min(Wall(member.epoch) + view.params().lease) <= now + margin
 }

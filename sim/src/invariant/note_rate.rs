@@ -81,8 +81,7 @@ pub(super) fn can_disable_byzantine_rings(snapshot: &Snapshot<'_>) -> bool {
     let mut correct =
         (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
     correct.all(|member| {
-        let live = snapshot.view(member).map_or(usize::MAX, |view| view.live());
         ring_order.byzantine_predecessors(snapshot, member).len()
-            <= usize::from(snapshot.params.disabled_rings_max(live))
+            <= usize::from(snapshot.params.tolerance)
     })
 }

@@ -22,10 +22,8 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::Circle, "cycle", cycle),
     (Bug::NoHold, "cycle", cycle),
     (Bug::LastAccuser, "two_accusers", two_accusers),
-    (Bug::NarrowAnswer, "skips_accused_member", skips_accused_member),
     (Bug::UnanswerableDisables, "no_rebuttal_needed", no_rebuttal_needed),
     (Bug::ExtraRing, "more_than_t_rings", more_than_t_rings),
-    (Bug::SmallClusterDisables, "three_members", three_members),
     (Bug::SlowAnswer, "repeated_accusations", repeated_accusations),
     (Bug::OwnDelta, "fast_network", fast_network),
     (Bug::FireFirst, "queued_rebuttal", queued_rebuttal),
@@ -39,7 +37,6 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::NoLinkNoMiss, "crash_without_links", crash_without_links),
     (Bug::DownUntold, "down_and_pinging", down_and_pinging),
     (Bug::AccusationsFirst, "push_order", push_order),
-    (Bug::ParkedKept, "parked", parked),
     (Bug::PastLease, "expired_lease", expired_lease),
     (Bug::FailedBody, "garbage", garbage),
     (Bug::GarbageSpends, "garbage", garbage),
@@ -158,21 +155,6 @@ fn two_accusers() -> Result<(), String> {
     check(kept == [closest], format!("expected {closest} to win over {farther}, but kept {kept:?}"))
 }
 
-/// R3: a member rebuts an accusation that skips a member it sees as merely accused, because the
-/// skipped member may already be down in other views.
-fn skips_accused_member() -> Result<(), String> {
-    let mut world = converged(20, 1);
-    let (near, far, sender) = (world.along(2, 3, -1), world.along(2, 3, -2), world.along(1, 3, 1));
-    let epoch = world.sees(3, 3).map(|view| view.epoch);
-    let first = world.accuse(world.along(0, near, -1), near, 0);
-    let second = world.accuse(far, 3, 2);
-    let bundles = [(near, &first), (3, &second)]
-        .map(|(of, accusation)| Bundle::of(world.id(of)).accusation(accusation));
-    world.send_records(sender, 3, &bundles);
-    world.run_for(s(2));
-    check(world.sees(3, 3).map(|view| view.epoch) > epoch, "accused member did not rebut")
-}
-
 /// R3: an accusation that skips live, unaccused members needs no rebuttal and does not disable any
 /// ring.
 fn no_rebuttal_needed() -> Result<(), String> {
@@ -202,19 +184,6 @@ fn more_than_t_rings() -> Result<(), String> {
         check(enabled >= Some(4), format!("only {enabled:?} of 7 rings are enabled"))?;
     }
     Ok(())
-}
-
-/// R3: a member of a very small cluster disables no ring, because it needs every correct monitor.
-fn three_members() -> Result<(), String> {
-    let mut world = World::converged(Setup::new(3, 1));
-    let rings = world.params().rings;
-    for ring in 0..3 {
-        world.accuse_to_all(world.along(ring, 1, -1), 1, ring);
-        world.run_for(s(1));
-    }
-    check(world.member(1).counters().rebuttals > 0, "member did not rebut")?;
-    let mask = world.own_mask(1).ok_or("member is not running")?;
-    check(mask == Mask::all(rings), format!("only {} of {rings} rings are enabled", mask.count()))
 }
 
 /// R3: a member that is accused every Δ rebuts each accusation within Δ.
@@ -533,32 +502,6 @@ fn down_and_pinging() -> Result<(), String> {
         frames.any(|sent| sent.bytes[0] == ifrit_core::internals::FRAME_HELLO),
         "member received no hello",
     )
-}
-
-/// R7: a parked accusation is forwarded to the accused immediately.
-fn parked() -> Result<(), String> {
-    let mut world = converged(20, 1);
-    let (near, far) = (world.along(2, 3, -1), world.along(2, 3, -2));
-    let accuser = world.along(0, near, -1);
-    world.corrupt(near, Box::new(NeverRebuts));
-    let excluded = [3, near, far, accuser];
-    let observer = (0..20).find(|node| !excluded.contains(node)).ok_or("no suitable observer")?;
-    let sender = world
-        .linked(observer)
-        .into_iter()
-        .find(|node| !excluded.contains(node))
-        .ok_or("no suitable link")?;
-    let accusations = [(near, world.accuse(accuser, near, 0)), (3, world.accuse(far, 3, 2))];
-    for (of, accusation) in &accusations {
-        world.send_records(sender, observer, &[Bundle::of(world.id(*of)).accusation(accusation)]);
-    }
-    world.run_for(world.params().delta / 2);
-    let id = world.id(far);
-    let is_notified = |seen: &ifrit_sim::world::Observation| {
-        seen.observer == 3
-            && matches!(&seen.notice, Notification::AccusedMyself { accusation } if accusation.accuser == id)
-    };
-    check(world.observations().iter().any(is_notified), "accused member was not notified")
 }
 
 /// R9: a note is rejected once its lease has expired.

@@ -71,36 +71,6 @@ fn r3_accusation_reaches_accused_via_third_party() {
 }
 
 #[test]
-fn r3_valid_accusation_just_after_rebuttal_disables_ring() {
-    let mut world = converged(20, 7, 1);
-    let (victim, delta) = (3, world.params().delta);
-    world.run_for(delta); // let the initial note age
-    let before = |world: &World, ring: u8| (ring, world.along(ring, victim, -1));
-    let [first, behind, late, next] = [0, 1, 2, 3].map(|ring| before(&world, ring));
-    let accusations =
-        [behind, late].map(|(ring, attacker)| (attacker, world.accuse(attacker, victim, ring)));
-    let send = |world: &mut World, (attacker, accusation): &(usize, _)| {
-        let bundle = Bundle::of(world.id(victim)).accusation(accusation);
-        world.send_records(*attacker, victim, &[bundle]);
-    };
-    let mask = |world: &World| world.sees(victim, victim).unwrap().mask;
-    accuse_repeatedly(&mut world, &[first], victim, delta / 4, delta / 4);
-    assert!(!mask(&world).enabled(0), "first accusation should be rebutted");
-    send(&mut world, &accusations[0]);
-    world.run_for(delta);
-    send(&mut world, &accusations[1]);
-    world.run_for(delta);
-    assert!(mask(&world).enabled(1), "stale accusation should not trigger a rebuttal");
-    accuse_repeatedly(&mut world, &[next], victim, delta, delta);
-    let disabled = [0, 1, 2, 3].map(|ring| !mask(&world).enabled(ring));
-    assert_eq!(
-        disabled,
-        [true, true, false, true],
-        "next note should disable rings only for accusations within one delta"
-    );
-}
-
-#[test]
 fn r3_member_accused_on_t_rings_stays_live_and_monitored() {
     let mut world = converged(20, 7, 2);
     let victim = 3;

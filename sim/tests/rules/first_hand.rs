@@ -1,4 +1,4 @@
-//! R27 to R32: only an observer's own probes decide what its application sees.
+//! R27 to R31: only an observer's own probes decide what its application sees.
 
 use super::{converged, s};
 use ifrit_core::{

@@ -3,7 +3,7 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Command, MemberId, Mono,
+    MemberId, Mono,
     records::{Mask, NoteFields},
 };
 use ifrit_sim::{
@@ -119,7 +119,7 @@ impl Placement {
 }
 
 #[test]
-fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
+fn r3_accusations_that_skip_suspected_members_force_no_rebuttals() {
     let (rings, t) = (7, 3);
     let mut world = converged(30, rings, 1);
     let placement = Placement::find(&world, rings, t).unwrap();
@@ -140,7 +140,7 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
         world.accuse_to_all(skipper, victim, q);
         world.run_for(s(1) / 2);
     }
-    assert_eq!(world.own_mask(victim).unwrap().count(), 4, "t rings should be disabled");
+    assert_eq!(world.own_mask(victim).unwrap().count(), 5, "only valid accusations disable a ring");
     let before = notes(&world, victim);
     for step in 0..400 {
         if step % 10 == 0 {
@@ -158,14 +158,14 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// The attacker puts all members in doubt, and then accuses those of one rack on the rings of their
+/// The attacker accuses all members, and then accuses those of one rack on the rings of their
 /// monitors outside the rack. If they disabled those rings, they would hide each other's crash.
 #[test]
 fn r3_attacker_cannot_strip_a_rack_of_its_outside_monitors() {
     attack_rack_then_crash_it(|members, seed| converged(members, 35, seed));
 }
 
-/// A late renewal puts all members in doubt without the attacker's help.
+/// The same before a late renewal, when views may differ on who has expired.
 #[test]
 fn r3_attacker_cannot_strip_a_rack_while_certificates_are_close_to_expiry() {
     attack_rack_then_crash_it(|members, seed| {
@@ -177,83 +177,8 @@ fn r3_attacker_cannot_strip_a_rack_while_certificates_are_close_to_expiry() {
     });
 }
 
-/// Such an accusation is valid at a member whose clock is ahead. Without a rebuttal, that member would stop
-/// monitoring the victim, and accept accusations that skip it, which nobody else does.
-#[test]
-fn r3_accusation_that_skips_several_expiring_members_is_rebutted_but_disables_no_ring() {
-    let (mut world, victim, ring) = (with_short_clock_skew(10, 1), 0, 0);
-    let [ahead, near, far, attacker] = [1, -1, -2, -3].map(|it| world.along(ring, victim, it));
-    let skew = world.params().max_clock_skew;
-    world.mark_byzantine(attacker);
-    world.skew(ahead, skew.as_millis() as i64);
-    for member in [near, far] {
-        world.renew_certificate(member, skew * 8);
-    }
-    world.run_for(skew * 8 + s(1));
-    assert!(world.sees(ahead, near).is_none() && world.sees_live(victim, near));
-    for _ in 0..100 {
-        world.accuse_to_all(attacker, victim, ring);
-        world.run_for(s(1) / 5);
-        assert!(!world.member(ahead).view().is_skippable(&world.id(victim)));
-    }
-    assert!(world.own_mask(victim).unwrap().enabled(ring));
-}
-
-/// An attacker that controls what a newcomer or a partitioned member knows can precede it on any ring. If those
-/// rings stayed disabled, it could choose the member's monitors.
-#[test]
-fn r3_rings_disabled_in_a_partial_view_are_reenabled_when_it_grows() {
-    let (attacker, victim, mut world) = (0, 1, converged(30, 35, 1));
-    world.mark_byzantine(attacker);
-    let small = Vec::from_iter(0..8);
-    let skips_only_outsiders = |ring: &u8| {
-        let before = (1..).map(|steps| world.along(*ring, victim, -steps));
-        let skipped = Vec::from_iter(before.take_while(|it| *it != attacker));
-        skipped.len() > 1 && skipped.iter().all(|it| !small.contains(it))
-    };
-    let rings = Vec::from_iter((0..35).filter(skips_only_outsiders));
-    world.partition(std::slice::from_ref(&small), false);
-    world.run_for(world.params().detection * 2);
-    for ring in &rings {
-        world.accuse_to_all(attacker, victim, *ring);
-        world.run_for(s(1));
-    }
-    let enabled = |world: &World| {
-        let mask = world.sees(2, victim).unwrap().mask;
-        rings.iter().filter(|ring| mask.enabled(**ring)).count()
-    };
-    assert!(rings.len() > 1 && enabled(&world) == 0, "{rings:?}");
-    world.heal();
-    world.converge_within(s(60));
-    world.run_for(s(5));
-    assert_eq!(enabled(&world), rings.len());
-}
-
-/// A late accusation takes effect with the next note, by which time the view may have grown.
-#[test]
-fn r3_late_accusation_is_judged_when_its_ring_is_disabled() {
-    let (attacker, victim) = (0, 1);
-    let mut world = World::converged(Setup { newcomers: 9, ..Setup::new(3, 1).rings(35) });
-    world.mark_byzantine(attacker);
-    let late = (0..35).fold(Bundle::of(world.id(victim)), |bundle, ring| {
-        bundle.accusation(&world.accuse(attacker, victim, ring))
-    });
-    for _ in 0..2 {
-        world.run_for(s(1) / 3);
-        world.send_records(attacker, victim, std::slice::from_ref(&late));
-    }
-    (3..12).for_each(|newcomer| world.start(newcomer));
-    world.converge_within(s(30));
-    let is_near = |ring: &u8| [-1, -2].iter().any(|it| world.along(*ring, victim, *it) == attacker);
-    let far = Vec::from_iter((0..35).filter(|ring| !is_near(ring)));
-    world.command(victim, Command::SetTags(Vec::new())).unwrap();
-    world.run_for(s(1) / 10); // too short for a second note
-    let mask = world.own_mask(victim).unwrap();
-    assert!(mask.count() < 35 && far.iter().all(|ring| mask.enabled(*ring)), "{mask:?}");
-}
-
-/// An accusation that its victim never has to rebut must not keep that victim in doubt. Otherwise a second
-/// attacker could leave and return, so that the member behind them keeps disabling and re-enabling a ring.
+/// One attacker parks an accusation against a correct member. A second keeps leaving and returning, so that
+/// the member behind them would keep disabling and re-enabling a ring.
 #[test]
 fn r3_old_parked_accusation_does_not_force_endless_notes() {
     let (accuser, puppet, mut placements) = (0, 1, 0);

@@ -42,8 +42,8 @@ fn r34_throttled_survivors_report_a_crash_and_warn() {
 #[test]
 fn r34_slow_member_rebuts_as_fast_as_any_other() {
     let rebuttals = |members: &[usize]| {
-        // With five members, no ring can be disabled.
-        let mut world = converged(5, 35, 1);
+        // The only ring cannot be disabled.
+        let mut world = converged(5, 1, 1);
         (0..12).for_each(|_| throttle(&mut world, members));
         let attacker = world.along(0, 0, -1);
         for _ in 0..20 {

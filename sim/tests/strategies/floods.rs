@@ -123,5 +123,6 @@ fn note_floods_are_reported_with_their_cause() {
     // The attacker marks its notes as rebuttals, so it looks like a victim whose accusers notify no
     // other member.
     assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
-    assert_eq!(floods(3, "notes = false\nask = false"), [(1, Some(vec![0])), (2, Some(vec![0]))]);
+    // The attacker precedes one of the other two on more than t rings.
+    assert_eq!(floods(3, "notes = false\nask = false"), [(2, Some(vec![0]))]);
 }

@@ -56,7 +56,7 @@ fn ring_stripper() {
     let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(3, 1).rings(23));
     corrupt(&mut world, "ring-stripper", &[0], "");
     world.run_for(s(10));
-    assert!(world.member(1).counters().rebuttals > 2);
+    assert!(world.member(1).counters().accusations_received.of_self > 2);
     assert_eq!(world.own_mask(1).unwrap().count(), 23);
     assert_crash_detected(&mut world, 1);
 }

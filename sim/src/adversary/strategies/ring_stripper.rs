@@ -4,8 +4,8 @@
 //! a note every second to reset the age of all accusations that skip the attacker itself (R4).
 //!
 //! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes
-//! the victim. *Defence*: the number of rings a member may disable is limited by the cluster size
-//! (R3).
+//! the victim. *Defence*: only a valid accusation disables a ring (R3), and predecessors on disabled
+//! rings raise an alarm (R36).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
