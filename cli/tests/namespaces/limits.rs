@@ -70,3 +70,41 @@ fn agent_survives_file_descriptor_exhaustion() {
     let [_, log] = site.agents[2].process.output();
     assert!(log.lines().count() < 20, "{log}");
 }
+
+/// Sends QUIC packets of an unknown version from absent hosts of the subnet. Together, the replies exceed
+/// any send buffer.
+const SPOOFER: &str = r"
+import socket, time
+sockets = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(40)]
+for host, spoofed in enumerate(sockets, 100):
+    spoofed.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+    spoofed.bind((f'10.77.0.{host}', 9))
+for _ in range(150):
+    for spoofed in sockets:
+        spoofed.sendto(b'\xc0\x1a\x2a\x3a\x4a\x08' + bytes(8) + b'\x08' + bytes(1185), ('10.77.0.1', 8301))
+    time.sleep(0.01)
+";
+
+#[test]
+#[ignore = "needs root, ip, nft and python3"]
+fn replies_to_spoofed_addresses_leave_room_in_the_send_buffer() {
+    let site = Site::joined(2);
+    let run_on_victim = |script: &str| {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-ec", script]);
+        String::from_utf8(site.lab.on(0, &shell).output().unwrap().stdout).unwrap()
+    };
+    // The replies would otherwise wait for ARP for only three seconds.
+    run_on_victim("echo 600 >/proc/sys/net/ipv4/neigh/eth0/mcast_solicit");
+
+    let mut spoofer = std::process::Command::new("python3");
+    spoofer.args(["-c", SPOOFER]);
+    assert!(site.lab.in_hub(&spoofer).status().unwrap().success());
+
+    // This prints `skmem:(r0,rb4194304,t2097152,tb4194304,…)`.
+    let socket = run_on_victim("ss --udp --all --memory sport 8301");
+    let field = |name| socket.split(',').find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok());
+    let percent_used = 100 * field("t").unwrap() / field("tb").unwrap();
+    assert!((45..90).contains(&percent_used), "{socket}");
+    site.wait_all_live();
+}

@@ -82,6 +82,10 @@ pub enum Output<'a> {
         segment: Option<usize>,
         /// The payload.
         bytes: &'a [u8],
+        /// Whether this replies to an unauthenticated packet from an address at which no member is live.
+        /// That address may be spoofed. Linux holds a datagram to an absent host on the local subnet for
+        /// three seconds, so let these use at most half of the socket's send buffer, as the drivers do.
+        is_to_stranger: bool,
     },
     /// Resolve a seed's name and report the result with [`Input::Resolved`].
     Resolve {

@@ -278,7 +278,11 @@ impl Node {
     /// handshakes a separate budget.
     fn index_member_addrs(&mut self) {
         for member in self.protocol.view().members() {
-            self.transport.acceptor().set_member_addrs(member.id, member.addrs);
+            self.transport.acceptor().set_member_addrs(
+                member.id,
+                member.addrs,
+                member.state.is_live(),
+            );
         }
     }
 
@@ -323,13 +327,16 @@ impl Node {
                 return Output::Notify(event);
             }
             if let Some(packet) = self.transport.next_packet() {
-                let Packet { to, local, ecn, segment, bytes } = self.packet.insert(packet);
+                let is_to_stranger =
+                    packet.is_reply && !self.transport.acceptor().has_live_member_at(packet.to);
+                let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
                 return Output::Datagram {
                     to: *to,
                     local: *local,
                     ecn: *ecn,
                     segment: *segment,
                     bytes,
+                    is_to_stranger,
                 };
             }
             if !self.step(now) {

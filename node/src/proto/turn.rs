@@ -348,8 +348,11 @@ impl Node {
             };
             match action {
                 Action::Datagram { to, token, bytes } => self.ping(now, to, token, &bytes),
+                Action::Packet { to, bytes, .. } if self.view().root().params.is_probe(&bytes) => {
+                    self.transport.send_core_probe(to, bytes)
+                }
                 Action::Packet { to, local, bytes } => {
-                    self.transport.send_core_packet(to, local, bytes)
+                    self.transport.send_core_answer(to, local, bytes)
                 }
                 // The core has numbered this frame for an earlier link.
                 Action::Frame { to, lane: Lane::App, .. }
@@ -437,9 +440,9 @@ impl Node {
         let member = subject.and_then(|id| self.protocol.view().member(&id));
         let epoch = notification.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
         if let Some(id) = subject {
-            self.transport
-                .acceptor()
-                .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
+            let is_live = member.as_ref().is_some_and(|member| member.state.is_live());
+            let addrs = member.map(|member| member.addrs).unwrap_or_default();
+            self.transport.acceptor().set_member_addrs(id, addrs, is_live);
         }
         self.history.record(now, notification, epoch);
         self.app.on_members_changed();

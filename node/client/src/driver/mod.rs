@@ -400,6 +400,14 @@ impl<R: Runtime> Driver<R> {
                 Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
                 }
+                Output::Datagram { to, local, segment, bytes, is_to_stranger: true, .. } => {
+                    let path = Path { to, local };
+                    if network.is_packet(bytes) {
+                        self.udp.send_answer_to_stranger(path, bytes, now.mono);
+                    } else {
+                        self.udp.send_quic_to_stranger(path, bytes, segment, now.mono);
+                    }
+                }
                 Output::Datagram { to, local, segment, bytes, .. } => {
                     self.udp.send(Path { to, local }, bytes, segment);
                 }

@@ -136,7 +136,8 @@ pub trait Socket: Send + Sync + 'static {
     fn batch_max(&self) -> usize;
 
     /// Returns `true` if the OS's send buffer is at least half full (see
-    /// [`Udp::is_congested`](super::Udp::is_congested)). Probes then use other sockets.
+    /// [`Udp::is_congested`](super::Udp::is_congested)). The rest is then reserved for links and
+    /// live members.
     fn is_congested(&self) -> bool {
         false
     }

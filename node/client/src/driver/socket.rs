@@ -1,11 +1,24 @@
 //! A socket wrapper with small send and receive buffers.
+//!
+//! Linux charges a datagram that waits for ARP or neighbour discovery to its socket for three seconds. A few
+//! hundred datagrams to absent hosts on the local subnet thus fill the send buffer, and mute the member.
+//! Half of the buffer is therefore reserved for links and live members. While the other half is full:
+//!
+//! | datagram | goes |
+//! |---|---|
+//! | a probe, which may be for a dead host | through an overflow socket that awaits the answer |
+//! | an answer to a stranger, whose address may be spoofed | through an overflow socket of its own |
+//! | any other reply to a stranger, which QUIC requires to come from the member's port | within a small budget |
 
 use super::{
     datagrams::{Datagrams, ReadBuffer},
     overflow::Overflow,
     runtime::Socket,
 };
-use ifrit_core::Mono;
+use ifrit_core::{
+    Mono,
+    internals::{RateLimit, TokenBucket},
+};
 use std::{
     collections::VecDeque,
     io,
@@ -15,6 +28,15 @@ use std::{
 /// Maximum number of datagrams queued while the socket is not writable. Further datagrams are
 /// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
+
+/// Maximum number of sockets for probes. Each holds about 400, so together they cover the tests of 900
+/// dead hosts. Beyond that, the oldest socket is closed early.
+const PROBE_SOCKETS_MAX: usize = 64;
+/// Maximum number of sockets for answers. Nothing responds to those, so a full one is simply replaced.
+const ANSWER_SOCKETS_MAX: usize = 1;
+/// Datagrams to strangers that may use the reserved half of the send buffer, so that newcomers can connect
+/// to a member that is busy sending. Three seconds' worth take at most 70 kB.
+const STRANGER_DATAGRAMS: RateLimit = RateLimit::per_second(12, 6);
 
 /// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the
 /// source address.
@@ -30,7 +52,9 @@ pub(crate) struct BufferedSocket<S> {
     family: Family,
     pub(super) send_queue: VecDeque<(Path, Vec<u8>)>,
     recv_buffer: ReadBuffer,
-    overflow: Overflow,
+    probe_overflow: Overflow,
+    answer_overflow: Overflow,
+    stranger_budget: TokenBucket,
     /// Whether the last read drained the socket.
     is_drained: bool,
 }
@@ -57,7 +81,9 @@ impl<S: Socket> BufferedSocket<S> {
             family,
             send_queue: VecDeque::new(),
             recv_buffer: ReadBuffer::new(),
-            overflow: Overflow::default(),
+            probe_overflow: Overflow::new(PROBE_SOCKETS_MAX),
+            answer_overflow: Overflow::new(ANSWER_SOCKETS_MAX),
+            stranger_budget: TokenBucket::default(),
             is_drained: false,
         }
     }
@@ -80,7 +106,7 @@ impl<S: Socket> BufferedSocket<S> {
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.recv_buffer.is_empty() {
             self.recv_buffer.clear();
-            self.overflow.receive(&mut self.recv_buffer);
+            self.probe_overflow.receive(&mut self.recv_buffer);
             if self.recv_buffer.is_empty() && !std::mem::take(&mut self.is_drained) {
                 let read = self.socket.try_receive(&mut self.recv_buffer);
                 self.is_drained = !self.recv_buffer.is_empty() && read.is_err();
@@ -113,7 +139,7 @@ impl<S: Socket> BufferedSocket<S> {
         if self.socket.is_congested() {
             let probe = Datagrams { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
             let local = self.socket.local_addr();
-            match local.and_then(|local| self.overflow.send(&probe, local.ip(), now)) {
+            match local.and_then(|local| self.probe_overflow.send(&probe, local.ip(), now)) {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%to, %error, "failed to use an overflow socket"),
             }
@@ -121,9 +147,42 @@ impl<S: Socket> BufferedSocket<S> {
         self.send(Path { to, local: None }, bytes, None);
     }
 
+    /// Answers a probe (R27) from an address at which no member is live.
+    pub(crate) fn send_answer_to_stranger(&mut self, path: Path, bytes: &[u8], now: Mono) {
+        if !self.socket.is_congested() {
+            return self.send(path, bytes, None);
+        }
+
+        let Path { to, local } = path;
+        let answer = Datagrams { to: self.mapped(to), local, bytes, segment: bytes.len() };
+        let bound = self.socket.local_addr();
+        if let Err(error) =
+            bound.and_then(|bound| self.answer_overflow.send(&answer, bound.ip(), now))
+        {
+            tracing::debug!(%to, %error, "failed to use an overflow socket");
+        }
+    }
+
+    /// Sends a stateless QUIC reply, or part of a handshake, to an address at which no member is live.
+    pub(crate) fn send_quic_to_stranger(
+        &mut self,
+        path: Path,
+        bytes: &[u8],
+        segment: Option<usize>,
+        now: Mono,
+    ) {
+        for datagram in bytes.chunks(segment.unwrap_or(bytes.len()).max(1)) {
+            if !self.socket.is_congested() || self.stranger_budget.try_take(STRANGER_DATAGRAMS, now)
+            {
+                self.send(path, datagram, None);
+            }
+        }
+    }
+
     /// Sends queued datagrams until the socket would block.
     pub(crate) fn flush(&mut self, now: Mono) {
-        self.overflow.close_idle(now);
+        self.probe_overflow.close_idle(now);
+        self.answer_overflow.close_idle(now);
         while let Some((path, datagram)) = self.send_queue.pop_front() {
             if !self.try_send(path, &datagram, datagram.len()) {
                 self.send_queue.push_front((path, datagram));

@@ -187,6 +187,19 @@ mod tests {
     }
 
     #[test]
+    fn strangers_get_little_of_a_congested_socket() {
+        let (mut udp, mut peer) = (bind_loopback(0), bind_loopback(0));
+        let path = Path { to: peer.socket.local_addr().unwrap(), local: None };
+
+        udp.send_answer_to_stranger(path, b"answer", Mono(0));
+        assert_eq!(receive(&mut peer, 1), [b"answer"]);
+        assert!(!udp.is_full());
+
+        udp.send_quic_to_stranger(path, &[0; 1000], Some(1), Mono(0));
+        assert!((1..SEND_QUEUE_MAX / 4).contains(&udp.send_queue.len()));
+    }
+
+    #[test]
     fn reply_uses_local_address_of_request() {
         assert_reply_uses_local_address("0.0.0.0:0");
     }

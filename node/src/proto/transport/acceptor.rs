@@ -48,6 +48,8 @@ pub(crate) struct Acceptor {
     members: KeyedRateLimiter<()>,
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
+    /// The subset that belongs to members that are not live.
+    absent_addrs: MemberAddrs,
     tokens: UsedTokens,
     /// [`HALF_OPEN_GRACE`], for the current slowdown.
     grace: Duration,
@@ -72,6 +74,7 @@ impl Default for Acceptor {
             members: KeyedRateLimiter::new(MEMBER_ACCEPTS_BURST, MEMBER_ACCEPT_REFILL),
             by_member: KeyedRateLimiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
+            absent_addrs: MemberAddrs::default(),
             tokens: UsedTokens::default(),
             grace: HALF_OPEN_GRACE,
         }
@@ -86,8 +89,19 @@ impl Acceptor {
 
     /// Sets the addresses in a member's note, which have their own handshake budget. An empty list
     /// removes the member.
-    pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
+    pub(crate) fn set_member_addrs(
+        &mut self,
+        member: MemberId,
+        addrs: Vec<SocketAddr>,
+        is_live: bool,
+    ) {
+        self.absent_addrs.set(member, if is_live { Vec::new() } else { addrs.clone() });
         self.member_addrs.set(member, addrs);
+    }
+
+    /// Returns `true` if a live member advertises `addr`.
+    pub(crate) fn has_live_member_at(&self, addr: SocketAddr) -> bool {
+        self.member_addrs.count(addr) > self.absent_addrs.count(addr)
     }
 
     /// Spends the budget for unvalidated addresses, so that the next handshake gets a Retry.
@@ -279,7 +293,11 @@ impl MemberAddrs {
     }
 
     fn contains(&self, addr: SocketAddr) -> bool {
-        self.counts.contains_key(&canonical(addr))
+        self.count(addr) > 0
+    }
+
+    fn count(&self, addr: SocketAddr) -> usize {
+        self.counts.get(&canonical(addr)).copied().unwrap_or(0)
     }
 }
 
@@ -311,6 +329,17 @@ mod tests {
         let mut acceptor = Acceptor::default();
         flood(&mut acceptor, |_| "[fd00::666]:7".into());
         assert!(flood(&mut acceptor, |_| "[fd00::1]:7".into()) > 0);
+    }
+
+    #[test]
+    fn address_counts_as_live_while_any_of_its_members_is() {
+        let (mut acceptor, addr) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
+        let (old, new) = (MemberId([1; 32]), MemberId([2; 32]));
+
+        for (member, is_live) in [(old, true), (old, false), (new, true), (new, false)] {
+            acceptor.set_member_addrs(member, vec![addr], is_live);
+            assert_eq!(acceptor.has_live_member_at(addr), is_live);
+        }
     }
 
     #[test]

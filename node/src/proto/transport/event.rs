@@ -125,6 +125,8 @@ pub(crate) struct Packet {
     pub(crate) ecn: Option<u8>,
     pub(crate) segment: Option<usize>,
     pub(crate) bytes: Vec<u8>,
+    /// Whether it replies to an unauthenticated packet, whose source address may be spoofed.
+    pub(crate) is_reply: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

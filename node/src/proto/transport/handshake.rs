@@ -108,8 +108,7 @@ impl Transport {
 
     /// Sends the probes that are due, and fails the dials whose probes have timed out.
     pub(super) fn send_probes(&mut self, at: Instant) {
-        for target in
-            self.dialer.probes().poll(at, |to, probe| self.packets.push_raw(to, None, probe))
+        for target in self.dialer.probes().poll(at, |to, probe| self.packets.push_probe(to, probe))
         {
             self.fail_dial(target);
         }
@@ -124,7 +123,7 @@ impl Transport {
     ) {
         match packet {
             ProbePacket::Probe(response) if !self.packets.is_full() => {
-                self.packets.push_raw(from, local, response)
+                self.packets.push_answer(from, local, response)
             }
             ProbePacket::Response(target, addr) if self.dialer.admit_probed(target, addr) => {
                 self.start_handshake(at, target, addr)
@@ -216,7 +215,7 @@ impl Transport {
         while let Some(transmit) =
             self.connections.with(slot, |link| link.transmit(at, &mut buf)).flatten()
         {
-            self.packets.push(&transmit, &mut buf);
+            self.packets.push(&transmit, &mut buf, true);
         }
         self.discard(slot);
         true

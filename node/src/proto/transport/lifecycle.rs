@@ -40,7 +40,10 @@ impl Transport {
     /// Queues one batch. Returns `false` if the link has nothing more to send.
     fn send_batch(&mut self, slot: usize, at: Instant) -> bool {
         match self.connections.with(slot, |link| link.transmit(at, &mut self.scratch)).flatten() {
-            Some(transmit) => self.packets.push(&transmit, &mut self.scratch),
+            Some(transmit) => {
+                let is_reply = self.connections.get(slot).is_some_and(Link::is_half_open);
+                self.packets.push(&transmit, &mut self.scratch, is_reply);
+            }
             None => return self.connections.with(slot, Link::acknowledge) == Some(true),
         }
         true

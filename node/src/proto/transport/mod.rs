@@ -258,7 +258,7 @@ impl Transport {
                 .with(slot, |link| link.ping(at, bytes, &mut self.scratch))
                 .unwrap_or_default();
             if let Some(transmit) = packet {
-                self.packets.push(&transmit, &mut self.scratch);
+                self.packets.push(&transmit, &mut self.scratch, false);
             }
             is_sent = has_ping;
         }
@@ -268,14 +268,19 @@ impl Transport {
         is_sent
     }
 
-    /// Sends a probe or an answer (R27).
-    pub(crate) fn send_core_packet(
+    /// Sends a probe (R27).
+    pub(crate) fn send_core_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        self.packets.push_probe(to, bytes);
+    }
+
+    /// Sends the answer to a probe that arrived at `local` (R27).
+    pub(crate) fn send_core_answer(
         &mut self,
         to: SocketAddr,
         local: Option<IpAddr>,
         bytes: Vec<u8>,
     ) {
-        self.packets.push_raw(to, local, bytes);
+        self.packets.push_answer(to, local, bytes);
     }
 
     /// Queues a frame. Returns `false` if there is no link, which is also reported as

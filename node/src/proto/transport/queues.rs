@@ -19,7 +19,7 @@ pub(super) struct PacketQueue {
 
 impl PacketQueue {
     /// Queues the packet that quinn wrote to `buf`, and clears `buf`.
-    pub(super) fn push(&mut self, transmit: &Transmit, buf: &mut Vec<u8>) {
+    pub(super) fn push(&mut self, transmit: &Transmit, buf: &mut Vec<u8>, is_reply: bool) {
         // Quinn reserves capacity for a whole batch. For a small packet, a copy is cheaper than a
         // new buffer.
         let bytes = if transmit.size < buf.capacity() / 2 {
@@ -34,6 +34,7 @@ impl PacketQueue {
             ecn: transmit.ecn.map(|ecn| ecn as u8),
             segment: transmit.segment_size,
             bytes,
+            is_reply,
         });
     }
 
@@ -41,13 +42,18 @@ impl PacketQueue {
     pub(super) fn push_response(&mut self, transmit: &Transmit, buf: &mut Vec<u8>) {
         if !self.is_full() {
             buf.truncate(transmit.size);
-            self.push(transmit, buf);
+            self.push(transmit, buf, true);
         }
     }
 
-    /// Queues a datagram that is not a QUIC packet.
-    pub(super) fn push_raw(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8>) {
-        self.enqueue(Packet { to, local, ecn: None, segment: None, bytes });
+    /// Queues a datagram that belongs to no connection, and that the local member sends of its own accord.
+    pub(super) fn push_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        self.enqueue(Packet { to, local: None, ecn: None, segment: None, bytes, is_reply: false });
+    }
+
+    /// Queues the reply to such a datagram, which arrived at `local`.
+    pub(super) fn push_answer(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8>) {
+        self.enqueue(Packet { to, local, ecn: None, segment: None, bytes, is_reply: true });
     }
 
     fn enqueue(&mut self, packet: Packet) {
