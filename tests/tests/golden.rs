@@ -236,16 +236,16 @@ fn r6_monitors_accuse_down_member() {
 }
 
 #[test]
-fn r6_quarantine() {
+fn r6_accusation_loses_its_support() {
     let mut world = World::converged(Setup::new(5, 13).rings(1));
     let crashed = 0;
     let between = world.along(0, crashed, -1);
     let (x, y) = (letter(crashed), letter(between));
     let mut transcript = Transcript::new(
         &world,
-        "R6: quarantine",
+        "R6: an accusation loses its support",
         "A member that recovers between the accuser and the accused invalidates the accusation. This does not revive the accused:
-         it is quarantined while its new monitor pings it and, if it is still silent, accuses it again.",
+         it stays down while its new monitor pings it and, if it is still silent, accuses it again.",
     );
     transcript.annotate(&world, &format!("{y} pauses for 12 s; its successor {x} crashes"));
     world.pause(between, s(12));
@@ -259,13 +259,10 @@ fn r6_quarantine() {
     };
     assert!(world.run_until_condition(s(8), is_down).is_some());
     transcript.add_accusations(&world, crashed);
-    let is_quarantined = |world: &World| {
-        let case = |node| world.member(node).view().explain(&world.id(0));
-        others
-            .iter()
-            .all(|node| case(*node).is_some_and(|case| case.suspicion.quarantined_until.is_some()))
+    let is_unsupported = |world: &World| {
+        others.iter().all(|node| !world.member(*node).view().is_skippable(&world.id(crashed)))
     };
-    assert!(world.run_until_condition(s(12), is_quarantined).is_some());
+    assert!(world.run_until_condition(s(12), is_unsupported).is_some());
     transcript.add_accusations(&world, crashed);
     world.run_for(s(15));
     transcript.add_accusations(&world, crashed);

@@ -132,8 +132,6 @@ struct Target {
     heard: Mono,
     /// Last time at which R12 did not allow another dial.
     rate_limited: Option<Mono>,
-    /// Whether the member is live. Members that are not live are expected to be unresponsive.
-    is_live: bool,
     /// Estimated ping loss in ppm, or `None` before the first sample.
     loss: Option<u32>,
     /// Whether a ping has been missed with no pong received since.
@@ -266,7 +264,6 @@ impl Detector {
                 pinged: now.mono,
                 heard: now.mono,
                 rate_limited: None,
-                is_live: true,
                 loss: None,
                 is_escalated: false,
                 in_time: None,
@@ -274,7 +271,6 @@ impl Detector {
             };
             let target = self.targets.get_or_insert_with(id, fresh);
             let before = target.deadline();
-            target.is_live = members.is_live(*ix);
             if target.epoch != note.epoch() {
                 target.epoch = note.epoch();
                 target.heard = now.mono;
@@ -371,8 +367,7 @@ impl Detector {
             self.misses_needed(id, params).min(u32::try_from(max_misses).unwrap_or(u32::MAX));
         self.add_sample(id, true, params);
         let target = self.targets.get(id)?;
-        if target.is_live && target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX)
-        {
+        if target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX) {
             self.ping_witnesses(params, now);
         }
         let delay = params.stretch(self.accusation_delay(id, params, now));
@@ -408,7 +403,7 @@ impl Detector {
         let is_idle = |target: &Target| {
             target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0
         };
-        let idle = self.targets.iter().filter(|(_, target)| target.is_live && is_idle(target));
+        let idle = self.targets.iter().filter(|(_, target)| is_idle(target));
         let mut idle: Vec<(Mono, MemberId)> =
             idle.map(|(id, target)| (target.pinged, *id)).collect();
         idle.sort_unstable();
@@ -421,7 +416,7 @@ impl Detector {
     /// patience.
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         planted!(NoBackoff => return Duration::ZERO);
-        let others = self.targets.iter().filter(|(id, target)| *id != accused && target.is_live);
+        let others = self.targets.iter().filter(|(id, _)| *id != accused);
         let silent = others.filter(|(_, target)| target.misses > 0).count();
         if silent >= WITNESSES_SILENT || self.has_many_suspects {
             return params.patience;
@@ -657,7 +652,7 @@ impl Detector {
     // ---- accusations ----
 
     /// R5: returns the rings on which to accuse an unresponsive member: those on which this member
-    /// is its closest live predecessor. The member may be skippable, if [`survey`] still selects it.
+    /// is its closest live predecessor.
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
         let is_mine = |ring: &u8| {

@@ -69,13 +69,6 @@ impl Survey {
             if closest && needs_accusation(members, ix, ring) {
                 self.pending_accusations.push((ix, ring));
             }
-            if members.is_quarantined(ix) {
-                // A member that has been skippable for a long time is accused without a ping. Regularly
-                // scheduled pings are the fallback.
-                let may_be_back =
-                    members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
-                self.monitor(ix, ring, behind && may_be_back);
-            }
             behind = true;
         }
     }
@@ -105,10 +98,8 @@ impl Survey {
 }
 
 /// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a
-/// member is skippable, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the
-/// missing ones are made on the first enabled rings that have none. A quarantined member is accused
-/// on its first enabled rings regardless of how many accusations it has, unless it may have
-/// returned.
+/// member is skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
+/// first enabled rings that have none.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
@@ -117,11 +108,6 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
         return false;
     }
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);
-    if suspicion.quarantined_until.is_some() {
-        return !suspicion.may_have_returned
-            && !is_valid(ring)
-            && mask.rings().take(SUPPORTS).any(|first| first == ring);
-    }
     let valid = suspicion.slots.iter().filter(|slot| slot.valid).count();
     let before =
         mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();

@@ -270,9 +270,9 @@ impl Subject {
 
         if !self.is_listed() {
             if !members.is_live(ix) {
+                // Healing makes it sign a note, so it needs no retests.
                 self.silent_since = None;
-            }
-            if needs_retests(ix, ctx) {
+            } else {
                 self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
             }
             return;
@@ -379,7 +379,7 @@ impl Subject {
         let member = note.id();
         self.retest_at = None;
         self.retest_probes = Vec::new();
-        if !needs_retests(ix, ctx) {
+        if !ctx.members.is_live(ix) {
             return;
         }
 
@@ -522,10 +522,4 @@ impl Subject {
         }
         self.review(ix, shared, ctx);
     }
-}
-
-/// Returns `true` if an unlisted member could return without a new note. Healing makes a skippable member
-/// sign one. A quarantined member may never hear of the accusation, which is invalid in every view.
-fn needs_retests(ix: Ix, ctx: &Context<'_>) -> bool {
-    ctx.members.is_live(ix) || ctx.members.is_quarantined(ix)
 }

@@ -45,16 +45,10 @@ impl Membership {
         }
     }
 
-    /// Returns the time at which a suspected member becomes skippable, or at which a skippable member's
-    /// quarantine ends.
+    /// Returns the time at which a suspected member becomes skippable.
     pub(super) fn timer_of(&self, suspicion: &Suspicion) -> Option<Mono> {
-        match suspicion.rank {
-            Some(_) => suspicion.quarantined_until,
-            None => {
-                let oldest = suspicion.oldest().and_then(|slot| slot.since);
-                oldest.map(|since| since + self.params.rebuttal_timeout)
-            }
-        }
+        let oldest = suspicion.oldest().filter(|_| !suspicion.is_timed_out())?;
+        Some(oldest.since? + self.params.rebuttal_timeout)
     }
 
     /// Returns the next timer and its member, or `None` while ages are paused.
@@ -75,24 +69,16 @@ impl Membership {
         self.first_timer().filter(|(at, _)| *at <= now).map(|(_, ix)| ix)
     }
 
-    /// Makes a member skippable (R4). If it already is, ends its quarantine and makes it live
-    /// again (R6). Does nothing if the timer has not expired.
+    /// Makes a member skippable (R4). Does nothing if the timer has not expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
         let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
         if suspicion.timer.is_none_or(|at| at > now) {
             return;
         }
-        if suspicion.is_timed_out() {
-            mark!(R6HoldEnds);
-            suspicion.rank = None;
-            suspicion.quarantined_until = None;
-            self.set_status(ix, Status::Live, now);
-        } else {
-            mark!(R4Down);
-            self.rank += 1;
-            suspicion.rank = Some(self.rank);
-            self.set_status(ix, Status::TimedOut, now);
-        }
+        mark!(R4Down);
+        self.rank += 1;
+        suspicion.rank = Some(self.rank);
+        self.set_status(ix, Status::TimedOut, now);
         self.unjudged.insert(ix);
         self.judge_pending(now);
     }

@@ -13,8 +13,8 @@ impl Membership {
         self.is_joining = true;
     }
 
-    /// Completes the join. The accused members that have stayed `silent` become skippable, and are
-    /// quarantined if no accusation supports that (R6). The parked accusations against the others,
+    /// Completes the join. The accused members that have stayed `silent` become skippable, if an
+    /// accusation supports that (R2). The parked accusations against the others,
     /// which a contact may have fabricated, are dropped.
     pub(crate) fn end_joining(&mut self, silent: &BTreeSet<MemberId>, now: Mono) {
         self.add_newcomers(now);

@@ -10,7 +10,6 @@ mod digest;
 mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
-mod healing;
 mod joining;
 mod oracle;
 mod roster;
@@ -28,7 +27,6 @@ pub(crate) use verdict::AccusationCheck;
 
 use self::{
     digest::RecordTree,
-    healing::Healing,
     shared::{NoInterning, RecordInterner},
 };
 use crate::{
@@ -79,7 +77,7 @@ pub(crate) struct Membership {
     timed_out: BTreeMap<Ix, Mono>,
     /// Expiry time of each member's lease or certificate.
     expiries: Sorted<(Mono, Ix)>,
-    /// Times at which suspected members become skippable or quarantines end.
+    /// Times at which suspected members become skippable.
     timers: BTreeSet<(Mono, Ix)>,
     /// New members waiting to be added to the rings in one batch.
     newcomers: Vec<Ix>,
@@ -91,7 +89,6 @@ pub(crate) struct Membership {
     support_lost: bool,
     /// Time since which accusation ages have been paused (R4).
     paused_since: Option<Mono>,
-    healing: Healing,
     /// Whether the local member is joining, in which case accusations that skip live members are
     /// parked too (see [`joining`]).
     is_joining: bool,
@@ -124,7 +121,6 @@ impl Membership {
             rank: 0,
             support_lost: false,
             paused_since: paused_at(now),
-            healing: Healing::default(),
             is_joining: false,
             live: 0,
             oracle_credit: 0,
@@ -444,9 +440,6 @@ impl Membership {
         now: Mono,
     ) -> bool {
         let (was, since) = (self.status(ix), self.status_since(ix));
-        if was == Status::TimedOut {
-            self.healing.on_returned(since, self.params.detection, now);
-        }
         self.mark_unreviewed(ix);
         let peer = &mut self.roster[ix];
         let newer = note.epoch() > peer.note.epoch();

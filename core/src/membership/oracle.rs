@@ -31,14 +31,11 @@ impl Membership {
                     "accusations for other epochs must be dropped"
                 );
                 assert_eq!(slot.valid, self.recompute_validity(*ix, slot.accusation.ring), "R1");
-                let skips_quarantined =
-                    self.between(&slot.accusation).any(|ix| self.is_quarantined(ix));
-                let ages = slot.valid && !skips_quarantined;
-                assert!(
-                    slot.since.is_none() || ages,
-                    "R6: accusations that skip a quarantined member must not age"
+                assert_eq!(
+                    slot.since.is_some(),
+                    slot.valid,
+                    "R4: exactly the valid accusations age"
                 );
-                assert!(slot.since.is_some() || !ages, "R4: all other valid accusations must age");
             }
             assert_eq!(
                 suspicion.timer,
@@ -46,10 +43,6 @@ impl Membership {
                 "R4: the timer is a function of the accusations"
             );
             assert_eq!(suspicion.is_timed_out(), self.status(*ix) == super::Status::TimedOut);
-            assert!(
-                suspicion.is_timed_out() || suspicion.quarantined_until.is_none(),
-                "only down members may be quarantined"
-            );
         }
         let listed = |ix: &&Ix| self.suspicions[*ix].is_valid() && self.is_live(**ix);
         assert!(
@@ -66,8 +59,7 @@ impl Membership {
             self.timers.len(),
             self.suspicions.values().filter(|suspicion| suspicion.timer.is_some()).count()
         );
-        let supported: BTreeSet<_> =
-            self.timed_out().filter(|ix| !self.is_quarantined(*ix)).collect();
+        let supported: BTreeSet<_> = self.timed_out().collect();
         assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");
     }
 

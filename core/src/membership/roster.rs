@@ -180,12 +180,7 @@ pub(crate) struct Suspicion {
     /// Position in the derivation order if the member is skippable, or `None` otherwise (R2, see
     /// [`support`](super::support)).
     pub(crate) rank: Option<u64>,
-    /// End of the quarantine, which keeps the member skippable without a supporting accusation (R6).
-    pub(crate) quarantined_until: Option<Mono>,
-    /// Whether the quarantine was triggered by the return of members that may have shared a
-    /// partition with this one (R6).
-    pub(crate) may_have_returned: bool,
-    /// Time at which the member becomes skippable or its quarantine ends.
+    /// Time at which the member becomes skippable.
     pub(crate) timer: Option<Mono>,
     /// Whether the first valid accusation has been pushed (R7).
     pub(super) pushed_valid: bool,
@@ -205,7 +200,7 @@ pub(crate) struct Slot {
     pub(super) unjudged: bool,
     /// Whether the accusation has been pushed while it was valid (R7).
     pub(super) is_pushed: bool,
-    /// Time from which the age is measured (R4), or `None` while the accusation is not ageing.
+    /// Time from which the age is measured (R4), or `None` while the accusation is not valid.
     pub(crate) since: Option<Mono>,
 }
 

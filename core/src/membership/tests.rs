@@ -341,17 +341,18 @@ fn r4_transitive_dependency_change_restarts_age() {
         now(SETTLED + 6 + 4 * half),
     );
     fire_all(&mut state, now(SETTLED + 7 + 4 * half));
-    assert!(!state.is_live(ix(&state, middle)), "middle member should stay down throughout");
+    assert!(state.is_live(ix(&state, middle)), "its accusation should age again");
     assert!(
         state.is_live(ix(&state, victim)),
         "the accusation against the victim also depends on the attacker's last note"
     );
     fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
+    fire_all(&mut state, now(2 * SETTLED + 6 + 8 * half));
     assert!(!state.is_live(ix(&state, victim)));
 }
 
 #[test]
-fn r6_unsupported_member_is_quarantined_then_returns() {
+fn r2_member_without_support_is_no_longer_skippable() {
     let network = network(RINGS);
     let half = half(&network);
     let mut state = world(&network);
@@ -364,14 +365,8 @@ fn r6_unsupported_member_is_quarantined_then_returns() {
     // The skipped member returns, so the accusation now skips a live member.
     let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
-    let quarantine_end = state
-        .suspicion(ix(&state, 0))
-        .and_then(|case| case.quarantined_until)
-        .expect("member should be quarantined");
-    assert_eq!(quarantine_end.since(back.mono), state.params.detection + state.params.delta * 2);
-    assert!(!state.is_live(ix(&state, 0)));
-    fire_all(&mut state, Now { mono: quarantine_end, ..back });
-    assert!(state.is_live(ix(&state, 0)));
+    assert!(state.is_live(ix(&state, 0)) && !state.is_suspected(ix(&state, 0)));
+    assert_eq!(state.next_timer(), None);
 }
 
 #[test]
@@ -404,33 +399,6 @@ fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     early.apply_note(certificate(0), leaves, end);
     assert_eq!(late.status(ix(&late, 0)), super::Status::Left);
     assert_eq!(observe(&mut late), observe(&mut early));
-}
-
-#[test]
-fn r6_accusation_ages_once_quarantined_member_leaves() {
-    let network = network(RINGS);
-    let mut state = world(&network);
-    let chain = before(&state, 0, 0);
-    let half = half(&network);
-    // chain[0] is skippable by an accusation that skips chain[1], and is quarantined when
-    // chain[1] returns.
-    state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(SETTLED + 1).mono);
-    fire_all(&mut state, now(SETTLED + 1 + 2 * half));
-    state.accuse(accuse(&network, chain[2], chain[0], 0, 1), now(SETTLED + 2 + 2 * half).mono);
-    fire_all(&mut state, now(SETTLED + 2 + 4 * half));
-    let back = now(SETTLED + 3 + 4 * half);
-    state.apply_note(certificate(chain[1]), note(&network, chain[1], 2, &[], false), back);
-    assert!(
-        state.suspicion(ix(&state, chain[0])).is_some_and(|case| case.quarantined_until.is_some())
-    );
-    // An accusation that skips chain[0] is valid, but does not age until chain[0] leaves.
-    state.accuse(accuse(&network, chain[1], 0, 0, 1), back.mono);
-    assert!(state.is_suspected(ix(&state, 0)));
-    let is_ageing =
-        |state: &Membership| state.suspicion(ix(state, 0)).and_then(|case| case.oldest()).is_some();
-    assert!(!is_ageing(&state));
-    state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), back);
-    assert!(is_ageing(&state));
 }
 
 #[test]

@@ -141,13 +141,6 @@ impl Membership {
             && self.between_slot(accused, slot).all(|ix| !self.is_live(ix))
     }
 
-    /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a
-    /// quarantined member; otherwise two unresponsive members with accusations that skip each other
-    /// would alternate between quarantined and skippable forever.
-    fn is_ageing(&self, accused: Ix, slot: &Slot) -> bool {
-        !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
-    }
-
     /// Stores an accusation that is [`AccusationCheck::Fresh`] and has a valid signature.
     pub(crate) fn accuse(&mut self, accusation: Arc<Accusation>, now: Mono) {
         debug_assert_eq!(self.check(&accusation), AccusationCheck::Fresh);
@@ -242,9 +235,8 @@ impl Membership {
                 self.spanned.enable(suspicion.slots[at].ring);
             }
             let valid = self.is_valid(ix, &suspicion.slots[at]);
-            let is_ageing = valid && self.is_ageing(ix, &suspicion.slots[at]);
             let start = || self.earliest_age_start(ix, &suspicion.slots[at]).max(now);
-            let since = is_ageing.then(|| suspicion.slots[at].since.unwrap_or_else(start));
+            let since = valid.then(|| suspicion.slots[at].since.unwrap_or_else(start));
             let slot = &mut suspicion.slots[at];
             if !slot.valid && !valid {
                 mark!(R2Parked);

@@ -163,8 +163,7 @@ impl Protocol {
     fn on_pong_from_skippable(&mut self, member: MemberId, now: Mono) {
         let was_notified =
             self.handshakes.notify_skippable(member, &self.membership, &mut self.out, now);
-        // A quarantined member was not partitioned (R6), so notifying it is enough.
-        if !was_notified || !self.membership.is_cut_off(&member) {
+        if !was_notified {
             return;
         }
         mark!(HealLinked);

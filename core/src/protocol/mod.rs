@@ -500,7 +500,7 @@ impl Protocol {
         self.now = now;
     }
 
-    /// Fires timers: leases first, then accusations and quarantines. All queued records about a
+    /// Fires timers: leases first, then accusations. All queued records about a
     /// member are processed before its timer fires (R4).
     fn run_timers(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now);
@@ -692,9 +692,7 @@ impl Protocol {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
-        // A pong from a skippable member triggers a hello, which asks it for a new note (R3).
-        let is_acked = self.detector.is_acked(&member) && !self.membership.is_timed_out(&member);
-        let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
+        let kind = if self.detector.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
         self.send_datagram(member, kind, token);
     }
 

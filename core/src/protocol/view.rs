@@ -120,9 +120,6 @@ pub struct MemberView {
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
-    /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is
-    /// not skippable.
-    pub quarantined_until: Option<Mono>,
     /// Time at which the member becomes skippable unless it sends a rebuttal (R4).
     pub deadline: Option<Mono>,
     /// All stored accusations for the member's current epoch.
@@ -150,7 +147,7 @@ pub struct StoredAccusation {
     /// Whether the accusation is currently valid (R1).
     pub valid: bool,
     /// Time from which the accusation's age is measured (R4), possibly in the future, or `None`
-    /// while it is not ageing.
+    /// while it is not valid.
     pub since: Option<Mono>,
 }
 
@@ -438,8 +435,7 @@ impl View<'_> {
         self.0.membership.ix(id).map(|ix| self.suspicion_of(ix))
     }
 
-    /// Returns all members with accusations against them, valid or not, and all quarantined members
-    /// (R6).
+    /// Returns all members with accusations against them, valid or not.
     pub fn suspicions(&self) -> impl Iterator<Item = Suspicion> + '_ {
         self.0.membership.with_accusations().map(|ix| self.suspicion_of(ix))
     }
@@ -453,10 +449,7 @@ impl View<'_> {
         };
         Suspicion {
             member: self.member_view(ix),
-            quarantined_until: suspicion.and_then(|suspicion| suspicion.quarantined_until),
-            deadline: suspicion
-                .filter(|suspicion| !suspicion.is_timed_out())
-                .and_then(|suspicion| suspicion.timer),
+            deadline: suspicion.and_then(|suspicion| suspicion.timer),
             accusations: suspicion
                 .map(|suspicion| suspicion.slots.iter().map(stored).collect())
                 .unwrap_or_default(),
@@ -518,9 +511,8 @@ impl View<'_> {
             (peer.note.addrs(), peer.note.tags())
         };
         let judged = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
-        // An accusation that does not age (R6) counts as new.
-        let accused = Some(members.suspected_since(ix).unwrap_or(Mono::NEVER));
-        let since = if self.state(ix) == State::Accused { accused } else { judged };
+        let since =
+            if self.state(ix) == State::Accused { members.suspected_since(ix) } else { judged };
         MemberView {
             id: peer.note.id(),
             state: self.state(ix),

@@ -47,9 +47,7 @@ impl Invariant for Duty {
         {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             let down = view.suspicions().filter(|suspicion| {
-                view.is_skippable(&suspicion.member.id)
-                    && suspicion.member.state == State::Down
-                    && suspicion.quarantined_until.is_none()
+                view.is_skippable(&suspicion.member.id) && suspicion.member.state == State::Down
             });
             for suspicion in down {
                 self.check(snapshot, observer, &view, &suspicion, findings);

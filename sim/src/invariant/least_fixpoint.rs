@@ -6,10 +6,7 @@ use super::{
     ring_order::{RingOrder, is_clear},
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{
-    Mono,
-    view::{MemberView, State, StoredAccusation, Suspicion, View},
-};
+use ifrit_core::view::{MemberView, State, StoredAccusation, Suspicion, View};
 use std::collections::BTreeSet;
 
 const MEMBERS_PER_SECOND: usize = 4;
@@ -101,7 +98,7 @@ impl LeastFixpoint {
             .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
 
-    /// Computes the least set S of down members in which each is either quarantined or has a valid
+    /// Computes the least set S of down members in which each has a valid
     /// accusation that skips only members that are in S, unknown, or not live for another reason
     /// (R2).
     fn least_fixpoint(
@@ -119,9 +116,7 @@ impl LeastFixpoint {
             };
             let is_supported = |suspicion: &&Suspicion| {
                 let mut valid = suspicion.accusations.iter().filter(|stored| stored.valid);
-                let is_quarantined =
-                    suspicion.quarantined_until.is_some_and(|until| until != Mono(0));
-                is_quarantined || valid.any(|stored| self.between(snapshot, stored).all(supports))
+                valid.any(|stored| self.between(snapshot, stored).all(supports))
             };
             let down = suspicions.iter().filter(|suspicion| is_timed_out(view, &suspicion.member));
             let next: BTreeSet<_> = down

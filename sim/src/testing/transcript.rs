@@ -302,15 +302,14 @@ impl Transcript {
     }
 }
 
-/// Describes the state, quarantine and accusations of `subject` in the view of `node`.
+/// Describes the state and accusations of `subject` in the view of `node`.
 fn describe_suspicion(world: &World, node: usize, subject: usize) -> String {
     let name = letter(subject);
     let Some(explained) = world.member(node).view().explain(&world.id(subject)) else {
         return format!("{name} is unknown");
     };
     let state = format!("{:?}", explained.suspicion.member.state).to_lowercase();
-    let hold = if explained.suspicion.quarantined_until.is_some() { ", quarantined" } else { "" };
-    let mut text = format!("{name} is {state}{hold}");
+    let mut text = format!("{name} is {state}");
     for charge in &explained.suspicion.accusations {
         let accuser = letter(world.index(&charge.accusation.accuser));
         let valid = if charge.valid { "valid" } else { "parked" };

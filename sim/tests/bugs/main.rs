@@ -147,12 +147,6 @@ fn sweep_of_256_seeds_reaches_every_mark() {
             *seeds += u64::from(take_mark(*mark));
         }
     }
-    // Members normally rebut before their quarantine ends, so a script is needed to reach the
-    // expiry.
-    assert_eq!(scripts::cycle(), Ok(()));
-    for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
-        *seeds += u64::from(take_mark(*mark));
-    }
     let mut marks: Vec<_> =
         Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();
     marks.sort();

@@ -20,7 +20,6 @@ pub(crate) type Script = fn() -> Result<(), String>;
 
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::Circle, "cycle", cycle),
-    (Bug::NoHold, "cycle", cycle),
     (Bug::LastAccuser, "two_accusers", two_accusers),
     (Bug::UnanswerableDisables, "no_rebuttal_needed", no_rebuttal_needed),
     (Bug::ExtraRing, "more_than_t_rings", more_than_t_rings),
@@ -97,10 +96,9 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         .find_map(|(m, a, b)| triple(m, a, b))
 }
 
-/// R2, R6: two members become skippable through accusations that skip a third. When the third
-/// member returns, the remaining accusations form a cycle, and the two stay skippable only until
-/// their quarantine ends.
-pub(super) fn cycle() -> Result<(), String> {
+/// R2: two members become skippable through accusations that skip a third. When the third
+/// member returns, the remaining accusations form a cycle, which keeps neither skippable.
+fn cycle() -> Result<(), String> {
     let try_seed = |seed| {
         let world = World::new(Setup::new(20, seed).rings(7));
         Some((seed, find_cycle(&world, Harness::OBSERVER, 7)?))
@@ -123,23 +121,10 @@ pub(super) fn cycle() -> Result<(), String> {
     )?;
     let back = harness.world.note(m, 1, |_| {});
     harness.send_note(m, &back);
-    for node in [a, b] {
-        let explanation = harness.explain(node);
-        check(harness.is_skippable(node), format!("{node} was revived immediately"))?;
-        check(
-            explanation.suspicion.quarantined_until.is_some(),
-            format!("{node} is skippable in a cycle but not quarantined"),
-        )?;
-    }
-    // The observer is isolated from both members, so it receives no rebuttal.
-    let live = |harness: &mut Harness, node| !harness.is_skippable(node);
-    for _ in 0..120 {
-        harness.world.run_for(s(1));
-        if live(&mut harness, a) && live(&mut harness, b) {
-            return Ok(());
-        }
-    }
-    Err("quarantine never ended".into())
+    check(
+        ![a, b].iter().any(|node| harness.is_skippable(*node)),
+        "a cycle keeps a member skippable",
+    )
 }
 
 /// R2: of two accusers on the same ring, the closer one wins regardless of arrival order.

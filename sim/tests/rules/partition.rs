@@ -83,7 +83,7 @@ fn short_partition_heals_within_5_s() {
 /// In about a quarter of all runs, the peers' notes arrive before their pongs.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r6_quarantine_after_heal_is_short_in_any_message_order() {
+fn r6_isolated_member_recovers_quickly_in_any_message_order() {
     for seed in 6..22 {
         let mut world = converged(40, 23, seed);
         world.partition(&[vec![0]], false);
