@@ -121,7 +121,7 @@ pub(crate) const WITNESSES_SILENT: usize = 2;
 /// Maximum number of misses before witnesses are pinged (R5). At 20 % packet loss, one ping in 500
 /// reaches this count.
 pub(crate) const WITNESS_MISSES_MAX: u32 = 6;
-/// Suspicion threshold that indicates a common cause (R5): one in this many live members is
+/// Suspicion threshold that indicates a common cause (R5): one in this many non-skippable members is
 /// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
 /// below it.
 pub(crate) const SUSPECTS_SHARE: usize = 32;
@@ -298,7 +298,7 @@ pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
 /// Maximum number of lost members that one member probes per round of healing (R16). It covers a whole
 /// cluster of this size, and limits the traffic of a member that has lost all others to 8 kB/s per address.
 pub(crate) const HEAL_BATCH_MAX: usize = 128;
-/// Number of members that keep dialling a seed that is not a live member, on average and per retry
+/// Number of members that keep dialling a seed that is unknown or skippable, on average and per retry
 /// interval (R16). It is unlikely that none of them does so within the recovery bound.
 pub(crate) const SEED_DIALERS: usize = 8;
 /// Maximum total size in bytes of one member's values, including keys (R18). Every member stores

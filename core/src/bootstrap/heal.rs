@@ -9,7 +9,7 @@ use crate::{
     MemberId, Mono, Rng,
     limits::HEAL_BATCH_MAX,
     liveness::packet::{self, ANY_RUN, Challenge, Nonce},
-    membership::{Membership, Status},
+    membership::Membership,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -77,8 +77,8 @@ pub(crate) fn lost_successors(
     let other_ring = rng.below(members.params().rings.into()) as u8;
     [0, other_ring]
         .into_iter()
-        .flat_map(|ring| members.successors(ring, me).take_while(|ix| !members.is_live(*ix)))
-        .filter(|ix| members.status(*ix) == Status::TimedOut)
+        .flat_map(|ring| members.successors(ring, me).take_while(|ix| members.is_skippable(*ix)))
+        .filter(|ix| !members.peer(*ix).note.leaving())
         .map(|ix| members.id(ix))
         .collect()
 }

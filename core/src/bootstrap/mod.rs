@@ -86,9 +86,9 @@ impl Pool {
     fn sample(&mut self, me: &MemberId, rng: &mut Rng) -> Option<MemberId> {
         let Self { view, sampled: drawn, remaining: left } = self;
         *left -= 1;
-        // Nearly every slot holds a live member that has not been sampled, so the search is short.
+        // Nearly every slot holds a member that is neither skippable nor sampled, so the search is short.
         let (from, slots) = (rng.below(u64::from(view.index_bound())) as Ix, view.index_bound());
-        let at = |ix: Ix| Some((ix, *view.live(ix).filter(|id| *id != me)?));
+        let at = |ix: Ix| Some((ix, *view.non_skippable(ix).filter(|id| *id != me)?));
         let (ix, id) =
             (from..slots).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
         drawn.insert(ix);
@@ -125,7 +125,7 @@ impl Bootstrap {
         let run = restored.run;
         let is_confirmed = run.is_confirmed;
         self.has_left_peers = run.has_left_peers;
-        let others = members.live().saturating_sub(1); // excluding this member
+        let others = members.non_skippable().saturating_sub(1); // excluding this member
         if others > 0 || run.has_left_peers || !restored.skippable.is_empty() {
             // The previous run had peers, so this is not the first member even if no seeds were
             // given. If that run knew all other members, its count is as reliable as the CA's.
@@ -303,7 +303,7 @@ impl Bootstrap {
     }
 
     /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed that is
-    /// not a live member is retried for good, because it may have started a cluster of its own.
+    /// unknown or skippable is retried for good, because it may have started a cluster of its own.
     pub(crate) fn dial_seeds(
         &mut self,
         members: &Membership,
@@ -312,7 +312,8 @@ impl Bootstrap {
         now: Mono,
     ) -> Option<Mono> {
         let is_found = |member: &MemberId| {
-            out.is_connected(member) || members.ix(member).is_some_and(|ix| members.is_live(ix))
+            out.is_connected(member)
+                || members.ix(member).is_some_and(|ix| !members.is_skippable(ix))
         };
         let backoff = self.seed_backoff(members);
         let (due, next) = self.seeds.poll(is_found, backoff, rng, now);
@@ -330,7 +331,7 @@ impl Bootstrap {
         }
 
         // One link suffices to merge two clusters, so the members share the work.
-        let max = max * members.live().div_ceil(SEED_DIALERS) as u32;
+        let max = max * members.non_skippable().div_ceil(SEED_DIALERS) as u32;
         Backoff { first: max, max }
     }
 
@@ -381,10 +382,11 @@ impl Bootstrap {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
-        // A seed that is a live member counts as found without a link, unless its view is still
+        // A seed that is known and not skippable counts as found without a link, unless its view is still
         // needed for the join.
-        let is_live = members.ix(member).is_some_and(|ix| members.is_live(ix));
-        if !(self.has_joined() && is_live && (self.is_confirmed || self.synced.contains(member))) {
+        let is_present = members.ix(member).is_some_and(|ix| !members.is_skippable(ix));
+        if !(self.has_joined() && is_present && (self.is_confirmed || self.synced.contains(member)))
+        {
             self.seeds.on_lost(member, self.seed_backoff(members), rng, now);
         }
         self.wake(now);

@@ -150,7 +150,7 @@ impl Detector {
         dialer.dial(member, members, out, now)
     }
 
-    /// Returns `true` if this member is the next live member after `member` on a gossip ring.
+    /// Returns `true` if this member is the successor of `member` on a gossip ring.
     fn follows(&self, member: &MemberId, members: &Membership) -> bool {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }

@@ -181,7 +181,7 @@ impl Detector {
 
     // ---- monitored members ----
 
-    /// Returns the gossip peers: the closest live predecessor and successor on each ring, and any
+    /// Returns the gossip peers: the closest predecessor and successor on each ring that are not skippable, and any
     /// accused members in between.
     pub(crate) fn neighbours(&self) -> &IdSet {
         &self.neighbours
@@ -195,7 +195,7 @@ impl Detector {
     pub(crate) fn on_changes(&mut self, changes: &Touched, members: &Membership, now: Now) {
         let suspects = members.suspects().len();
         self.has_many_suspects =
-            suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.live();
+            suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.non_skippable();
         if changes.any_of(&self.visited) {
             let survey = Survey::new(members, &self.me);
             self.neighbours = survey.neighbours.iter().map(|ix| members.id(*ix)).collect();
@@ -619,7 +619,7 @@ impl Detector {
         let params = members.params();
         let next_turns = now.mono + params.ping_timeout + params.ping_period;
         for ring in 0..params.rings {
-            let monitored = members.successors(ring, accused).find(|ix| members.is_live(*ix));
+            let monitored = members.successor(ring, accused);
             let Some(id) = monitored.map(|ix| members.id(ix)) else { continue };
             self.update_target(&id, |target| {
                 if next_turn(params, &id, target.rings, target.enabled, now) < next_turns {
@@ -652,7 +652,7 @@ impl Detector {
     // ---- accusations ----
 
     /// R5: returns the rings on which to accuse an unresponsive member: those on which this member
-    /// is its closest live predecessor.
+    /// is its closest predecessor that is not skippable.
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
         let is_mine = |ring: &u8| {

@@ -12,23 +12,23 @@ use alloc::{collections::BTreeMap, vec::Vec};
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// The members to monitor, each with its rings and a flag that is set if it follows an accused
-    /// or non-live member.
+    /// or skippable member.
     pub(super) monitored: BTreeMap<Ix, (Mask, bool)>,
     /// R6: accusations that this member must sign, as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
-    /// The closest live predecessors and successors, and any accused members in
+    /// The closest predecessors and successors that are not skippable, and any accused members in
     /// between, sorted.
     pub(super) neighbours: Vec<Ix>,
     /// The neighbours that follow this member on a gossip ring, and are dialled at once.
     pub(super) successors: Vec<Ix>,
-    /// The closest live predecessor on each gossip ring that has one.
+    /// The closest predecessor on each gossip ring that is not skippable.
     pub(super) predecessors: Vec<Ix>,
     /// All members visited, sorted. Another scan gives the same result until one of them changes.
     pub(super) visited: Vec<Ix>,
 }
 
 impl Survey {
-    /// Scans each ring in both directions, up to the first member that is live and not accused.
+    /// Scans each ring in both directions, up to the first member that is neither skippable nor accused.
     pub(super) fn new(members: &Membership, me: &MemberId) -> Self {
         let mut survey = Self::default();
         for ring in 0..members.params().rings {
@@ -43,12 +43,12 @@ impl Survey {
     }
 
     fn scan_successors(&mut self, members: &Membership, me: &MemberId, ring: u8) {
-        // Whether an accused or non-live member has been passed, and whether the local member is
-        // still the closest live predecessor.
+        // Whether an accused or skippable member has been passed, and whether the local member is
+        // still the closest predecessor that is not skippable.
         let (mut behind, mut closest) = (false, true);
         for ix in members.successors(ring, me) {
             self.visited.push(ix);
-            if members.is_live(ix) {
+            if !members.is_skippable(ix) {
                 self.neighbours.push(ix);
                 self.successors.extend((ring < members.params().gossip_rings()).then_some(ix));
                 if members.peer(ix).note.mask().enabled(ring) {
@@ -77,14 +77,15 @@ impl Survey {
         let mut is_closest = ring < members.params().gossip_rings();
         for ix in members.predecessors(ring, me) {
             self.visited.push(ix);
-            let is_live = members.is_live(ix);
-            if is_live && core::mem::take(&mut is_closest) {
+            if members.is_skippable(ix) {
+                continue;
+            }
+
+            if core::mem::take(&mut is_closest) {
                 self.predecessors.push(ix);
             }
-            if is_live {
-                self.neighbours.push(ix);
-            }
-            if is_live && !members.is_suspected(ix) {
+            self.neighbours.push(ix);
+            if !members.is_suspected(ix) {
                 return;
             }
         }
@@ -97,7 +98,7 @@ impl Survey {
     }
 }
 
-/// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a
+/// R6: returns `true` if a member must be accused on `ring` by its monitor. If a
 /// member is skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
 /// first enabled rings that have none.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {

@@ -117,7 +117,7 @@ impl Push<'_> {
     pub(crate) fn targets(&mut self, record: &Hash, from: Option<MemberId>) -> Vec<MemberId> {
         let members = self.members;
         let ring = record[0] % members.params().gossip_rings();
-        let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && members.is_live(*ix);
+        let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && !members.is_skippable(*ix);
         let after = members.successors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let before = members.predecessors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let mut targets: Vec<MemberId> =

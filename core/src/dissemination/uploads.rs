@@ -71,8 +71,8 @@ impl Uploads<'_> {
         if self.out.quota().is_supplied(&peer, now) {
             return;
         }
-        // R11: the search visits every ring and skips members that are not live.
-        let skipped = members.len().div_ceil(members.live().max(1));
+        // R11: the search visits every ring and passes over skippable members.
+        let skipped = members.len().div_ceil(members.non_skippable().max(1));
         let steps = u64::from(members.params().rings) * skipped as u64;
         self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
         planted!(SupplyAll => return self.out.quota().supply(peer, now));

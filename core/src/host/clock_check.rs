@@ -30,7 +30,7 @@ pub(crate) struct ClockCheck {
     pending: Vec<MemberId>,
     /// Number of members queried.
     count: usize,
-    /// Whether enough members were queried, given the number of live members.
+    /// Whether enough members were queried, given the number of members.
     has_enough_voters: bool,
     /// Offset of each response from the local clock, in milliseconds.
     offsets: Vec<i64>,
@@ -92,12 +92,12 @@ impl ClockCheck {
 
     /// Starts a vote among the ring neighbours, since attackers cannot choose their ring positions.
     /// If too few of them have a link, as happens when this member rejects all notes because of
-    /// their timestamps, any linked member may be queried. `live` is the number of other live
-    /// members.
+    /// their timestamps, any linked member may be queried. `others` is the number of other members that
+    /// are not skippable.
     pub(crate) fn start_vote(
         &mut self,
         neighbours: &IdSet,
-        live: usize,
+        others: usize,
         out: &mut Outbox,
         rng: &mut Rng,
         until: Mono,
@@ -111,7 +111,7 @@ impl ClockCheck {
         for peer in &voters {
             out.send(*peer, Lane::Urgent, Frame::ClockRequest.encode());
         }
-        self.has_enough_voters = voters.len() >= VOTERS.min(live).max(VOTERS_MIN);
+        self.has_enough_voters = voters.len() >= VOTERS.min(others).max(VOTERS_MIN);
         self.count = voters.len();
         self.pending = voters;
         self.offsets.clear();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     /// Starts a vote among `peers` neighbours, and records `answers` as their responses.
-    fn vote(peers: u8, live: usize, answers: &[i64]) -> ClockCheck {
+    fn vote(peers: u8, others: usize, answers: &[i64]) -> ClockCheck {
         let mut out = Outbox::default();
         for n in 0..peers {
             out.link_up(peer(n));
@@ -186,7 +186,7 @@ mod tests {
         let neighbours = (0..peers).map(peer).collect();
         check.start_vote(
             &neighbours,
-            live,
+            others,
             &mut out,
             &mut crate::types::seed::RngSeed([0; 32]).rng(),
             Mono(10),

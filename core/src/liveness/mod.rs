@@ -220,7 +220,7 @@ impl Liveness {
         planted!(PausedOmitted => return false);
         let is_untested = |id: &&_| matches!(self.verdict(id), Some((Verdict::Unconfirmed, _)));
         let untested = self.unlisted().iter().filter(is_untested);
-        untested.filter_map(|id| members.ix(id)).any(|ix| members.is_live(ix))
+        untested.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
     }
 
     /// Returns the notifications that describe the current view to an application that knows nothing.

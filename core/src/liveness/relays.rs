@@ -60,6 +60,6 @@ impl RelayChoice {
 /// even if the member only connects outwards.
 pub(super) fn random_successor(of: &MemberId, ctx: &mut Context<'_>) -> Option<MemberId> {
     let ring = ctx.rng.below(ctx.members.params().rings.into()) as u8;
-    let successor = ctx.members.successors(ring, of).find(|ix| ctx.members.is_live(*ix))?;
+    let successor = ctx.members.successor(ring, of)?;
     Some(ctx.members.id(successor))
 }

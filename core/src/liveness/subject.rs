@@ -269,7 +269,7 @@ impl Subject {
         }
 
         if !self.is_listed() {
-            if !members.is_live(ix) {
+            if members.is_skippable(ix) {
                 // Healing makes it sign a note, so it needs no retests.
                 self.silent_since = None;
             } else {
@@ -379,7 +379,7 @@ impl Subject {
         let member = note.id();
         self.retest_at = None;
         self.retest_probes = Vec::new();
-        if !ctx.members.is_live(ix) {
+        if ctx.members.is_skippable(ix) {
             return;
         }
 

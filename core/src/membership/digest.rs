@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn r13_stale_leaf_is_withheld_until_it_is_replaced() {
         let (members, mut tree) = (world(&network(RINGS)), RecordTree::default());
-        let (roster, member) = (&members.roster, ix(&members, 1));
+        let (roster, member) = (members.records.roster(), ix(&members, 1));
         let before = tree.update(vec![(member, [1; 32])], roster, &NoInterning);
         tree.invalidate(member);
         assert_eq!((tree.leaf(member, roster), tree.stale().count()), (None, 1));

@@ -6,15 +6,15 @@ use crate::records::RoleChange;
 impl Membership {
     /// Returns `true` if a revocation list adds to the stored ones (R14).
     pub(crate) fn needs_list(&self, list: &Revocations, now: Wall) -> bool {
-        self.revoked.needs(list, now, self.params.max_clock_skew)
+        self.revoked.needs(list, now, self.params().max_clock_skew)
     }
 
     /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a
     /// member is never rejected while one of its older notes is valid elsewhere. Future-dated notes
     /// are accepted; otherwise the owner could use the date to choose which members reject the note
-    /// (see [`verdict`]).
+    /// (R1).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
-        planted!(DatesDecide if note.issued() > wall + self.params.max_clock_skew => return true);
+        planted!(DatesDecide if note.issued() > wall + self.params().max_clock_skew => return true);
         let is_expired = self.lease_end(note) < wall;
         if is_expired {
             mark!(R9OutOfLease);
@@ -24,42 +24,37 @@ impl Membership {
 
     /// Returns the wall-clock time at which a note's lease expires.
     fn lease_end(&self, note: &Note) -> Wall {
-        planted!(PastLease => return note.issued() + self.params.lease * 1000);
-        note.issued() + self.params.lease
+        planted!(PastLease => return note.issued() + self.params().lease * 1000);
+        note.issued() + self.params().lease
     }
 
     /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the
     /// monotonic clock is used until that time.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
-        let end = self.lease_end(note).min(certificate.not_after + self.params.max_clock_skew);
+        let end = self.lease_end(note).min(certificate.not_after + self.params().max_clock_skew);
         // A later record ends no sooner. If it seems to, the clock has jumped, which must expire nothing.
         let known = self.by_id(&certificate.id);
         let known = known.filter(|peer| peer.certificate.not_after <= certificate.not_after);
         // The lease bounds the error from a clock that was behind.
-        let kept = known.map_or(now.mono, |peer| peer.until.min(now.mono + self.params.lease));
+        let kept = known.map_or(now.mono, |peer| peer.until.min(now.mono + self.params().lease));
         kept.max(now.mono + end.since(now.wall))
-    }
-
-    pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono) {
-        let before = core::mem::replace(&mut self.roster[ix].until, until);
-        self.expiries.remove(&(before, ix));
-        self.expiries.insert((until, ix));
     }
 
     /// Returns the time at which the next lease or certificate expires.
     pub(crate) fn next_expiry(&self) -> Option<Mono> {
-        self.expiries.first().map(|(until, _)| until)
+        self.records.first_expiry().map(|(until, _)| until)
     }
 
     /// Removes all state for members whose lease or certificate has expired on both clocks, except `me` (R9).
     pub(crate) fn expire(&mut self, me: Ix, now: Now) {
         self.add_newcomers(now.mono);
-        while let Some((until, ix)) = self.expiries.first().filter(|(at, _)| *at <= now.mono) {
-            self.expiries.remove(&(until, ix));
+        while let Some((_, ix)) = self.records.first_expiry().filter(|(at, _)| *at <= now.mono) {
+            self.records.cancel_expiry(ix);
             // The wall clock may have been ahead when the records arrived.
-            let until = self.expiry(&self.roster[ix].certificate, &self.roster[ix].note, now);
+            let until =
+                self.expiry(&self.records.peer(ix).certificate, &self.records.peer(ix).note, now);
             if until > now.mono {
-                self.set_expiry(ix, until.min(now.mono + self.params.lease));
+                self.records.set_expiry(ix, until.min(now.mono + self.params().lease));
             } else if ix != me {
                 self.remove_member(ix, Notification::Expired { member: self.id(ix) }, now.mono);
             }
@@ -73,11 +68,15 @@ impl Membership {
         let new = list.entries().filter(|entry| !self.revoked.contains(&entry.id));
         let changed =
             BTreeSet::from_iter(new.filter_map(|it| Some(RoleChange::from_key(&it.id)?.member)));
-        for (&member, ix) in self.roster.iter().filter(|(id, _)| changed.contains(&id.suffix())) {
-            self.changes
-                .notify(Notification::Updated { member, epoch: self.roster[ix].note.epoch() });
+        for (&member, ix) in
+            self.records.roster().iter().filter(|(id, _)| changed.contains(&id.suffix()))
+        {
+            self.changes.notify(Notification::Updated {
+                member,
+                epoch: self.records.peer(ix).note.epoch(),
+            });
         }
-        self.revoked.insert(list, now.wall, self.params.max_clock_skew);
+        self.revoked.insert(list, now.wall, self.timing.params().max_clock_skew);
         self.revoked_since.retain(|id, _| self.revoked.contains(id));
     }
 
@@ -93,8 +92,7 @@ impl Membership {
         self.add_newcomers(now);
         for member in members {
             self.revoked_since.entry(member).or_insert(now);
-            if let Some(ix) = self.roster.ix(&member).filter(|ix| *ix != me) {
-                self.expiries.remove(&(self.roster[ix].until, ix));
+            if let Some(ix) = self.records.roster().ix(&member).filter(|ix| *ix != me) {
                 self.remove_member(ix, Notification::Revoked { member }, now);
             }
         }
@@ -118,27 +116,14 @@ impl Membership {
     }
 
     fn remove_member(&mut self, ix: Ix, notification: Notification, now: Mono) {
-        self.drop_suspicion(ix);
-        self.unjudged.remove(&ix);
-        // Accusations made by this member no longer count (R1).
-        let mut changed = Vec::new();
-        for (accused, suspicion) in &mut self.suspicions {
-            let before = suspicion.slots.len();
-            suspicion.slots.retain(|slot| slot.accuser != ix);
-            if suspicion.slots.len() != before {
-                changed.push(*accused);
-            }
-        }
-        self.invalidate_dependents(ix);
-        self.unjudged.extend(changed.iter().copied());
-        self.unjudged.remove(&ix);
-        self.rings.remove(&self.roster, ix);
-        self.tree.remove(ix, &self.roster);
-        self.live -= usize::from(self.is_live(ix));
-        self.timed_out.remove(&ix);
-        self.roster.remove(ix);
+        let (accusations, mut ctx) = self.accusations(now);
+        accusations.on_removing(ix, &mut ctx);
+
+        self.tree.remove(ix, self.records.roster());
+        self.records.remove(ix);
         self.changes.on_removed(ix, notification);
-        changed.into_iter().for_each(|accused| self.tree.invalidate(accused));
-        self.judge_pending(now);
+
+        let (accusations, mut ctx) = self.accusations(now);
+        accusations.judge_pending(&mut ctx);
     }
 }

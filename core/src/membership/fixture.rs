@@ -93,7 +93,7 @@ pub(crate) fn accuse(
 
 pub(crate) fn world(network: &NetworkParams) -> Membership {
     let mut state = Membership::new(network, Mono(0));
-    state.resume_ages(Mono(0));
+    state.accusations.resume_ages(state.timing.params(), Mono(0));
     for member in 0..MEMBERS {
         state.apply_note(certificate(member), note(network, member, 1, &[], false), now(0));
     }
@@ -103,13 +103,9 @@ pub(crate) fn world(network: &NetworkParams) -> Membership {
 
 /// Returns the predecessors of `accused` on `ring`, closest first.
 pub(crate) fn before(state: &Membership, accused: u8, ring: u8) -> Vec<u8> {
-    state
-        .rings
-        .predecessors(&state.roster, ring, &id(accused))
-        .map(|ix| state.id(ix).0[0])
-        .collect()
+    state.predecessors(ring, &id(accused)).map(|ix| state.id(ix).0[0]).collect()
 }
 
 pub(crate) fn ix(state: &Membership, member: u8) -> Ix {
-    state.roster.ix(&id(member)).expect("member should be in the roster")
+    state.ix(&id(member)).expect("member should be in the roster")
 }

@@ -1,33 +1,42 @@
 //! Membership state: the records stored in this view and everything derived from them.
 //!
-//! All changes go through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2),
-//! [`ages`] decides when they make a member skippable (R4), and [`support`] decides which skippable members
-//! stay skippable (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
+//! All changes go through [`Membership`], which keeps its parts consistent:
+//!
+//! ```text
+//!  certificates, notes ─► Records ─ read by ─► Accusations ◄─ accusations, timeouts
+//!                            └──────────┬──────────┘
+//!                             RecordTree, Changes
+//! ```
+//!
+//! This layer knows which members are *skippable*. Whether a member is *live* is decided by
+//! [`liveness`](crate::liveness), and plays no part here.
 
-mod ages;
+mod accusations;
 mod changes;
 mod digest;
 mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
-mod joining;
-mod oracle;
+mod records;
 mod roster;
 pub(crate) mod shared;
 mod sorted;
-mod support;
+mod suspicions;
 #[cfg(test)]
 mod tests;
-mod verdict;
+mod timing;
 
+pub(crate) use accusations::{AccusationCheck, Slot, Suspicion};
 pub(crate) use changes::{Changes, Touched};
-pub(crate) use roster::{Ix, Peer, Roster, Slot, Status, Suspicion};
+pub(crate) use roster::{Ix, Peer, Roster};
 pub(crate) use sorted::Sorted;
-pub(crate) use verdict::AccusationCheck;
 
 use self::{
+    accusations::{Accusations, Context},
     digest::RecordTree,
+    records::Records,
     shared::{NoInterning, RecordInterner},
+    timing::Timing,
 };
 use crate::{
     MemberId, Mono, Now, Wall,
@@ -38,8 +47,7 @@ use crate::{
     limits::NEWCOMER_TIME,
     merkle::walk::{self, Differences, WalkRequest, WalkResponse},
     params::{NetworkParams, Params},
-    records::{mask::Mask, note::Note, revocation::Revocations, revocation_set::RevocationSet},
-    rings::Rings,
+    records::{note::Note, revocation::Revocations, revocation_set::RevocationSet},
     types::id::IdPrefix,
 };
 use alloc::{
@@ -53,12 +61,11 @@ use core::time::Duration;
 /// copy-on-write.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
-    params: Params,
-    /// Parameters that apply after a patience change, and the time at which they take effect (R14).
-    pending_params: Option<(Mono, Params)>,
-    roster: Roster,
-    rings: Rings,
+    timing: Timing,
+    records: Records,
+    accusations: Accusations,
     tree: RecordTree,
+    changes: Changes,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
     /// The CA's revocation lists (R14). No listed member is in the roster, except possibly the
@@ -66,65 +73,23 @@ pub(crate) struct Membership {
     revoked: RevocationSet,
     /// Time at which each revocation was first applied locally.
     revoked_since: BTreeMap<MemberId, Mono>,
-    suspicions: BTreeMap<Ix, Suspicion>,
-    /// Rings on which an accusation may skip a member. On all other rings, validity does not depend
-    /// on which members are live.
-    spanned: Mask,
-    /// Live members with a valid accusation. Derived from `suspicions` and cached because it is
-    /// read often.
-    suspects: BTreeSet<Ix>,
-    /// Members against which an accusation has timed out, with the time of the timeout.
-    timed_out: BTreeMap<Ix, Mono>,
-    /// Expiry time of each member's lease or certificate.
-    expiries: Sorted<(Mono, Ix)>,
-    /// Times at which suspected members become skippable.
-    timers: BTreeSet<(Mono, Ix)>,
-    /// New members waiting to be added to the rings in one batch.
-    newcomers: Vec<Ix>,
-    /// Members whose accusations must be re-evaluated.
-    unjudged: BTreeSet<Ix>,
-    /// Highest rank assigned so far (R2, see [`support`]).
-    rank: u64,
-    /// Whether a member that is skippable may have lost its support (R2).
-    support_lost: bool,
-    /// Time since which accusation ages have been paused (R4).
-    paused_since: Option<Mono>,
-    /// Whether the local member is joining, in which case accusations that skip live members are
-    /// parked too (see [`joining`]).
-    is_joining: bool,
-    live: usize,
-    /// Remaining budget for [`oracle`] checks in debug builds.
-    oracle_credit: usize,
-    changes: Changes,
 }
 
 impl Membership {
-    /// Creates an empty view. Ages are paused until [`Membership::resume_ages`] is called.
+    /// Creates an empty view. Ages are paused until [`Membership::end_joining`] is called.
     pub(crate) fn new(network: &NetworkParams, now: Mono) -> Self {
+        let mut accusations = Accusations::default();
+        accusations.pause_ages(now);
+
         Self {
-            params: Params::derive(network),
-            pending_params: None,
-            roster: Roster::default(),
-            rings: Rings::new(network.id, network.rings),
+            timing: Timing::new(network),
+            records: Records::new(network),
+            accusations,
             tree: RecordTree::default(),
+            changes: Changes::new(),
             store: Arc::new(NoInterning),
             revoked: RevocationSet::default(),
             revoked_since: BTreeMap::new(),
-            suspicions: BTreeMap::new(),
-            spanned: Mask::default(),
-            suspects: BTreeSet::new(),
-            timed_out: BTreeMap::new(),
-            expiries: Sorted::default(),
-            timers: BTreeSet::new(),
-            newcomers: Vec::new(),
-            unjudged: BTreeSet::new(),
-            rank: 0,
-            support_lost: false,
-            paused_since: paused_at(now),
-            is_joining: false,
-            live: 0,
-            oracle_credit: 0,
-            changes: Changes::new(),
         }
     }
 
@@ -136,102 +101,100 @@ impl Membership {
     /// Returns a copy for a member that starts from this view. Ages are paused until that member
     /// has joined.
     pub(crate) fn fork(&self, now: Mono) -> Self {
-        Self { paused_since: paused_at(now), ..self.clone() }
+        let mut fork = self.clone();
+        fork.accusations.pause_ages(now);
+        fork
+    }
+
+    /// Borrows the accusations, and what a change to them needs.
+    fn accusations(&mut self, now: Mono) -> (&mut Accusations, Context<'_>) {
+        let Self { timing, records, accusations, tree, changes, .. } = self;
+        (accusations, Context { records, params: timing.params(), tree, changes, now })
     }
 
     // ---- accessors ----
 
     pub(crate) fn params(&self) -> &Params {
-        &self.params
+        self.timing.params()
     }
 
     /// Returns Δ, the time within which a message from a correct member reaches all correct
     /// members.
     pub(crate) fn delta(&self) -> Duration {
-        self.params.delta
+        self.params().delta
     }
 
     /// Returns Δ for timers that batch work or give up on a peer, which follow the slowdown (R34).
     pub(crate) fn slow_delta(&self) -> Duration {
-        self.params.delta * self.params.slowdown
+        self.params().delta * self.params().slowdown
     }
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
     pub(crate) fn set_slowdown(&mut self, slowdown: u32) -> bool {
-        core::mem::replace(&mut self.params.slowdown, slowdown) != slowdown
+        self.timing.set_slowdown(slowdown)
+    }
+
+    /// Applies the CA's change to the parameters (R14).
+    pub(crate) fn change_timing(&mut self, network: &NetworkParams, now: Mono) {
+        self.timing.change(network, now);
+        self.accusations.update_timers(self.timing.params());
+    }
+
+    /// Ends the transition period after such a change, once it has elapsed.
+    pub(crate) fn settle_timing(&mut self, now: Mono) {
+        if self.timing.settle(now) {
+            self.accusations.update_timers(self.timing.params());
+        }
     }
 
     #[cfg(ifrit_bug)]
     pub(crate) fn set_delta(&mut self, delta: Duration) {
-        self.params.delta = delta;
-        self.params.rebuttal_timeout = delta * 2;
+        self.timing.set_delta(delta);
     }
 
     /// Returns the number of members with a valid lease.
     pub(crate) fn len(&self) -> usize {
-        self.roster.len()
+        self.records.roster().len()
     }
 
     /// Returns the approximate wire size of all members' records in bytes.
     pub(crate) fn wire_size(&self) -> u64 {
-        self.roster.len() as u64 * 1024
+        self.records.roster().len() as u64 * 1024
     }
 
-    /// Returns the assumed maximum number of Byzantine live members, which is at least one.
+    /// Returns the assumed maximum number of Byzantine members that are not skippable, which is at least one.
     pub(crate) fn byzantine_max(&self) -> u64 {
-        (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
+        (self.non_skippable() as u64 * u64::from(self.params().byzantine_ppm) / 1_000_000).max(1)
     }
 
-    pub(crate) fn live(&self) -> usize {
-        self.live
+    /// Returns the number of members that are not skippable, including the local member.
+    pub(crate) fn non_skippable(&self) -> usize {
+        self.len() - self.records.departed() - self.timed_out().len()
     }
 
     pub(crate) fn ix(&self, id: &MemberId) -> Option<Ix> {
-        self.roster.ix(id)
+        self.records.roster().ix(id)
     }
 
     pub(crate) fn ix_by_prefix(&self, prefix: &IdPrefix) -> Option<Ix> {
-        self.roster.by_prefix(prefix)
+        self.records.roster().by_prefix(prefix)
     }
 
     pub(crate) fn peer(&self, ix: Ix) -> &Peer {
-        &self.roster[ix]
+        self.records.peer(ix)
     }
 
     pub(crate) fn by_id(&self, id: &MemberId) -> Option<&Peer> {
-        self.roster.by_id(id)
+        self.records.roster().by_id(id)
     }
 
     pub(crate) fn id(&self, ix: Ix) -> MemberId {
-        self.roster[ix].certificate.id
+        self.records.peer(ix).certificate.id
     }
 
     /// Returns all members, ordered by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MemberId, Ix)> {
-        self.roster.iter()
-    }
-
-    /// Returns `true` if the member is not skippable: it has not left, and no accusation against it has timed out. A suspected
-    /// member is live until its timer fires.
-    pub(crate) fn is_live(&self, ix: Ix) -> bool {
-        self.status(ix).is_live()
-    }
-
-    pub(crate) fn is_timed_out(&self, id: &MemberId) -> bool {
-        !self.timed_out.is_empty() && self.ix(id).is_some_and(|ix| self.timed_out.contains_key(&ix))
-    }
-
-    pub(crate) fn status(&self, ix: Ix) -> Status {
-        if self.timed_out.contains_key(&ix) { Status::TimedOut } else { self.roster[ix].declared }
-    }
-
-    /// Returns the time at which the member entered its current status.
-    pub(crate) fn status_since(&self, ix: Ix) -> Mono {
-        self.timed_out.get(&ix).copied().unwrap_or_else(|| self.roster[ix].since)
-    }
-
-    pub(crate) fn timed_out(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
-        self.timed_out.keys().copied()
+        self.records.roster().iter()
     }
 
     /// Returns `true` if the note is the will of a member that has not already left (R25).
@@ -241,46 +204,51 @@ impl Membership {
 
     // ---- rings ----
 
-    /// Returns all predecessors of `of` on `ring`, live or not, closest first.
+    /// Returns all predecessors of `of` on `ring`, skippable or not, closest first.
     pub(crate) fn predecessors(&self, ring: u8, of: &MemberId) -> impl Iterator<Item = Ix> {
-        self.rings.predecessors(&self.roster, ring, of)
+        self.records.predecessors(ring, of)
     }
 
-    /// Returns all successors of `of` on `ring`, live or not, closest first.
+    /// Returns all successors of `of` on `ring`, skippable or not, closest first.
     pub(crate) fn successors(&self, ring: u8, of: &MemberId) -> impl Iterator<Item = Ix> {
-        self.rings.successors(&self.roster, ring, of)
+        self.records.successors(ring, of)
     }
 
-    /// Returns the closest live predecessor of `of` on `ring`.
+    /// Returns the closest predecessor of `of` on `ring` that is not skippable.
     pub(crate) fn predecessor(&self, ring: u8, of: &MemberId) -> Option<Ix> {
-        self.predecessors(ring, of).find(|ix| self.is_live(*ix))
+        self.predecessors(ring, of).find(|ix| !self.is_skippable(*ix))
     }
 
-    /// Returns the closest live predecessor of `of` on each ring, deduplicated and ordered by id.
+    /// Returns the closest successor of `of` on `ring` that is not skippable.
+    pub(crate) fn successor(&self, ring: u8, of: &MemberId) -> Option<Ix> {
+        self.successors(ring, of).find(|ix| !self.is_skippable(*ix))
+    }
+
+    /// Returns the [predecessor](Self::predecessor) of `of` on each ring, deduplicated and ordered by id.
     pub(crate) fn all_predecessors(&self, of: &MemberId) -> BTreeSet<MemberId> {
-        let rings = 0..self.params.rings;
+        let rings = 0..self.params().rings;
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
-    /// Returns the closest live predecessor and successor of `of` on each ring, with duplicates.
+    /// Returns the [predecessor](Self::predecessor) and successor of `of` on each ring, with duplicates.
     pub(crate) fn ring_neighbours(&self, of: &MemberId) -> Vec<MemberId> {
-        let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
+        let successor = |ring| self.successor(ring, of);
         let both =
-            (0..self.params.rings).flat_map(|ring| [self.predecessor(ring, of), successor(ring)]);
+            (0..self.params().rings).flat_map(|ring| [self.predecessor(ring, of), successor(ring)]);
         both.flatten().map(|ix| self.id(ix)).collect()
     }
 
     /// Returns the members from which `of` may fetch the whole view once per hour (R13): its
-    /// closest live successors on the first rings, as many as a newcomer has contacts. An attacker
+    /// successors on the first rings, as many as a newcomer has contacts. An attacker
     /// cannot choose them, so at least one is very likely correct (R16).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
-        let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
-        for ix in (0..self.params.rings).filter_map(successor) {
+        let successor = |ring| self.successor(ring, of);
+        for ix in (0..self.params().rings).filter_map(successor) {
             if !suppliers.contains(&ix) {
                 suppliers.push(ix);
             }
-            if suppliers.len() == self.params.contacts {
+            if suppliers.len() == self.params().contacts {
                 break;
             }
         }
@@ -294,13 +262,13 @@ impl Membership {
         self.by_id(id).is_some_and(|peer| {
             peer.known_since > joined
                 && now.mono.since(peer.known_since) < NEWCOMER_TIME
-                && now.wall.since(peer.note.issued()) < NEWCOMER_TIME + self.params.max_clock_skew
+                && now.wall.since(peer.note.issued()) < NEWCOMER_TIME + self.params().max_clock_skew
         })
     }
 
     /// Returns `true` if `a` is a closer predecessor of `of` on `ring` than `b`.
     pub(crate) fn is_closer(&self, ring: u8, of: &MemberId, a: &MemberId, b: &MemberId) -> bool {
-        self.rings.is_closer(ring, of, a, b)
+        self.records.rings().is_closer(ring, of, a, b)
     }
 
     // ---- certificates and notes ----
@@ -308,9 +276,9 @@ impl Membership {
     /// Inserts the local member's first note. Nothing is copied if a shared view already contains
     /// it.
     pub(crate) fn insert_self(&mut self, certificate: Certificate, note: Note, now: Now) -> Ix {
-        let stored = self.roster.ix(&certificate.id);
+        let stored = self.records.roster().ix(&certificate.id);
         let same = |ix: &Ix| {
-            let peer = &self.roster[*ix];
+            let peer = self.records.peer(*ix);
             peer.note.hash() == note.hash() && peer.certificate.hash == certificate.hash
         };
         match stored.filter(same) {
@@ -340,7 +308,7 @@ impl Membership {
         now: Now,
     ) -> (Ix, bool) {
         let until = self.expiry(&certificate, &note, now);
-        match self.roster.ix(&note.id()) {
+        match self.records.roster().ix(&note.id()) {
             Some(ix) => {
                 self.add_newcomers(now.mono);
                 (ix, self.replace_note(ix, certificate, note, until, now.mono))
@@ -352,24 +320,19 @@ impl Membership {
     /// Replaces a known member's certificate with a later one (R14).
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
         self.add_newcomers(now.mono);
-        let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
+        let until = self.expiry(&certificate, &self.records.peer(ix).note.clone(), now);
         mark!(R14Renewed);
         self.set_certificate(ix, certificate, now.mono);
-        self.set_expiry(ix, until);
+        self.records.set_expiry(ix, until);
         self.tree.invalidate(ix);
     }
 
     fn set_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Mono) {
-        let peer = &mut self.roster[ix];
-        let old = core::mem::replace(&mut peer.certificate, certificate);
-        if old.der() == peer.certificate.der() {
-            return;
-        }
-        peer.certificate_since = now;
-        peer.renewed = true;
-        if old.grant() != peer.certificate.grant() {
-            let (member, epoch) = (old.id, peer.note.epoch());
-            self.changes.notify(Notification::Updated { member, epoch });
+        let old = self.records.set_certificate(ix, certificate, now);
+
+        let peer = self.records.peer(ix);
+        if old.der() != peer.certificate.der() && old.grant() != peer.certificate.grant() {
+            self.changes.notify(Notification::Updated { member: old.id, epoch: peer.note.epoch() });
         }
     }
 
@@ -378,13 +341,14 @@ impl Membership {
     /// O(N), but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, now: Now) {
         self.add_newcomers(now.mono);
-        let is_affected = |ix: &Ix| all || self.roster[*ix].certificate.is_issued_by_former();
-        let all: Vec<Ix> = self.roster.iter().map(|(_, ix)| ix).filter(is_affected).collect();
+        let is_affected = |ix: &Ix| all || self.records.peer(*ix).certificate.is_issued_by_former();
+        let all: Vec<Ix> =
+            self.records.roster().iter().map(|(_, ix)| ix).filter(is_affected).collect();
         for ix in all {
-            let certificate = Arc::new(self.roster[ix].certificate.with_former_issuer(until));
-            let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
-            self.roster[ix].certificate = certificate;
-            self.set_expiry(ix, until);
+            let certificate = Arc::new(self.records.peer(ix).certificate.with_former_issuer(until));
+            let until = self.expiry(&certificate, &self.records.peer(ix).note.clone(), now);
+            self.records.set_certificate(ix, certificate, now.mono);
+            self.records.set_expiry(ix, until);
         }
     }
 
@@ -395,21 +359,7 @@ impl Membership {
         until: Mono,
         now: Mono,
     ) -> Ix {
-        let status = Status::from_note(&note);
-        let ix = self.roster.insert(Peer {
-            certificate,
-            note,
-            declared: status,
-            since: now,
-            until,
-            known_since: now,
-            note_since: now,
-            certificate_since: now,
-            renewed: false,
-        });
-        self.newcomers.push(ix);
-        self.expiries.insert((until, ix));
-        self.live += usize::from(status.is_live());
+        let ix = self.records.insert(certificate, note, until, now);
         self.changes.mark_all_changed(); // the newcomer will change the rings
         self.tree.invalidate(ix);
         self.changes.mark_unreviewed(ix, None);
@@ -419,18 +369,14 @@ impl Membership {
     /// Adds the newcomers to the rings in one batch, so that a page of records costs only one merge
     /// per ring. Must be called before any ring query.
     pub(crate) fn add_newcomers(&mut self, now: Mono) {
-        if self.newcomers.is_empty() {
-            return;
+        if self.records.has_newcomers() {
+            let newcomers = self.records.add_newcomers();
+            let (accusations, mut ctx) = self.accusations(now);
+            accusations.on_newcomers(&newcomers, &mut ctx);
         }
-        let newcomers = core::mem::take(&mut self.newcomers);
-        self.rings.insert_batch(&self.roster, &newcomers);
-        // The newcomers may now lie between accusers and their accused.
-        for ix in newcomers {
-            self.invalidate_on(Mask::all(self.params.rings), ix);
-        }
-        self.judge_pending(now);
     }
 
+    /// Replaces a known member's note. Returns `true` if that rebuts a valid accusation in time.
     fn replace_note(
         &mut self,
         ix: Ix,
@@ -439,68 +385,34 @@ impl Membership {
         until: Mono,
         now: Mono,
     ) -> bool {
-        let (was, since) = (self.status(ix), self.status_since(ix));
-        self.mark_unreviewed(ix);
-        let peer = &mut self.roster[ix];
-        let newer = note.epoch() > peer.note.epoch();
-        let status = Status::from_note(&note);
-        peer.note = note;
-        peer.note_since = now;
-        self.set_certificate(ix, certificate, now);
-        self.set_expiry(ix, until);
-        // A newer note rebuts all accusations for older epochs.
-        let rebutted = self.end_suspicion(ix);
-        let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
-        // R4: a new note restarts the age of every accusation that skips its owner. To achieve
-        // this, treat the member as live for a moment, which invalidates those accusations. If the
-        // new note declares it not live, they become valid again below.
-        let interim = Status::Live;
-        planted!(AgesStand => let interim = status);
-        self.set_status(ix, interim, now);
-        self.judge_pending(now);
-        self.set_status(ix, status, now);
-        if was == status {
-            self.roster[ix].since = since;
-        }
-        if !newer
-            && status.is_live()
-            && let Some(suspicion) = rebutted
-        {
-            // The epoch is unchanged, so the accusations still apply unless the new mask excludes
-            // them.
-            self.suspicions.insert(ix, suspicion.restarted());
-        }
-        self.unjudged.insert(ix);
+        let previous = self.records.peer(ix);
+        let (is_newer, is_leaving) = (note.epoch() > previous.note.epoch(), note.leaving());
+        let was_skippable = self.is_skippable(ix);
+        let is_unchanged = if is_leaving { previous.has_left } else { !was_skippable };
+        let since = if is_unchanged { previous.since } else { now };
+
+        self.changes.mark_unreviewed(ix, Some(&previous.note));
         self.changes.mark_changed(ix); // the mask determines the member's monitors
         self.tree.invalidate(ix);
-        self.judge_pending(now);
-        accused && was.is_live() && status.is_live()
-    }
+        self.records.set_note(ix, note, now);
+        self.records.set_expiry(ix, until);
+        self.set_certificate(ix, certificate, now);
 
-    /// Sets a member's status. Call [`Membership::judge_pending`] afterwards to re-evaluate
-    /// dependent accusations.
-    fn set_status(&mut self, ix: Ix, status: Status, now: Mono) {
-        let was = self.status(ix);
-        if was == status {
-            return;
-        }
-        let (was_live, is_live) = (was.is_live(), status.is_live());
-        self.changes.mark_changed(ix);
-        if status == Status::TimedOut {
-            self.timed_out.insert(ix, now);
-        } else {
-            self.timed_out.remove(&ix);
-            let peer = &mut self.roster[ix];
-            peer.declared = status;
-            peer.since = now;
-        }
-        if !is_live {
-            self.suspects.remove(&ix);
-        }
-        if was_live != is_live {
-            self.live = if is_live { self.live + 1 } else { self.live - 1 };
-            self.invalidate_dependents(ix);
-        }
+        // R4: any note restarts the ages of the accusations that skip its owner.
+        let has_left = false;
+        planted!(AgesStand => let has_left = is_leaving);
+        self.records.set_left(ix, has_left, since);
+        let (accusations, mut ctx) = self.accusations(now);
+        let former = accusations.on_present(ix, was_skippable, &mut ctx);
+        let was_accused = former.as_ref().is_some_and(Suspicion::is_valid);
+
+        // A note with the same epoch rebuts nothing, although its mask may exclude some accusations.
+        let kept = former.filter(|_| !is_newer && !is_leaving);
+        self.records.set_left(ix, is_leaving, since);
+        let (accusations, mut ctx) = self.accusations(now);
+        accusations.on_note(ix, kept, &mut ctx);
+
+        is_newer && was_accused && !was_skippable && !is_leaving
     }
 
     // ---- leases and revocation ----
@@ -542,25 +454,25 @@ impl Membership {
     /// Responds to a hash tree query.
     pub(crate) fn respond(&mut self, request: &WalkRequest) -> WalkResponse {
         self.rehash();
-        walk::respond(self.tree.trie(), &self.roster, request)
+        walk::respond(self.tree.trie(), self.records.roster(), request)
     }
 
     /// Compares a peer's hash tree nodes with the local tree.
     pub(crate) fn compare(&mut self, response: &WalkResponse) -> Differences {
         self.rehash();
-        walk::compare(self.tree.trie(), &self.roster, response)
+        walk::compare(self.tree.trie(), self.records.roster(), response)
     }
 
     /// Rehashes the changed leaves and their ancestors. Returns the root hash.
     fn rehash(&mut self) -> Hash {
         let leaves = self.tree.stale().map(|ix| (ix, self.leaf_hash(ix))).collect();
-        self.tree.update(leaves, &self.roster, &*self.store)
+        self.tree.update(leaves, self.records.roster(), &*self.store)
     }
 
     /// Returns the hash of a member's records, as stored in the hash tree after
     /// [`Membership::rehash`].
     pub(crate) fn leaf(&self, ix: Ix) -> Hash {
-        let leaf = self.tree.leaf(ix, &self.roster);
+        let leaf = self.tree.leaf(ix, self.records.roster());
         debug_assert!(
             leaf.is_none_or(|leaf| leaf == self.leaf_hash(ix)),
             "leaf changed without being marked stale"
@@ -570,7 +482,7 @@ impl Membership {
 
     /// Hashes a member's certificate, note and valid accusations. Ages are not included.
     fn leaf_hash(&self, ix: Ix) -> Hash {
-        let peer = &self.roster[ix];
+        let peer = self.records.peer(ix);
         let mut parts: Vec<&[u8]> =
             alloc::vec![&peer.certificate.id.0, &peer.certificate.hash, peer.note.hash()];
         planted!(EmptyLeaf => return crypto::hash(HASH_LEAF, &parts));
@@ -578,19 +490,8 @@ impl Membership {
         crypto::hash(HASH_LEAF, &parts)
     }
 
-    fn mark_unreviewed(&mut self, ix: Ix) {
-        self.changes.mark_unreviewed(ix, Some(&self.roster[ix].note));
-    }
-
     /// Returns the changes that other components have yet to react to.
     pub(crate) fn changes(&mut self) -> &mut Changes {
         &mut self.changes
     }
-}
-
-/// Returns the initial pause time. Ages start paused because a member that has not joined may miss
-/// a rebuttal.
-fn paused_at(now: Mono) -> Option<Mono> {
-    planted!(AgesBeforeJoin => return None);
-    Some(now)
 }

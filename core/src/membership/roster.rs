@@ -2,35 +2,12 @@
 
 use super::Sorted;
 use crate::{
-    MemberId, Mono,
-    certificate::Certificate,
-    records::{accusation::Accusation, note::Note},
-    rings::Ids,
-    types::id::IdPrefix,
+    MemberId, Mono, certificate::Certificate, records::note::Note, rings::Ids, types::id::IdPrefix,
 };
 use alloc::{sync::Arc, vec::Vec};
 
 /// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
-
-/// A member's status, derived from its own note unless it is skippable. A suspected member is live until
-/// its timer fires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Status {
-    Live,
-    TimedOut,
-    Left,
-}
-
-impl Status {
-    pub(crate) fn is_live(self) -> bool {
-        self == Self::Live
-    }
-
-    pub(crate) fn from_note(note: &Note) -> Self {
-        if note.leaving() { Self::Left } else { Self::Live }
-    }
-}
 
 /// The state derived from a member's own records. Accusations are stored separately, so that
 /// crashes do not modify this state and views can keep sharing it.
@@ -38,9 +15,9 @@ impl Status {
 pub(crate) struct Peer {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Arc<Note>,
-    /// Status declared by the note. Differs from the effective status if the member is skippable.
-    pub(super) declared: Status,
-    /// Time at which the member entered the declared status.
+    /// Whether the note says that the member has left.
+    pub(super) has_left: bool,
+    /// Time at which the member last arrived, left or returned, according to its notes.
     pub(super) since: Mono,
     /// Time at which the lease or certificate expires (R9).
     pub(crate) until: Mono,
@@ -169,76 +146,5 @@ impl core::ops::IndexMut<Ix> for Roster {
 impl Ids for Roster {
     fn id(&self, index: u32) -> &MemberId {
         &self[index].certificate.id
-    }
-}
-
-/// The accusations against one member at its current epoch.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Suspicion {
-    /// At most one slot per ring, ordered by ring.
-    pub(crate) slots: Vec<Slot>,
-    /// Position in the derivation order if the member is skippable, or `None` otherwise (R2, see
-    /// [`support`](super::support)).
-    pub(crate) rank: Option<u64>,
-    /// Time at which the member becomes skippable.
-    pub(crate) timer: Option<Mono>,
-    /// Whether the first valid accusation has been pushed (R7).
-    pub(super) pushed_valid: bool,
-}
-
-/// The accusation from the closest accuser against one member on one ring (R2).
-#[derive(Clone, Debug)]
-pub(crate) struct Slot {
-    /// The accusation's ring, duplicated here because it is the lookup key.
-    pub(crate) ring: u8,
-    pub(crate) accuser: Ix,
-    pub(crate) accusation: Arc<Accusation>,
-    /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become
-    /// valid.
-    pub(crate) valid: bool,
-    /// Whether `valid` must be recomputed.
-    pub(super) unjudged: bool,
-    /// Whether the accusation has been pushed while it was valid (R7).
-    pub(super) is_pushed: bool,
-    /// Time from which the age is measured (R4), or `None` while the accusation is not valid.
-    pub(crate) since: Option<Mono>,
-}
-
-impl Slot {
-    pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>) -> Self {
-        let (ring, since) = (accusation.ring, None);
-        let (valid, unjudged, is_pushed) = (false, true, false);
-        Self { ring, accuser, accusation, valid, unjudged, is_pushed, since }
-    }
-}
-
-impl Suspicion {
-    /// Returns `true` if the member is skippable, and not merely suspected.
-    pub(crate) fn is_timed_out(&self) -> bool {
-        self.rank.is_some()
-    }
-
-    pub(crate) fn slot(&self, ring: u8) -> Option<&Slot> {
-        self.slots.iter().find(|slot| slot.ring == ring)
-    }
-
-    pub(super) fn slot_mut(&mut self, ring: u8) -> Option<&mut Slot> {
-        self.slots.iter_mut().find(|slot| slot.ring == ring)
-    }
-
-    /// Returns the oldest ageing accusation (R4).
-    pub(crate) fn oldest(&self) -> Option<&Slot> {
-        self.slots.iter().filter(|slot| slot.since.is_some()).min_by_key(|slot| slot.since)
-    }
-
-    pub(crate) fn is_valid(&self) -> bool {
-        self.slots.iter().any(|slot| slot.valid)
-    }
-
-    /// Resets the accusations so that they are re-evaluated from scratch.
-    pub(super) fn restarted(self) -> Self {
-        let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation);
-        let slots = self.slots.into_iter().map(restarted).collect();
-        Self { slots, ..Self::default() }
     }
 }

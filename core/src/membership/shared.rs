@@ -81,9 +81,9 @@ impl SharedView {
         let mut members = Membership::clone(&self.members);
         for (der, note) in records {
             if let Some((certificate, note)) = check(root, verifier, der, note)
-                && certificate.is_current(now.wall, members.params.max_clock_skew)
+                && certificate.is_current(now.wall, members.params().max_clock_skew)
                 && !members.is_lease_expired(&note, now.wall)
-                && members.roster.ix(&note.id()).is_none()
+                && members.ix(&note.id()).is_none()
             {
                 members.insert_known(
                     self.store.certificate(certificate),
@@ -101,7 +101,7 @@ impl SharedView {
 
     /// Returns the number of members.
     pub fn len(&self) -> usize {
-        self.members.roster.len()
+        self.members.len()
     }
 
     /// Returns `true` if the view has no members.
@@ -132,8 +132,8 @@ impl SharedView {
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     roster: Roster,
-    /// Sorted indices of the members that are skippable.
-    down: Vec<Ix>,
+    /// Sorted indices of the members against which an accusation has timed out.
+    timed_out: Vec<Ix>,
     revoked: RevocationSet,
     run: PreviousRun,
 }
@@ -150,8 +150,8 @@ pub(crate) struct PreviousRun {
 
 impl Snapshot {
     pub(crate) fn of(members: &Membership, run: PreviousRun) -> Self {
-        let (roster, revoked) = (members.roster.clone(), members.revoked.clone());
-        Self { roster, down: members.timed_out().collect(), revoked, run }
+        let (roster, revoked) = (members.records.roster().clone(), members.revoked.clone());
+        Self { roster, timed_out: members.timed_out().collect(), revoked, run }
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
@@ -173,10 +173,9 @@ impl Snapshot {
             id: *id,
             certificate: Some(self.roster[ix].certificate.der()),
             note: Some(self.roster[ix].note.signed().bytes()),
-            accusations: if self.live(ix).is_some() { Vec::new() } else { vec![&[]] },
+            accusations: if self.non_skippable(ix).is_some() { Vec::new() } else { vec![&[]] },
         };
-        let is_saved =
-            |(id, ix): &(&MemberId, Ix)| *id != me && self.roster[*ix].declared.is_live();
+        let is_saved = |(id, ix): &(&MemberId, Ix)| *id != me && !self.roster[*ix].has_left;
         let saved = self.roster.iter().filter(is_saved);
         out.extend(Frame::Records(saved.map(bundle).collect()).encode());
     }
@@ -186,10 +185,10 @@ impl Snapshot {
         self.roster.index_bound()
     }
 
-    /// Returns the id of the member at `ix`, if it exists and is live.
-    pub(crate) fn live(&self, ix: Ix) -> Option<&MemberId> {
-        let peer = self.roster.get(ix).filter(|peer| peer.declared.is_live())?;
-        self.down.binary_search(&ix).is_err().then_some(&peer.certificate.id)
+    /// Returns the id of the member at `ix`, if it exists and is not skippable.
+    pub(crate) fn non_skippable(&self, ix: Ix) -> Option<&MemberId> {
+        let peer = self.roster.get(ix).filter(|peer| !peer.has_left)?;
+        self.timed_out.binary_search(&ix).is_err().then_some(&peer.certificate.id)
     }
 }
 
@@ -203,7 +202,7 @@ pub(crate) struct Restored {
 }
 
 impl Membership {
-    /// Restores the live members saved by an earlier run, which already verified their signatures.
+    /// Restores the members that were not skippable in an earlier run, which already verified their signatures.
     /// Skips members whose lease has expired according to the wall clock.
     pub(crate) fn restore(
         &mut self,
@@ -215,7 +214,7 @@ impl Membership {
     ) -> Restored {
         // A shared view contains other members even if nothing was saved.
         let Ok(saved) = Frame::decode_saved(saved) else {
-            let run = PreviousRun { is_confirmed: self.roster.len() > 1, has_left_peers: false };
+            let run = PreviousRun { is_confirmed: self.len() > 1, has_left_peers: false };
             return Restored { run, skippable: Vec::new() };
         };
 
@@ -229,7 +228,7 @@ impl Membership {
             };
             let is_other =
                 certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
-            let is_current = certificate.is_current(now.wall, self.params.max_clock_skew);
+            let is_current = certificate.is_current(now.wall, self.params().max_clock_skew);
             if !is_other || !is_current || self.is_lease_expired(&note, now.wall) {
                 continue;
             }

@@ -28,8 +28,7 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
     match record {
         Record::Note { member, epoch, off, leaving } => {
             let new = note(network, *member, *epoch, off, *leaving);
-            let stored =
-                state.roster.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
+            let stored = state.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
             let better = stored.is_none_or(|(epoch, hash)| {
                 (new.epoch(), hash) > (epoch, *new.hash()) && *new.hash() != hash
             });
@@ -67,9 +66,8 @@ type Observed = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
 fn observe(state: &mut Membership) -> Observed {
     let root = state.rehash();
     let states = state
-        .roster
         .iter()
-        .map(|(id, ix)| (*id, (!state.is_live(ix), state.is_suspected(ix))))
+        .map(|(id, ix)| (*id, (state.is_skippable(ix), state.is_suspected(ix))))
         .collect();
     (root, states)
 }
@@ -129,7 +127,7 @@ proptest! {
             state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 });
             fire_all(&mut state, now(ms));
             offer(&mut state, &network, &record, now(ms));
-            state.oracle_credit = usize::MAX / 2;
+            state.accusations.force_oracle();
         }
     }
 
@@ -144,7 +142,7 @@ proptest! {
             ms += wait;
             fire_all(&mut state, now(ms));
             offer(&mut state, &network, &record, now(ms));
-            let status = |state: &Membership, ix| (state.is_live(ix), state.is_suspected(ix), *state.peer(ix).note.hash());
+            let status = |state: &Membership, ix| (!state.is_skippable(ix), state.is_suspected(ix), *state.peer(ix).note.hash());
             for ix in state.changes().take_unreviewed().into_keys() {
                 reported.insert(state.id(ix), status(&state, ix));
             }
@@ -161,7 +159,7 @@ fn half(network: &NetworkParams) -> u64 {
 }
 
 #[test]
-fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
+fn r1_accusation_is_valid_iff_it_skips_only_skippable_members() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -223,7 +221,7 @@ fn r1_suspected_member_cannot_be_skipped() {
     // The accusation becomes valid once the skipped member is skippable.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
-    assert!(!state.is_live(ix(&state, near)));
+    assert!(state.is_skippable(ix(&state, near)));
     assert!(state.is_suspected(ix(&state, 0)));
 }
 
@@ -235,16 +233,16 @@ fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     let timeout = 2 * half(&network);
     state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
     fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
-    assert!(state.is_live(ix(&state, 0)));
+    assert!(!state.is_skippable(ix(&state, 0)));
     state.set_slowdown(2);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
-    assert!(state.is_live(ix(&state, 0)), "a slow member waits longer");
+    assert!(!state.is_skippable(ix(&state, 0)), "a slow member waits longer");
     state.set_slowdown(1);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
-    assert!(!state.is_live(ix(&state, 0)));
+    assert!(state.is_skippable(ix(&state, 0)));
     // A newer note immediately makes the member live again.
     state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
-    assert!(state.is_live(ix(&state, 0)));
+    assert!(!state.is_skippable(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
 }
 
@@ -257,7 +255,7 @@ fn r4_ageing_is_delayed_by_delta_after_last_note() {
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     assert_eq!(
         state.next_timer(),
-        Some(now(0).mono + state.delta() + state.params.rebuttal_timeout)
+        Some(now(0).mono + state.delta() + state.params().rebuttal_timeout)
     );
 }
 
@@ -270,7 +268,7 @@ fn r34_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let delta = state.delta();
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
     state.set_slowdown(crate::limits::SLOWDOWN_MAX);
-    assert_eq!(state.next_timer(), Some(now(0).mono + delta + state.params.rebuttal_timeout * 8));
+    assert_eq!(state.next_timer(), Some(now(0).mono + delta + state.params().rebuttal_timeout * 8));
 }
 
 /// Without a restart, the closer accusation could take effect immediately, before the accused has
@@ -283,7 +281,7 @@ fn r4_closer_accusation_restarts_age() {
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), now(5));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
     state.accuse(accuse(&network, chain[0], 0, 0, 1), now(900).mono);
-    assert_eq!(state.next_timer(), Some(now(900).mono + state.params.rebuttal_timeout));
+    assert_eq!(state.next_timer(), Some(now(900).mono + state.params().rebuttal_timeout));
     assert_eq!(state.suspicion(ix(&state, 0)).expect("member should be accused").slots.len(), 1);
 }
 
@@ -302,13 +300,13 @@ fn r4_new_note_from_skipped_member_restarts_age() {
         state.apply_note(certificate(chain[0]), out(2 + round), now(10 + round * half));
         fire_all(&mut state, now(10 + round * half));
     }
-    assert!(state.is_live(ix(&state, 0)) && state.is_suspected(ix(&state, 0)));
-    let spread = 2 * state.params.note_spread.as_millis() as u64;
+    assert!(!state.is_skippable(ix(&state, 0)) && state.is_suspected(ix(&state, 0)));
+    let spread = 2 * state.params().note_spread.as_millis() as u64;
     fire_all(&mut state, now(9 + 21 * half + spread));
-    assert!(state.is_live(ix(&state, 0)), "the note may still be in flight");
+    assert!(!state.is_skippable(ix(&state, 0)), "the note may still be in flight");
     fire_all(&mut state, now(10 + 21 * half + spread));
     assert!(
-        !state.is_live(ix(&state, 0)),
+        state.is_skippable(ix(&state, 0)),
         "skipped member has been silent for a full rebuttal timeout"
     );
 }
@@ -334,21 +332,21 @@ fn r4_transitive_dependency_change_restarts_age() {
     state.accuse(accuse(&network, far, middle, 0, 1), now(SETTLED + 6).mono);
     fire_all(&mut state, now(SETTLED + 6 + 2 * half));
     state.accuse(accuse(&network, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
-    assert!(!state.is_live(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
+    assert!(state.is_skippable(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
     state.apply_note(
         certificate(attacker),
         note(&network, attacker, 3, &[], true),
         now(SETTLED + 6 + 4 * half),
     );
     fire_all(&mut state, now(SETTLED + 7 + 4 * half));
-    assert!(state.is_live(ix(&state, middle)), "its accusation should age again");
+    assert!(!state.is_skippable(ix(&state, middle)), "its accusation should age again");
     assert!(
-        state.is_live(ix(&state, victim)),
+        !state.is_skippable(ix(&state, victim)),
         "the accusation against the victim also depends on the attacker's last note"
     );
     fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
     fire_all(&mut state, now(2 * SETTLED + 6 + 8 * half));
-    assert!(!state.is_live(ix(&state, victim)));
+    assert!(state.is_skippable(ix(&state, victim)));
 }
 
 #[test]
@@ -361,11 +359,11 @@ fn r2_member_without_support_is_no_longer_skippable() {
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
     fire_all(&mut state, now(SETTLED + 2 + 4 * half));
-    assert!(!state.is_live(ix(&state, 0)));
+    assert!(state.is_skippable(ix(&state, 0)));
     // The skipped member returns, so the accusation now skips a live member.
     let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
-    assert!(state.is_live(ix(&state, 0)) && !state.is_suspected(ix(&state, 0)));
+    assert!(!state.is_skippable(ix(&state, 0)) && !state.is_suspected(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
 }
 
@@ -378,7 +376,7 @@ fn r9_expired_members_are_removed_with_their_accusations() {
     let me = ix(&state, 6);
     let end = now(u64::from(network.lease_s) * 1000 + 1);
     state.expire(me, end);
-    assert_eq!(state.roster.len(), 1);
+    assert_eq!(state.len(), 1);
     assert_eq!(state.next_timer(), None);
 }
 
@@ -393,11 +391,11 @@ fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     late.apply_note(certificate(0), stays, now(5));
     late.accuse(accuse(&network, near, 0, 0, 2), now(SETTLED + 10).mono);
     fire_all(&mut late, now(SETTLED + 20 + 2 * half(&network)));
-    assert!(!late.is_live(ix(&late, 0)));
+    assert!(late.is_skippable(ix(&late, 0)));
     let end = now(SETTLED + 30 + 2 * half(&network));
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
-    assert_eq!(late.status(ix(&late, 0)), super::Status::Left);
+    assert!(late.records.has_left(ix(&late, 0)) && late.timed_out().len() == 0);
     assert_eq!(observe(&mut late), observe(&mut early));
 }
 
@@ -407,5 +405,5 @@ fn r14_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
     let mut state = world(&network);
     state.apply_note(certificate(MEMBERS), note(&network, MEMBERS, 1, &[], false), now(1));
     state.replace_certificate(ix(&state, 0), certificate(0), now(1));
-    assert!(state.newcomers.is_empty());
+    assert!(!state.records.has_newcomers());
 }

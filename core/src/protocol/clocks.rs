@@ -34,10 +34,10 @@ impl Protocol {
 
     pub(super) fn query_clocks(&mut self, now: Mono) {
         let until = now + self.membership.delta();
-        let live = self.membership.live().saturating_sub(1);
+        let others = self.membership.non_skippable().saturating_sub(1);
         self.clock_check.start_vote(
             self.detector.neighbours(),
-            live,
+            others,
             &mut self.out,
             &mut self.rng,
             until,

@@ -39,7 +39,7 @@ impl Protocol {
         // for it.
         self.remove_link(&member);
         let was_skippable =
-            self.membership.ix(&member).is_some_and(|ix| !self.membership.is_live(ix));
+            self.membership.ix(&member).is_some_and(|ix| self.membership.is_skippable(ix));
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);

@@ -755,7 +755,7 @@ impl Protocol {
         // R7: the accuser also sends the accusation and all its dependencies to the accused, even
         // if another accuser's accusation is being pushed. A member that is skippable is notified when
         // it responds again.
-        if self.membership.is_live(accused) {
+        if !self.membership.is_skippable(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
         self.announcements.add_later(accusation.accused, self.membership.delta(), now.mono);

@@ -114,7 +114,7 @@ impl Protocol {
     /// respond.
     fn has_rejoined(&self, elapsed: Duration) -> bool {
         let has_same_view = |peer: &MemberId| {
-            self.membership.ix(peer).is_some_and(|ix| self.membership.is_live(ix))
+            self.membership.ix(peer).is_some_and(|ix| !self.membership.is_skippable(ix))
                 && (self.view().agrees_with(peer) == Some(true)
                     || self.reconciler.sync().is_complete(peer)
                         && self.reconciler.requests().is_idle(peer))

@@ -133,7 +133,7 @@ pub struct Explanation {
     pub suspicion: Suspicion,
     /// Time at which the member is reported down, unless it answers a probe or rebuts (R29).
     pub down_at: Option<Mono>,
-    /// The member's monitors: its closest live predecessor on each enabled ring.
+    /// The member's monitors: its closest predecessor on each enabled ring that is not skippable.
     pub monitors: Vec<(u8, MemberId)>,
     /// The member's minor protocol version, or `None` if it is not connected.
     pub minor: Option<u16>,
@@ -224,7 +224,7 @@ impl View<'_> {
     /// Returns `true` if accusations may skip the member (R1): it has left, or an accusation against
     /// it has timed out. This follows from the records alone, and does not make a member down.
     pub fn is_skippable(&self, id: &MemberId) -> bool {
-        self.0.membership.ix(id).is_some_and(|ix| !self.0.membership.is_live(ix))
+        self.0.membership.ix(id).is_some_and(|ix| self.0.membership.is_skippable(ix))
     }
 
     /// Returns the number of members with a valid lease, including the local member.
@@ -351,12 +351,12 @@ impl View<'_> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.key())
     }
 
-    /// Returns the local member's live successors and predecessors, which are its gossip partners.
+    /// Returns the local member's successors and predecessors that are not skippable, which are its gossip partners.
     pub fn neighbours(&self) -> impl Iterator<Item = &MemberId> {
         self.0.detector.neighbours().iter()
     }
 
-    /// Returns the local member's closest live predecessor and successor on a ring. The result has
+    /// Returns the local member's closest predecessor and successor on a ring that are not skippable. The result has
     /// one entry if they are the same member, and is empty if the local member is alone or the ring
     /// does not exist.
     pub fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
@@ -374,9 +374,8 @@ impl View<'_> {
     /// member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
         let members = &self.0.membership;
-        let mut after =
-            (ring < members.params().rings).then(|| members.successors(ring, &self.0.me))?;
-        after.find(|ix| members.is_live(*ix)).map(|ix| members.id(ix))
+        let ring = Some(ring).filter(|ring| *ring < members.params().rings)?;
+        members.successor(ring, &self.0.me).map(|ix| members.id(ix))
     }
 
     /// Returns all members in ring order, starting with the local member. Each item holds the id,
@@ -556,7 +555,7 @@ impl View<'_> {
             Verdict::Up if members.is_suspected(ix) => State::Accused,
             Verdict::Up => State::Live,
             Verdict::Unconfirmed => State::Remembered,
-            Verdict::Silent if members.is_live(ix) => State::Remembered,
+            Verdict::Silent if !members.is_skippable(ix) => State::Remembered,
             Verdict::Silent | Verdict::Down => State::Down,
         }
     }

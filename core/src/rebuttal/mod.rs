@@ -6,7 +6,7 @@
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
 //! `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an
-//! attacker precedes it with no correct live member in between. At most t rings are bad, except
+//! attacker precedes it with only attackers and skippable members in between. At most t rings are bad, except
 //! with probability ε. The number of rebuttals is therefore bounded as long as no correct member
 //! joins or leaves:
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are
@@ -245,7 +245,7 @@ impl LocalNote {
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership) -> bool {
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
-            && members.live_between(accusation).next().is_none()
+            && members.skips_only_skippable(accusation)
     }
 
     /// Returns `true` if this member must sign a rebuttal (R3), because an accusation is valid

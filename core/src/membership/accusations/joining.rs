@@ -4,46 +4,52 @@
 //! yet in its own. Waiting for one rebuttal timeout per layer could take hours. The newcomer parks
 //! them all instead, and makes the accused members that do not answer its probes skippable together.
 
-use super::{Ix, Membership, support::UNSUPPORTED};
-use crate::{MemberId, Mono};
-use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
+use super::{Accusations, Context, support::UNSUPPORTED};
+use crate::MemberId;
+use alloc::{collections::BTreeSet, vec::Vec};
 
-impl Membership {
-    pub(crate) fn begin_joining(&mut self) {
+impl Accusations {
+    pub(in crate::membership) fn begin_joining(&mut self) {
         self.is_joining = true;
     }
 
     /// Completes the join. The accused members that have stayed `silent` become skippable, if an
-    /// accusation supports that (R2). The parked accusations against the others,
-    /// which a contact may have fabricated, are dropped.
-    pub(crate) fn end_joining(&mut self, silent: &BTreeSet<MemberId>, now: Mono) {
-        self.add_newcomers(now);
-        for ix in self.suspicions.keys().copied().collect::<Vec<_>>() {
-            let is_silent = silent.contains(&self.id(ix));
+    /// accusation supports that (R2). The parked accusations against the others, which a contact may have
+    /// fabricated, are dropped.
+    pub(in crate::membership) fn end_joining(
+        &mut self,
+        silent: &BTreeSet<MemberId>,
+        ctx: &mut Context<'_>,
+    ) {
+        for ix in self.accused().collect::<Vec<_>>() {
+            let is_silent = silent.contains(&ctx.records.id(ix));
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
+
             suspicion.slots.retain(|slot| is_silent || slot.valid);
             if suspicion.slots.is_empty() && !suspicion.is_timed_out() {
                 self.drop_suspicion(ix);
                 continue;
             }
+
             if is_silent && !suspicion.is_timed_out() {
                 mark!(R16Silent);
-                (suspicion.rank, suspicion.pushed_valid) = (Some(UNSUPPORTED), true);
-                self.timed_out.insert(ix, now);
-                self.live -= 1;
+                suspicion.rank = Some(UNSUPPORTED);
+                suspicion.pushed_valid = true;
+                self.timed_out.insert(ix, ctx.now);
                 self.support_lost = true;
             }
+
             // One pass over all accusations is cheaper than a ring search for each member.
             suspicion.slots.iter_mut().for_each(|slot| slot.unjudged = true);
             self.unjudged.insert(ix);
         }
-        self.judge_pending(now);
+        self.judge_pending(ctx);
         self.is_joining = false;
+
         // R7: a suspected member may not have received any accusation yet.
-        let accusation = |ix: &Ix| self.evidence(*ix).map(Arc::clone);
-        let pushes = self.suspects.iter().filter_map(accusation).collect();
-        self.changes.set_pushes(pushes);
-        self.resume_ages(now);
-        self.changes.mark_all_changed();
+        let pushes = self.suspects().filter_map(|ix| self.first_valid(ix)).cloned().collect();
+        ctx.changes.set_pushes(pushes);
+        ctx.changes.mark_all_changed();
+        self.resume_ages(ctx.params, ctx.now);
     }
 }

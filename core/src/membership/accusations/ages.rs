@@ -1,0 +1,92 @@
+//! Accusation ages and timeouts (R4).
+//!
+//! An accusation's *age* starts when it becomes valid, and restarts whenever one of its
+//! dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout,
+//! [`Accusations::on_timeout`] makes the member skippable. Time before the join is not
+//! counted, and a slow member waits longer (R34).
+
+use super::{Accusations, Context, Slot, Suspicion, skips::skipped_by};
+use crate::{Mono, membership::Ix, params::Params};
+use alloc::vec::Vec;
+
+/// Returns the earliest time at which an accusation may start to age. Rate limits (R12)
+/// can delay the records that follow a recent note:
+/// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it
+///   are announced rather than pushed.
+/// * A note from a skipped member may be delayed at every hop to the accused, and so may a
+///   newer note on the way back.
+pub(super) fn earliest_start(accused: Ix, slot: &Slot, ctx: &Context<'_>) -> Mono {
+    planted!(AgesAtOnce => return Mono(0));
+    let note_since = |ix| ctx.records.peer(ix).note_since;
+
+    let own = note_since(accused) + ctx.params.delta;
+    let latest_skipped = skipped_by(accused, slot, ctx.records).map(note_since).max();
+    latest_skipped.map_or(own, |latest| own.max(latest + ctx.params.note_spread * 2))
+}
+
+/// Returns the time at which a suspected member becomes skippable.
+pub(super) fn timer_of(suspicion: &Suspicion, params: &Params) -> Option<Mono> {
+    let oldest = suspicion.oldest().filter(|_| !suspicion.is_timed_out())?;
+    Some(oldest.since? + params.rebuttal_timeout)
+}
+
+impl Accusations {
+    /// Updates a member's timer after the accusations against it have changed.
+    pub(super) fn update_timer(&mut self, ix: Ix, params: &Params) {
+        let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
+        let timer = timer_of(suspicion, params);
+        if timer == suspicion.timer {
+            return;
+        }
+
+        if let Some(old) = core::mem::replace(&mut suspicion.timer, timer) {
+            self.timers.remove(&(old, ix));
+        }
+        self.timers.extend(timer.map(|new| (new, ix)));
+    }
+
+    /// Updates all timers, after the rebuttal timeout has changed.
+    pub(in crate::membership) fn update_timers(&mut self, params: &Params) {
+        for ix in self.accused().collect::<Vec<_>>() {
+            self.update_timer(ix, params);
+        }
+    }
+
+    /// Returns the next timer and its member, or `None` while ages are paused.
+    pub(in crate::membership) fn first_timer(&self, params: &Params) -> Option<(Mono, Ix)> {
+        let (at, ix) = self.timers.first().filter(|_| self.paused_since.is_none())?;
+        let timeout = params.rebuttal_timeout;
+        Some((*at + (params.stretch(timeout) - timeout), *ix))
+    }
+
+    /// Makes a member skippable, unless its timer has not expired.
+    pub(in crate::membership) fn on_timeout(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        if self.suspicion(ix).and_then(|suspicion| suspicion.timer).is_none_or(|at| at > ctx.now) {
+            return;
+        }
+
+        mark!(R4Down);
+        self.rank += 1;
+        self.set_rank(ix, Some(self.rank), ctx);
+        self.judge_pending(ctx);
+    }
+
+    /// Pauses all ages, because a member that has not joined may miss a rebuttal.
+    pub(in crate::membership) fn pause_ages(&mut self, now: Mono) {
+        self.paused_since = Some(now);
+        planted!(AgesBeforeJoin => self.paused_since = None);
+    }
+
+    /// Resumes all ages, excluding the time spent paused.
+    pub(in crate::membership) fn resume_ages(&mut self, params: &Params, now: Mono) {
+        let Some(paused_since) = self.paused_since.take() else { return };
+
+        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out())
+        {
+            for since in suspicion.slots.iter_mut().filter_map(|slot| slot.since.as_mut()) {
+                *since = (*since + now.since(paused_since)).min(now.max(*since));
+            }
+        }
+        self.update_timers(params);
+    }
+}

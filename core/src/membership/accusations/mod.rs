@@ -1,0 +1,435 @@
+//! The stored accusations, and which members they make skippable (R1, R2, R4).
+//!
+//! [`skips`] decides whether an accusation is valid, [`ages`] when a valid one makes its accused skippable,
+//! and [`support`] whether that member stays skippable. In debug builds, [`oracle`] checks the result against
+//! a full recomputation. [`Accusations`] only reads the [`Records`], and is told when they change.
+//!
+//! Nothing here removes a member. A valid accusation only causes a test
+//! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor stops
+//! pinging a skippable member, and they make the digests of correct members converge.
+
+mod ages;
+mod joining;
+mod oracle;
+mod skips;
+mod support;
+mod suspicion;
+
+pub(super) use skips::between;
+pub(crate) use suspicion::{Slot, Suspicion};
+
+use super::{Changes, Ix, digest::RecordTree, records::Records};
+use crate::{
+    Mono,
+    params::Params,
+    records::{accusation::Accusation, mask::Mask},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The result of checking everything about an accusation except its signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccusationCheck {
+    /// The accusation is already stored.
+    Duplicate,
+    /// An accusation from a closer accuser is already stored.
+    Farther,
+    /// The accusation is for an older epoch.
+    Stale,
+    /// The accusation is for a newer epoch, so the corresponding note is requested.
+    Future,
+    /// The accused disabled this ring.
+    RingDisabled,
+    /// The accused is unknown or has left.
+    NotAccusable,
+    /// The accuser is unknown, so its records are requested.
+    UnknownAccuser,
+    /// The accusation skips a member that is neither skippable nor accused.
+    Blocked,
+    /// The accusation is new and its signature should be verified.
+    Fresh,
+}
+
+/// What a change to the accusations reads, and where it reports its effects.
+#[derive(Debug)]
+pub(super) struct Context<'a> {
+    pub(super) records: &'a Records,
+    pub(super) params: &'a Params,
+    pub(super) tree: &'a mut RecordTree,
+    pub(super) changes: &'a mut Changes,
+    pub(super) now: Mono,
+}
+
+/// The accusations in a view, and everything derived from them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Accusations {
+    suspicions: BTreeMap<Ix, Suspicion>,
+    /// Rings on which an accusation may skip a member. On all other rings, validity does not depend
+    /// on which members are skippable.
+    spanned: Mask,
+    /// Members with a valid accusation that are not skippable yet. Derived from `suspicions` and cached
+    /// because it is read often.
+    suspects: BTreeSet<Ix>,
+    /// Members against which an accusation has timed out, with the time of the timeout.
+    timed_out: BTreeMap<Ix, Mono>,
+    /// Times at which the suspects become skippable.
+    timers: BTreeSet<(Mono, Ix)>,
+    /// Members whose accusations must be re-evaluated.
+    unjudged: BTreeSet<Ix>,
+    /// Highest rank assigned so far (R2, see [`support`]).
+    rank: u64,
+    /// Whether a member that is skippable may have lost its support (R2).
+    support_lost: bool,
+    /// Time since which ages have been paused (R4).
+    paused_since: Option<Mono>,
+    /// Whether the local member is joining, in which case every accusation is stored (see [`joining`]).
+    is_joining: bool,
+    /// Remaining budget for [`oracle`] checks in debug builds.
+    oracle_credit: usize,
+}
+
+impl Accusations {
+    // ---- queries ----
+
+    pub(super) fn suspicion(&self, ix: Ix) -> Option<&Suspicion> {
+        self.suspicions.get(&ix)
+    }
+
+    /// Returns all members with a valid or parked accusation against them.
+    pub(super) fn accused(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
+        self.suspicions.keys().copied()
+    }
+
+    pub(super) fn suspects(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
+        self.suspects.iter().copied()
+    }
+
+    pub(super) fn timed_out(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
+        self.timed_out.keys().copied()
+    }
+
+    /// Returns the time at which an accusation against the member timed out, if one has.
+    pub(super) fn timed_out_at(&self, ix: Ix) -> Option<Mono> {
+        self.timed_out.get(&ix).copied()
+    }
+
+    /// Returns the first valid accusation against a member.
+    pub(super) fn first_valid(&self, ix: Ix) -> Option<&Arc<Accusation>> {
+        self.suspicion(ix)?.slots.iter().find(|slot| slot.valid).map(|slot| &slot.accusation)
+    }
+
+    // ---- new accusations ----
+
+    /// Checks an accusation against R1 and R2, without verifying its signature.
+    pub(super) fn check(&self, accusation: &Accusation, records: &Records) -> AccusationCheck {
+        let Some(accused) = records.roster().ix(&accusation.accused) else {
+            return AccusationCheck::NotAccusable;
+        };
+
+        let note = &records.peer(accused).note;
+        if accusation.epoch < note.epoch() {
+            mark!(R1Stale);
+            return AccusationCheck::Stale;
+        }
+        if accusation.epoch > note.epoch() {
+            mark!(R1Future);
+            return AccusationCheck::Future;
+        }
+        if !skips::is_ring_enabled(accused, accusation.ring, records) {
+            mark!(R1Disabled);
+            return AccusationCheck::RingDisabled;
+        }
+        if note.leaving() {
+            return AccusationCheck::NotAccusable;
+        }
+
+        let Some(accuser) = records.roster().ix(&accusation.accuser) else {
+            mark!(R1UnknownAccuser);
+            return AccusationCheck::UnknownAccuser;
+        };
+        let stored = self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring));
+        if let Some(reason) =
+            stored.and_then(|stored| reason_to_discard(accusation, stored, records))
+        {
+            return reason;
+        }
+
+        if self.is_joining || self.may_become_valid(accusation.ring, accuser, accused, records) {
+            AccusationCheck::Fresh
+        } else {
+            mark!(R1Blocked);
+            AccusationCheck::Blocked
+        }
+    }
+
+    /// Stores an accusation that is [`AccusationCheck::Fresh`] and has a valid signature.
+    pub(super) fn insert(&mut self, accusation: Arc<Accusation>, ctx: &mut Context<'_>) {
+        debug_assert_eq!(self.check(&accusation, ctx.records), AccusationCheck::Fresh);
+        let roster = ctx.records.roster();
+        let (Some(accused), Some(accuser)) =
+            (roster.ix(&accusation.accused), roster.ix(&accusation.accuser))
+        else {
+            return;
+        };
+
+        if self.suspicions.is_empty() {
+            self.spanned = Mask::default();
+        }
+
+        let suspicion = self.suspicions.entry(accused).or_default();
+        let ring = accusation.ring;
+        let at = suspicion.slots.partition_point(|slot| slot.ring < ring);
+        let mut slot = Slot::new(accuser, accusation);
+        match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
+            Some(stored) => {
+                // R2: the closer accuser wins. R4: the age restarts, because the accused has not
+                // seen this accusation yet.
+                mark!(R2Closer);
+                slot.valid = stored.valid;
+                *stored = slot;
+            }
+            None => {
+                suspicion.slots.reserve_exact(1); // slots are few and long-lived
+                suspicion.slots.insert(at, slot);
+            }
+        }
+
+        self.unjudged.insert(accused);
+        self.judge_pending(ctx);
+    }
+
+    // ---- changed records ----
+
+    /// Handles new members on the rings, which may lie between accusers and their accused.
+    pub(super) fn on_newcomers(&mut self, newcomers: &[Ix], ctx: &mut Context<'_>) {
+        for ix in newcomers {
+            self.invalidate_on(Mask::all(ctx.params.rings), *ix, ctx.records);
+        }
+        self.judge_pending(ctx);
+    }
+
+    /// Handles the first half of a new note, for which the records show its owner as present even if it
+    /// is leaving. That invalidates every accusation that skips the owner, so their ages restart (R4).
+    ///
+    /// Returns the accusations against the owner, which are no longer stored.
+    pub(super) fn on_present(
+        &mut self,
+        ix: Ix,
+        was_skippable: bool,
+        ctx: &mut Context<'_>,
+    ) -> Option<Suspicion> {
+        let rebutted = self.end_suspicion(ix);
+        self.timed_out.remove(&ix);
+        if was_skippable {
+            self.invalidate_dependents(ix, ctx.records);
+        }
+
+        self.judge_pending(ctx);
+        rebutted
+    }
+
+    /// Handles the second half of a new note. `kept` are the accusations that still apply to it.
+    pub(super) fn on_note(&mut self, ix: Ix, kept: Option<Suspicion>, ctx: &mut Context<'_>) {
+        if ctx.records.has_left(ix) {
+            self.invalidate_dependents(ix, ctx.records);
+        }
+        if let Some(suspicion) = kept {
+            self.suspicions.insert(ix, suspicion.restarted());
+        }
+
+        self.unjudged.insert(ix);
+        self.judge_pending(ctx);
+    }
+
+    /// Drops the accusations against and by a member that is about to be removed from the records (R1).
+    /// Call [`Accusations::judge_pending`] once it has been.
+    pub(super) fn on_removing(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        self.drop_suspicion(ix);
+        self.timed_out.remove(&ix);
+
+        for (accused, suspicion) in &mut self.suspicions {
+            let before = suspicion.slots.len();
+            suspicion.slots.retain(|slot| slot.accuser != ix);
+            if suspicion.slots.len() != before {
+                self.unjudged.insert(*accused);
+                ctx.tree.invalidate(*accused);
+            }
+        }
+
+        self.invalidate_dependents(ix, ctx.records);
+        self.unjudged.remove(&ix);
+    }
+
+    /// Removes the accusations against a member because a newer note rebuts them.
+    fn end_suspicion(&mut self, ix: Ix) -> Option<Suspicion> {
+        planted!(TimerSurvives => return None);
+        self.drop_suspicion(ix)
+    }
+
+    fn drop_suspicion(&mut self, ix: Ix) -> Option<Suspicion> {
+        let suspicion = self.suspicions.remove(&ix)?;
+        self.suspects.remove(&ix);
+        if let Some(timer) = suspicion.timer {
+            self.timers.remove(&(timer, ix));
+        }
+        Some(suspicion)
+    }
+
+    // ---- re-evaluation ----
+
+    /// Makes a member skippable with the given rank, or with `None` ends that.
+    fn set_rank(&mut self, ix: Ix, rank: Option<u64>, ctx: &mut Context<'_>) {
+        let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
+        suspicion.rank = rank;
+        if rank.is_some() {
+            self.timed_out.insert(ix, ctx.now);
+        } else {
+            self.timed_out.remove(&ix);
+        }
+
+        ctx.changes.mark_changed(ix);
+        self.invalidate_dependents(ix, ctx.records);
+        self.unjudged.insert(ix);
+    }
+
+    /// Marks for re-evaluation the accusations that skip `ix` on any ring, since their validity
+    /// depends on whether `ix` is skippable.
+    fn invalidate_dependents(&mut self, ix: Ix, records: &Records) {
+        self.invalidate_on(self.spanned, ix, records);
+    }
+
+    /// Like `invalidate_dependents`, restricted to `rings`. A valid accusation skips only skippable
+    /// members, so the search stops at the first other one.
+    fn invalidate_on(&mut self, rings: Mask, ix: Ix, records: &Records) {
+        if self.suspicions.is_empty() {
+            return;
+        }
+
+        let id = records.id(ix);
+        // Members whose accusations do not skip `ix`: itself, and those between it and the accused.
+        let mut closer = BTreeSet::new();
+        for ring in rings.rings() {
+            closer.clear();
+            closer.insert(ix);
+
+            for next in records.successors(ring, &id) {
+                let slot =
+                    self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
+                if let Some(slot) = slot.filter(|slot| !closer.contains(&slot.accuser)) {
+                    slot.unjudged = true;
+                    self.unjudged.insert(next);
+                }
+                if !self.is_skippable(next, records) {
+                    break;
+                }
+                closer.insert(next);
+            }
+        }
+    }
+
+    /// Re-evaluates all marked accusations until the state converges.
+    pub(super) fn judge_pending(&mut self, ctx: &mut Context<'_>) {
+        loop {
+            while let Some(ix) = self.unjudged.pop_first() {
+                self.judge(ix, ctx);
+            }
+            if !core::mem::take(&mut self.support_lost) {
+                break;
+            }
+            self.recompute_support(ctx);
+        }
+        self.compare_with_oracle(ctx);
+    }
+
+    fn judge(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        let Some(mut suspicion) = self.suspicions.get_mut(&ix).map(core::mem::take) else { return };
+        let was_valid = suspicion.is_valid();
+        for slot in &mut suspicion.slots {
+            if core::mem::take(&mut slot.unjudged) {
+                self.judge_slot(ix, slot, ctx);
+            }
+        }
+
+        let is_valid = suspicion.is_valid();
+        if was_valid != is_valid {
+            ctx.changes.mark_changed(ix);
+        }
+        ctx.changes.mark_unreviewed(ix, Some(&ctx.records.peer(ix).note));
+
+        // R7: otherwise attackers could spend the push on an accusation that they then invalidate.
+        suspicion.pushed_valid &= is_valid || suspicion.is_timed_out();
+        push_first_valid(&mut suspicion, ctx);
+
+        self.support_lost |= self.lacks_support(ix, &suspicion, ctx.records);
+        if is_valid && !self.is_skippable(ix, ctx.records) {
+            self.suspects.insert(ix);
+        } else {
+            self.suspects.remove(&ix);
+        }
+
+        self.suspicions.insert(ix, suspicion);
+        self.update_timer(ix, ctx.params);
+    }
+
+    fn judge_slot(&mut self, accused: Ix, slot: &mut Slot, ctx: &mut Context<'_>) {
+        if skips::skipped_by(accused, slot, ctx.records).next().is_some() {
+            self.spanned.enable(slot.ring);
+        }
+
+        let is_valid = self.is_slot_valid(accused, slot, ctx.records);
+        if slot.valid || is_valid {
+            ctx.tree.invalidate(accused);
+        } else {
+            mark!(R2Parked);
+        }
+        if slot.valid && !is_valid {
+            ctx.changes.mark_changed(accused); // R5, R6: the monitors' duties may have changed
+        }
+
+        let start = || ages::earliest_start(accused, slot, ctx).max(ctx.now);
+        slot.since = is_valid.then(|| slot.since.unwrap_or_else(start));
+        slot.valid = is_valid;
+    }
+}
+
+/// Returns the reason why `new` does not replace `stored`, or `None` if it does (R2). The
+/// closest accuser wins; between two accusations by the same accuser, the lower hash wins.
+fn reason_to_discard(
+    new: &Accusation,
+    stored: &Slot,
+    records: &Records,
+) -> Option<AccusationCheck> {
+    let stored = &stored.accusation;
+    if new.accuser == stored.accuser {
+        return (new.hash() >= stored.hash()).then_some(AccusationCheck::Duplicate);
+    }
+
+    planted!(LastAccuser => return None);
+    let is_closer =
+        records.rings().is_closer(new.ring, &new.accused, &new.accuser, &stored.accuser);
+    (!is_closer).then_some(AccusationCheck::Farther)
+}
+
+/// Pushes the first valid accusation against a member, unless it has been pushed before (R7). One
+/// note from a member that they skip can make k accusations valid again. The timeout, which takes seconds,
+/// does repeat the push: it stops the monitors, and peers may have rejected the first one.
+fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
+    planted!(PushAll => suspicion.pushed_valid = false);
+    if suspicion.pushed_valid {
+        return;
+    }
+
+    let is_timed_out = suspicion.is_timed_out();
+    let needs_push = |slot: &&mut Slot| slot.valid && (!slot.is_pushed || is_timed_out);
+    let Some(slot) = suspicion.slots.iter_mut().find(needs_push) else { return };
+
+    mark!(R1Valid);
+    if cfg!(ifrit_bug) && skips::between(&slot.accusation, ctx.records).next().is_some() {
+        mark!(R1OverOut);
+    }
+    slot.is_pushed = true;
+    suspicion.pushed_valid = true;
+    ctx.changes.push(Arc::clone(&slot.accusation));
+}

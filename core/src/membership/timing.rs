@@ -1,0 +1,58 @@
+//! The parameters that are in effect, which change with the root (R14) and the slowdown (R34).
+
+use crate::{
+    Mono,
+    params::{NetworkParams, Params},
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct Timing {
+    params: Params,
+    /// The parameters that apply after a change, and the time at which they take full effect.
+    pending: Option<(Mono, Params)>,
+}
+
+impl Timing {
+    pub(super) fn new(network: &NetworkParams) -> Self {
+        Self { params: Params::derive(network), pending: None }
+    }
+
+    pub(super) fn params(&self) -> &Params {
+        &self.params
+    }
+
+    /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
+    pub(super) fn set_slowdown(&mut self, slowdown: u32) -> bool {
+        core::mem::replace(&mut self.params.slowdown, slowdown) != slowdown
+    }
+
+    #[cfg(ifrit_bug)]
+    pub(super) fn set_delta(&mut self, delta: core::time::Duration) {
+        self.params.delta = delta;
+        self.params.rebuttal_timeout = delta * 2;
+    }
+
+    /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this member
+    /// rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer
+    /// patience allows.
+    pub(super) fn change(&mut self, network: &NetworkParams, now: Mono) {
+        let (old, new) = (self.params, Params::derive(network));
+        self.params = Params {
+            delta: old.delta.min(new.delta),
+            rebuttal_timeout: old.rebuttal_timeout.max(new.rebuttal_timeout),
+            push_time: old.push_time.min(new.push_time),
+            ping_timeout: old.ping_timeout.max(new.ping_timeout),
+            note_spread: old.note_spread.max(new.note_spread),
+            slowdown: old.slowdown,
+            ..new
+        };
+        self.pending = Some((now + self.params.rebuttal_timeout * 2, new));
+    }
+
+    /// Ends the transition after a change, once it has elapsed. Returns `true` if it does.
+    pub(super) fn settle(&mut self, now: Mono) -> bool {
+        let Some((_, params)) = self.pending.take_if(|(at, _)| *at <= now) else { return false };
+        self.params = Params { slowdown: self.params.slowdown, ..params };
+        true
+    }
+}
