@@ -107,14 +107,17 @@
 //! # Walkthrough: a crash
 //! [`detector`] pings the members that the local member monitors. A ping that times out is a miss
 //! and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an
-//! [accusation](records::Accusation) for each ring on which the local member is the closest live
+//! [accusation](records::Accusation) for each ring on which the local member is its
 //! predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together
 //! with all the records it depends on.
 //!
 //! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and
-//! verifies its signature last. In [`membership`], `verdict` decides whether the accusation is
-//! valid. If so, [`liveness`] probes the accused. If no answer arrives, **`Subject::on_failed` reports
+//! verifies its signature last. In [`membership`], `accusations` decides whether the accusation is
+//! valid. If so, [`liveness`] probes the accused. If no answer arrives, **`Subject::report_down` reports
 //! the member down** with [`Notification::Down`].
+//!
+//! If attackers suppress the accusation, an audit or a neighbour's alarm starts a `Check` in
+//! [`liveness`], which ends in the same place.
 //!
 //! # Walkthrough: a rebuttal
 //! [`intake`] passes an accusation against the local member to [`rebuttal`], where

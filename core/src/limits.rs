@@ -169,12 +169,12 @@ pub const ALARM_MAX: usize = 256;
 
 /// Maximum number of relays in a search (R37): eight in each round of a volley.
 pub const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
-/// Maximum number of searches that an observer runs at a time (R37). Together they send up to 80 kB/s.
-pub const SEARCHES_MAX: usize = 4;
+/// Maximum number of searches that an observer runs at a time (R37). Together they send up to 190 kB/s.
+pub const SEARCHES_MAX: usize = 8;
 /// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R37):
-/// both volleys of all that observer's searches.
-pub const RELAYED_BURST: usize = 2 * VOLLEY * SEARCHES_MAX + 16;
-/// Number of probes per second that a relay forwards for one observer (R37): twice what its searches send.
+/// a volley of all that observer's searches.
+pub const RELAYED_BURST: usize = VOLLEY * SEARCHES_MAX + 16;
+/// Number of probes per second that a relay forwards for one observer (R37): about twice what its searches send.
 pub const RELAYED_PER_SECOND: u64 = 100;
 
 /// Time after a member's return during which going down again is reported as flapping (R31).

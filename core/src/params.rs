@@ -638,18 +638,19 @@ impl Params {
     }
 
     /// Returns the minimum interval between the checks of one member that alarms cause (R36).
-    pub fn alarm_rest(&self, members: usize) -> Duration {
+    pub fn alarm_rest(&self, members: usize, has_packets: bool) -> Duration {
         let members = u32::try_from(members).unwrap_or(u32::MAX).max(ALARM_CHECKS_PER_PERIOD);
-        self.audit_period(true) * members / ALARM_CHECKS_PER_PERIOD
+        self.audit_period(has_packets) * members / ALARM_CHECKS_PER_PERIOD
     }
 
     /// Returns the longest time for which an observer that knows `members` can list a crashed one, whatever
-    /// the others do (R35). That is one lap of audits, and a check that a note restarts. Its search may
-    /// wait for those of all other members each time.
+    /// the others do (R35). That is one lap of audits, and a check that a note restarts. Each time, it may
+    /// wait for one other test, and for the searches of all other members.
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
         let starts = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
         let searches = members.div_ceil(SEARCHES_MAX as u32);
-        let check = starts + self.slow_rtt() + self.test_duration() * (1 + searches);
+        let search = self.patience.max(self.probe_spacing * VOLLEY as u32) * 2 + self.ping_timeout;
+        let check = (starts + self.test_duration()) * 2 + self.slow_rtt() + search * searches;
 
         self.audit_period(has_packets) * members + check * 2
     }

@@ -10,7 +10,8 @@
 use super::{
     Context, Shared,
     packet::{ANY_RUN, Nonce},
-    relays::random_successor,
+    prober::Prober,
+    relays::reachable_successors,
     route::{Probe, Route},
     schedule::{Schedule, Step},
 };
@@ -19,7 +20,7 @@ use crate::{
     limits::{SEARCH_RELAYS_MAX, VOLLEY},
     records::note::Note,
 };
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 /// Number of relays in each round of a search, so that one volley covers them all.
 const RELAYS_PER_ROUND: usize = SEARCH_RELAYS_MAX / VOLLEY;
@@ -47,8 +48,10 @@ enum Stage {
 struct Search {
     queued_at: Mono,
     schedule: Schedule,
-    /// Chosen in the first round.
+    /// The relays that take turns, and a successor of the member, which is dialled. Both are chosen in the
+    /// first round.
     relays: Vec<MemberId>,
+    successor: Option<MemberId>,
 }
 
 /// A stage that has ended without an answer.
@@ -85,8 +88,9 @@ impl Check {
     /// Starts the search, if it is queued.
     pub(super) fn admit(&mut self, now: Mono) {
         if let Stage::Queued(queued_at) = self.stage {
-            let schedule = Schedule::new(now);
-            self.stage = Stage::Search(Search { queued_at, schedule, relays: Vec::new() });
+            let schedule = Schedule::spread(now);
+            let search = Search { queued_at, schedule, relays: Vec::new(), successor: None };
+            self.stage = Stage::Search(search);
         }
     }
 
@@ -101,25 +105,30 @@ impl Check {
         }
     }
 
-    /// Performs the step that is due. `known_relay` is the relay that last reached this member.
+    /// Performs the step that is due.
     pub(super) fn poll(
         &mut self,
         note: &Note,
-        known_relay: Option<MemberId>,
+        prober: &Prober,
         shared: &Shared,
         ctx: &mut Context<'_>,
     ) -> Option<Failed> {
         let (params, now) = (ctx.members.params(), ctx.now.mono);
-        let member = note.id();
+        let (member, known_relay) = (note.id(), prober.relay());
 
         let mut routes = match &mut self.stage {
             Stage::Starting(_) => {
                 // A distant member must not cost a whole volley in every audit.
                 self.stage = Stage::FirstProbe(now + params.slow_rtt());
-                direct_routes(note, ctx).into_iter().take(1).collect()
+
+                // The direct routes get a head start, or the relay's answers would conceal their return.
+                let routes = if known_relay.is_some() { usize::MAX } else { 1 };
+                direct_routes(note, ctx).into_iter().take(routes).collect()
             }
             Stage::FirstProbe(_) => {
-                self.stage = Stage::Test(Schedule::new(now));
+                // After an ordinary crash, the test that the accusation has started makes this one unnecessary.
+                let start = prober.fails_at(params).map_or(now, |at| at.max(now));
+                self.stage = Stage::Test(Schedule::new(start));
                 return None;
             }
             Stage::Test(schedule) => match schedule.poll(params, now)? {
@@ -133,13 +142,16 @@ impl Check {
             Stage::Queued(_) => return None,
             Stage::Search(search) => match search.schedule.poll(params, now)? {
                 Step::Send => {
-                    [direct_routes(note, ctx), search.round(&member, shared, ctx)].concat()
+                    let relays = search.round(&member, known_relay, shared, ctx);
+                    [direct_routes(note, ctx), relays].concat()
                 }
                 Step::Failed => return Some(Failed::Search),
             },
         };
 
-        routes.extend(known_relay.map(Route::Relay));
+        if !matches!(self.stage, Stage::FirstProbe(_)) {
+            routes.extend(known_relay.map(Route::Relay));
+        }
         for route in routes {
             self.outstanding.push(Probe::send(&member, route, ANY_RUN, ctx));
         }
@@ -154,35 +166,36 @@ impl Check {
 }
 
 impl Search {
-    /// Returns the relays of the current round. Both volleys use them in the same order, so each relay
-    /// gets a turn outside any tolerated pause.
-    fn round(&mut self, member: &MemberId, shared: &Shared, ctx: &mut Context<'_>) -> Vec<Route> {
+    /// Returns the relays of the current round, apart from `known_relay`. Both volleys use them in the same
+    /// order, so each relay gets a turn outside any tolerated pause.
+    fn round(
+        &mut self,
+        member: &MemberId,
+        known_relay: Option<MemberId>,
+        shared: &Shared,
+        ctx: &mut Context<'_>,
+    ) -> Vec<Route> {
         let round = self.schedule.latest_round();
         if round == 0 {
             mark!(R37Search);
             self.relays = shared.relays.all(member, &shared.unlisted, ctx);
+            let successors = reachable_successors(member, ctx);
+            self.successor = ctx.rng.choose(&successors).copied();
         }
+
+        // One of these may be the only way, so they get every round, and a link for the second volley. A
+        // link hides the probes from an eavesdropper, and works for an observer without an address.
+        let likely = [shared.relays.latest_for(member), self.successor].into_iter().flatten();
         if round == VOLLEY - 1 {
-            self.dial(member, ctx);
+            for peer in likely.clone().chain(known_relay).chain([*member]) {
+                ctx.dialer.dial(peer, ctx.members, ctx.out, ctx.now.mono);
+            }
         }
 
         let turns = self.relays.iter().cycle().skip(round % VOLLEY * RELAYS_PER_ROUND);
-        turns.take(RELAYS_PER_ROUND.min(self.relays.len())).copied().map(Route::Relay).collect()
-    }
-
-    /// Opens links for the second volley. One to the member hides the probes from an eavesdropper. One to
-    /// its successor works even if both the member and the observer only connect outwards.
-    fn dial(&mut self, member: &MemberId, ctx: &mut Context<'_>) {
-        let successor = random_successor(member, ctx).filter(|successor| *successor != ctx.me);
-        for peer in successor.into_iter().chain([*member]) {
-            ctx.dialer.dial(peer, ctx.members, ctx.out, ctx.now.mono);
-        }
-
-        if let Some(successor) = successor.filter(|successor| !self.relays.contains(successor))
-            && let Some(last) = self.relays.last_mut()
-        {
-            *last = successor;
-        }
+        let turns = turns.take(RELAYS_PER_ROUND.min(self.relays.len())).copied();
+        let relays: BTreeSet<MemberId> = likely.chain(turns).collect();
+        relays.into_iter().filter(|relay| Some(*relay) != known_relay).map(Route::Relay).collect()
     }
 }
 

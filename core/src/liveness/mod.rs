@@ -27,7 +27,7 @@ mod subject;
 pub(crate) use forwarder::{Forwarder, Requester};
 pub(crate) use link_checks::LinkChecks;
 pub(crate) use responder::Responder;
-pub(crate) use route::Route;
+pub(crate) use route::{Route, path_to};
 pub(crate) use subject::Verdict;
 
 use crate::{
@@ -84,6 +84,8 @@ pub(crate) struct Context<'a> {
     pub(crate) members: &'a Membership,
     pub(crate) network: &'a NetworkParams,
     pub(crate) has_packets: bool,
+    /// Whether the observer checks members without an accusation (R35).
+    pub(crate) is_auditing: bool,
     /// Whether the network has no audits yet, and a peer runs version 0.2.0.
     pub(crate) is_upgrading: bool,
     pub(crate) dialer: &'a mut Dialer,
@@ -138,7 +140,7 @@ impl Shared {
     /// Names a member in the next alarm, which waits a moment for others that crashed with it (R36).
     fn raise_alarm(&mut self, member: MemberId, ctx: &Context<'_>) {
         planted!(NoAlarms => return);
-        if ctx.members.params().audits {
+        if ctx.is_auditing {
             let due = ctx.now.mono + ctx.members.slow_delta() / 4;
             let alarm = self.alarm.get_or_insert_with(|| Alarm { due, members: BTreeSet::new() });
             alarm.members.insert(member);
@@ -270,8 +272,7 @@ impl Liveness {
     }
 
     /// Handles a neighbour's alarm about another member, or the local member's own missed pings (R36).
-    pub(crate) fn on_alarm(&mut self, ix: Ix, members: &Membership, now: Mono) {
-        let rest = members.params().alarm_rest(members.len());
+    pub(crate) fn on_alarm(&mut self, ix: Ix, rest: Duration, members: &Membership, now: Mono) {
         self.update_listed(ix, members, now, |subject| subject.on_alarm(rest, now));
     }
 

@@ -14,7 +14,7 @@ use crate::{
     util::rate_limit::{RateLimit, TokenBucket},
 };
 use alloc::{sync::Arc, vec::Vec};
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 
 const ROUNDS: u64 = 2 * VOLLEY as u64;
 
@@ -30,6 +30,9 @@ pub(super) struct Prober {
     rounds: TokenBucket,
     /// Rounds to other addresses, which may belong to a third party.
     unvalidated_rounds: TokenBucket,
+    /// Earliest time at which an alarm may cause another check (R36). Like the other budgets, it outlives
+    /// the member's departure.
+    rests_until: Mono,
 }
 
 #[derive(Debug)]
@@ -123,7 +126,19 @@ impl Prober {
 
     /// Returns `true` if a new prober would allow no more tests than this one.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
-        self.test.is_none() && self.rounds.is_full(now) && self.unvalidated_rounds.is_full(now)
+        let is_refilled = self.rounds.is_full(now) && self.unvalidated_rounds.is_full(now);
+        self.test.is_none() && is_refilled && !self.is_resting(now)
+    }
+
+    pub(super) fn is_resting(&self, now: Mono) -> bool {
+        now < self.rests_until
+    }
+
+    /// Returns the time at which an alarm may cause a check, and starts the next rest then.
+    pub(super) fn reserve_alarm(&mut self, rest: Duration, now: Mono) -> Mono {
+        let due = now.max(self.rests_until);
+        self.rests_until = due + rest;
+        due
     }
 
     /// Sends a round of probes or ends the test, if either is due.
@@ -172,7 +187,7 @@ impl Prober {
         }
 
         routes.extend(self.relay.map(Route::Relay));
-        // An accused member can rebut instead, so an ordinary crash puts no load on relays.
+        // An ordinary crash must put no load on relays. A retest uses them if the accusation leads nowhere.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
         if !is_decisive && !is_accused && test.schedule.latest_round() >= VOLLEY {

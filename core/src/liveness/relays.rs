@@ -1,6 +1,6 @@
 //! Chooses the members that relay the observer's probes (R37).
 
-use super::Context;
+use super::{Context, route::own_addrs};
 use crate::{MemberId, limits::SEARCH_RELAYS_MAX};
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -17,18 +17,28 @@ impl RelayChoice {
         self.latest = Some(relay);
     }
 
-    /// Returns the relays worth trying once for a member that is not listed: the latest, and a random
+    /// Returns the relay that returned the latest answer, unless that is `target` itself.
+    pub(super) fn latest_for(&self, target: &MemberId) -> Option<MemberId> {
+        self.latest.filter(|relay| relay != target)
+    }
+
+    /// Returns the relays worth trying once for a member that is not listed: the latest, and
     /// one that has a link either to the observer or, probably, to the member.
     pub(super) fn guess(&self, target: &MemberId, ctx: &mut Context<'_>) -> Vec<MemberId> {
-        let random = if ctx.rng.below(2) == 0 {
+        let successors = reachable_successors(target, ctx);
+        let other = if ctx.rng.below(2) == 0 {
             let linked: Vec<MemberId> = ctx.out.peers().copied().collect();
-            ctx.rng.choose(&linked).copied()
+            ctx.rng.choose(&linked).copied().filter(|peer| peer != target)
+        } else if own_addrs(&ctx.me, ctx.members).is_empty() {
+            // Relays ignore this observer's packets. It dials the same one each time, to use that link later.
+            successors.first().copied().inspect(|successor| {
+                ctx.dialer.dial(*successor, ctx.members, ctx.out, ctx.now.mono);
+            })
         } else {
-            random_successor(target, ctx)
+            ctx.rng.choose(&successors).copied()
         };
 
-        let mut relays: Vec<MemberId> = self.latest.into_iter().chain(random).collect();
-        relays.retain(|relay| relay != target && *relay != ctx.me);
+        let mut relays: Vec<MemberId> = self.latest_for(target).into_iter().chain(other).collect();
         relays.dedup();
         relays
     }
@@ -48,7 +58,7 @@ impl RelayChoice {
         let others = ctx.members.successors(0, &ctx.me).map(|ix| ctx.members.id(ix));
 
         let mut seen = BTreeSet::from([*target, ctx.me]);
-        let candidates = self.latest.into_iter().chain(linked).chain(neighbours).chain(others);
+        let candidates = linked.into_iter().chain(neighbours).chain(others);
         candidates
             .filter(|relay| !unlisted.contains(relay) && seen.insert(*relay))
             .take(SEARCH_RELAYS_MAX)
@@ -56,10 +66,11 @@ impl RelayChoice {
     }
 }
 
-/// Returns the member's successor on a random ring. The member has dialled it, so the two have a link
-/// even if the member only connects outwards.
-pub(super) fn random_successor(of: &MemberId, ctx: &mut Context<'_>) -> Option<MemberId> {
-    let ring = ctx.rng.below(ctx.members.params().rings.into()) as u8;
-    let successor = ctx.members.successor(ring, of)?;
-    Some(ctx.members.id(successor))
+/// Returns the member's successor on each ring, if it has an address. The member has dialled it, so the
+/// two have a link even if the member only connects outwards.
+pub(super) fn reachable_successors(of: &MemberId, ctx: &Context<'_>) -> Vec<MemberId> {
+    let members = ctx.members;
+    let successors = (0..members.params().rings).filter_map(|ring| members.successor(ring, of));
+    let reachable = successors.filter(|ix| !members.peer(*ix).note.addrs().is_empty());
+    reachable.map(|ix| members.id(ix)).filter(|successor| *successor != ctx.me).collect()
 }

@@ -4,7 +4,7 @@ use super::{
     Context, Path,
     packet::{self, Challenge, Nonce},
 };
-use crate::MemberId;
+use crate::{MemberId, membership::Membership};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -34,7 +34,7 @@ impl Probe {
         let (path, observer) = match route {
             Route::Addr(addr) => (Some(Path::Addr(addr, None)), None),
             Route::Link => (Some(Path::Link(*target)), None),
-            Route::Relay(relay) => (path_to_relay(relay, ctx), Some(&ctx.me)),
+            Route::Relay(relay) => (path_to(&relay, ctx), Some(&ctx.me)),
         };
 
         if let Some(path) = path {
@@ -48,13 +48,24 @@ impl Probe {
     }
 }
 
-/// Returns the link to a relay, or else one of its addresses.
-fn path_to_relay(relay: MemberId, ctx: &mut Context<'_>) -> Option<Path> {
-    if ctx.out.is_connected(&relay) {
-        return Some(Path::Link(relay));
+/// Returns a single path to another member, so that relaying amplifies nothing: its link, or else one of
+/// its addresses, if possible in a family that the local member has too.
+pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> {
+    if ctx.out.is_connected(member) {
+        return Some(Path::Link(*member));
     }
 
-    let addrs: Vec<SocketAddr> = ctx.members.by_id(&relay)?.note.addrs();
+    let own = own_addrs(&ctx.me, ctx.members);
+    let is_usable = |addr: &SocketAddr| own.iter().any(|own| own.is_ipv4() == addr.is_ipv4());
+    let mut addrs = ctx.members.by_id(member)?.note.addrs();
+    if addrs.iter().any(is_usable) {
+        addrs.retain(is_usable);
+    }
+
     let addr = ctx.rng.choose(&addrs).filter(|_| ctx.has_packets)?;
     Some(Path::Addr(*addr, None))
+}
+
+pub(super) fn own_addrs(me: &MemberId, members: &Membership) -> Vec<SocketAddr> {
+    members.by_id(me).map(|own| own.note.addrs()).unwrap_or_default()
 }

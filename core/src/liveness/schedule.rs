@@ -21,6 +21,8 @@ pub(super) struct Schedule {
     /// The time allowed for the answer to the latest probe.
     timeout: Duration,
     has_repeated: bool,
+    /// Whether each volley lasts the entire patience.
+    is_spread: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +33,19 @@ pub(super) enum Step {
 
 impl Schedule {
     pub(super) fn new(start: Mono) -> Self {
-        Self { sent: Vec::new(), next: start, timeout: Duration::ZERO, has_repeated: false }
+        Self {
+            sent: Vec::new(),
+            next: start,
+            timeout: Duration::ZERO,
+            has_repeated: false,
+            is_spread: false,
+        }
+    }
+
+    /// Returns a schedule without a gap between its volleys. It takes nearly twice as long, but also
+    /// finds a member whose link fails again and again, each time for less than the patience (R37).
+    pub(super) fn spread(start: Mono) -> Self {
+        Self { is_spread: true, ..Self::new(start) }
     }
 
     pub(super) fn next(&self) -> Mono {
@@ -91,14 +105,18 @@ impl Schedule {
         // Rounds of concurrent tests share their wake-ups.
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
+
+        // This is the patience, or the longer one while it is being changed (R14).
+        let pause =
+            (params.rebuttal_timeout - params.push_time) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
+        let tick = if self.is_spread { tick.max(*last + pause / VOLLEY as u32) } else { tick };
+
         match self.sent.len().checked_sub(VOLLEY) {
             None => tick,
             Some(VOLLEY) => *last + params.ping_timeout * params.slowdown,
             Some(counterpart) => {
                 planted!(OneVolley => return tick);
-                // This is the patience, or the longer one while it is being changed (R14).
-                let pause = params.rebuttal_timeout - params.push_time;
-                tick.max(self.sent[counterpart] + pause * params.slowdown.min(PAUSE_SLOWDOWN_MAX))
+                tick.max(self.sent[counterpart] + pause)
             }
         }
     }

@@ -67,8 +67,6 @@ pub(super) struct Subject {
     check: Option<Box<Check>>,
     /// Time at which the next check is due. No record clears it (R35).
     check_at: Option<Mono>,
-    /// Earliest time at which an alarm may cause another check (R36).
-    alarms_rest_until: Mono,
 
     /// Time at which the next retest is due, and the unanswered probes of the last one (R30).
     retest_at: Option<Mono>,
@@ -96,7 +94,6 @@ impl Subject {
             accusation: None,
             check: None,
             check_at: None,
-            alarms_rest_until: Mono(0),
             retest_at: None,
             retest_probes: Vec::new(),
             silent_since: None,
@@ -151,7 +148,6 @@ impl Subject {
             && !self.is_accused
             && self.next().is_none()
             && self.check.is_none()
-            && self.alarms_rest_until <= now
             && self.prober.relay().is_none()
             && self.prober.is_idle(now)
             && !self.has_just_returned(now)
@@ -252,12 +248,10 @@ impl Subject {
 
     /// Checks a listed member, at most once per `rest`. An early alarm is deferred, never dropped (R36).
     pub(super) fn on_alarm(&mut self, rest: Duration, now: Mono) {
-        planted!(AlarmsDropped if now < self.alarms_rest_until => return);
+        planted!(AlarmsDropped if self.prober.is_resting(now) => return);
         planted!(NoAlarmRest => let rest = Duration::ZERO);
         if self.check_at.is_none() {
-            let due = now.max(self.alarms_rest_until);
-            self.check_at = Some(due);
-            self.alarms_rest_until = due + rest;
+            self.check_at = Some(self.prober.reserve_alarm(rest, now));
         }
     }
 
@@ -356,6 +350,12 @@ impl Subject {
     }
 
     fn poll_check(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+        if !ctx.is_auditing {
+            self.check = None;
+            self.check_at = None;
+            return;
+        }
+
         let Some(check) = &mut self.check else {
             self.check_at = None;
             self.check = Some(Box::new(Check::new(shared.reserve_start(ctx.now.mono))));
@@ -363,7 +363,7 @@ impl Subject {
         };
 
         let note = &ctx.members.peer(ix).note;
-        match check.poll(note, self.prober.relay(), shared, ctx) {
+        match check.poll(note, &self.prober, shared, ctx) {
             None => {}
             Some(check::Failed::Test) => shared.raise_alarm(note.id(), ctx),
             Some(check::Failed::Search) => {

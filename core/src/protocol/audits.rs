@@ -11,9 +11,11 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Protocol {
-    /// Returns `true` if the network has audits, and this member has a view that they can correct.
-    fn is_auditing(&self) -> bool {
-        self.membership.params().audits && self.has_view && !self.own.is_leaving()
+    /// Returns `true` if the network has audits, and this member has a view that they can correct. An expired
+    /// member would miss the members that only links or relays reach, because peers refuse it.
+    pub(super) fn is_auditing(&self) -> bool {
+        let is_accepted = !self.own.is_leaving() && !self.validity.is_expired();
+        self.membership.params().audits && self.has_view && is_accepted
     }
 
     pub(super) fn next_audit(&self) -> Option<Mono> {
@@ -44,9 +46,10 @@ impl Protocol {
         // A new member would count as listed until it is reviewed.
         self.review_members();
 
+        let rest = self.membership.params().alarm_rest(self.membership.len(), self.has_packets);
         let known = named.iter().filter_map(|id| self.membership.ix_by_prefix(id));
         for ix in known.filter(|ix| *ix != self.my_ix) {
-            self.liveness.on_alarm(ix, &self.membership, now);
+            self.liveness.on_alarm(ix, rest, &self.membership, now);
         }
     }
 

@@ -27,6 +27,7 @@ impl Protocol {
             members: &self.membership,
             network: &network,
             has_packets: self.has_packets,
+            is_auditing: self.is_auditing(),
             is_upgrading: !network.audits && self.handshakes.has_legacy_peer(),
             dialer: &mut self.dialer,
             out: &mut self.out,

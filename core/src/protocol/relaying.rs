@@ -2,10 +2,11 @@
 
 use super::Protocol;
 use crate::{
-    MemberId, Mono,
+    Mono,
     liveness::{
         Path, Requester,
         packet::{self, Challenge},
+        path_to,
     },
     types::id::IdPrefix,
 };
@@ -24,7 +25,7 @@ impl Protocol {
         let Some(requester) = self.requester(from, observer) else { return };
         let Some(ix) = self.membership.ix_by_prefix(target) else { return };
         let target = self.membership.id(ix);
-        let Some(to) = self.path_to(&target) else { return };
+        let Some(to) = self.with_liveness(|_, _, ctx| path_to(&target, ctx)) else { return };
 
         if self.forwarder.on_probe(requester, challenge.nonce, from, now) {
             // The copy names no observer, so it travels no further.
@@ -42,16 +43,5 @@ impl Protocol {
                 is_advertised.then(|| Requester::Unlinked(note.id()))
             }
         }
-    }
-
-    /// Returns the link to a member, or else one of its addresses. Using all would amplify the request.
-    fn path_to(&mut self, member: &MemberId) -> Option<Path> {
-        if self.out.is_connected(member) {
-            return Some(Path::Link(*member));
-        }
-
-        let addrs = self.membership.by_id(member)?.note.addrs();
-        let addr = self.rng.choose(&addrs).filter(|_| self.has_packets)?;
-        Some(Path::Addr(*addr, None))
     }
 }

@@ -78,7 +78,7 @@ impl Invariant for Provoked {
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
         // R36: each member that an alarm names costs a probe and an answer, at most once per rest.
-        let rests = 1.0 + span / params.alarm_rest(members as usize).as_secs_f64();
+        let rests = 1.0 + span / params.alarm_rest(members as usize, true).as_secs_f64();
         let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
         let alarms = checks * 2.0 * PROBE_LEN as f64;
 

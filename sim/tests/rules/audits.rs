@@ -2,12 +2,12 @@
 
 use super::s;
 use ifrit_core::{
-    Command, MemberId, Mono, Notification, internals::DATAGRAM_PACKET, params::NetworkSpec,
+    Command, Lane, MemberId, Mono, Notification, internals::DATAGRAM_PACKET, params::NetworkSpec,
     view::State,
 };
 use ifrit_sim::{
     Setup, World, adversary,
-    wire::{Bundle, is_relayed_probe},
+    wire::{Bundle, alarm, is_relayed_probe},
     world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{net::SocketAddr, ops::Range, time::Duration};
@@ -220,4 +220,122 @@ fn r35_claimed_version_does_not_switch_audits_off() {
 
     world.run_for(lap(&world));
     assert!(!world.sees_live(10, victim));
+}
+
+fn raise_alarm(world: &mut World, observer: usize, subject: usize) {
+    let (neighbour, frame) = (world.along(0, observer, 1), alarm(&[world.id(subject)]));
+    world.inject_frame(neighbour, observer, Lane::Records, &frame);
+}
+
+/// Makes `bridge` the only relay between `observer` and `remote`, in a world with one ring.
+fn leave_one_bridge(world: &mut World, observer: usize, bridge: usize, remote: &[usize]) {
+    let neighbours = [-1, 1].map(|steps| world.along(0, observer, steps));
+    for other in (0..world.len()).filter(|it| *it != bridge && !neighbours.contains(it)) {
+        separate(world, observer..observer + 1, other..other + 1);
+    }
+    for (near, far) in remote.iter().flat_map(|far| neighbours.map(|near| (near, *far))) {
+        separate(world, near..near + 1, far..far + 1);
+    }
+}
+
+#[test]
+fn r37_known_bridge_is_enough_among_many_members_despite_loss() {
+    let mut world = World::converged(shipped(100, 1).rings(1));
+    let ring = world.ring(0);
+    let (observer, remote) = (ring[0], &ring[40..70]);
+    leave_one_bridge(&mut world, observer, ring[20], remote);
+    raise_alarm(&mut world, observer, remote[0]);
+    world.run_for(s(6));
+
+    world.net.conditions.loss_ppm = 150_000;
+    remote.iter().for_each(|member| raise_alarm(&mut world, observer, *member));
+    world.run_for(s(12));
+    assert_eq!(remote.iter().find(|member| !world.sees_live(observer, **member)), None);
+}
+
+#[test]
+fn r37_relay_is_addressed_in_a_family_that_the_observer_has() {
+    let mut world = World::converged(Setup::new(12, 1).rings(1));
+    let [observer, subject, bridge] = [0, 4, 8].map(|at| world.ring(0)[at]);
+    let unusable = SocketAddr::from(([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1], 1));
+    let mut addrs = world.sees(bridge, bridge).unwrap().addrs;
+    addrs.push(unusable);
+    world.command(bridge, Command::SetAddrs(addrs)).unwrap();
+    world.run_for(s(2));
+
+    leave_one_bridge(&mut world, observer, bridge, &[subject]);
+    for _ in 0..8 {
+        raise_alarm(&mut world, observer, subject);
+        world.run_for(s(10));
+    }
+    assert!(world.sees_live(observer, subject));
+    assert_eq!(world.journal().packet_bytes_to(unusable), 0);
+}
+
+#[test]
+fn r37_member_without_an_address_returns_at_another_without_a_common_neighbour() {
+    let mut world = World::converged(Setup::new(24, 1).rings(1));
+    let (observer, subject) = (0, world.along(0, 0, 12));
+    for member in [observer, subject] {
+        world.command(member, Command::SetAddrs(Vec::new())).unwrap();
+    }
+    world.run_for(s(2));
+
+    for _ in 0..2 {
+        let neighbour = world.along(0, observer, 1);
+        leave_one_bridge(&mut world, observer, neighbour, &[subject]);
+        raise_alarm(&mut world, observer, subject);
+        world.run_until_condition(s(30), |world| !world.sees_live(observer, subject)).unwrap();
+
+        world.run_for(s(20));
+        world.heal();
+        let is_listed = |world: &World| world.sees_live(observer, subject);
+        assert!(world.run_until_condition(s(120), is_listed).is_some());
+        world.run_for(s(30));
+    }
+}
+
+#[test]
+fn r37_relay_is_forgotten_if_only_the_second_address_works() {
+    let mut world = World::converged(Setup::new(6, 1).rings(1));
+    let observer = world.along(0, 0, 3);
+    let mut addrs = world.sees(0, 0).unwrap().addrs;
+    addrs.insert(0, SocketAddr::from(([192, 0, 2, 1], 1)));
+    world.command(0, Command::SetAddrs(addrs)).unwrap();
+    world.run_for(s(2));
+    world.take_observations();
+
+    for outages in 1..=2 {
+        separate(&mut world, 0..1, observer..observer + 1);
+        world.run_for(lap(&world));
+        world.heal();
+        world.run_for(lap(&world) * 2);
+
+        let unreachable = Notification::Unreachable { member: world.id(0) };
+        assert_eq!(notifications_about(&world, observer, 0), vec![&unreachable; outages]);
+    }
+}
+
+#[test]
+fn r35_expired_observer_reports_nobody_down() {
+    let mut world = World::converged(Setup { has_packets: false, ..Setup::new(6, 1) });
+    world.renew_certificate(0, s(10));
+
+    world.run_for(lap(&world) * 3);
+    let mut seen = world.observations().iter().filter(|seen| seen.observer == 0);
+    assert!(seen.all(|seen| !matches!(seen.notice, Notification::Down { .. })));
+}
+
+#[test]
+fn r37_checks_tolerate_a_link_that_keeps_failing_briefly() {
+    for (down_ms, up_ms) in [(700, 300), (1700, 700), (1800, 400)] {
+        let mut world = World::converged(shipped(10, 1));
+        for _ in 0..100 {
+            separate(&mut world, 0..1, 1..10);
+            world.run_for(Duration::from_millis(down_ms));
+            world.heal();
+            world.run_for(Duration::from_millis(up_ms));
+        }
+        assert_eq!(world.removals(Mono(0)), [], "down for {down_ms} ms, up for {up_ms} ms");
+    }
 }

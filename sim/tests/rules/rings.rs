@@ -345,8 +345,8 @@ fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
     }
 }
 
-/// An accusation that needs no rebuttal must not keep its victim in doubt. Otherwise the attackers could
-/// skip that victim, and force the member behind it to rebut forever.
+/// Attackers must not use parked accusations to skip one victim, and force the member behind it to rebut
+/// forever.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r3_parked_accusations_do_not_prolong_rebuttals() {

@@ -68,7 +68,7 @@ fn false_alarmer() {
     assert!(stats(&world).sent > 3_000);
 
     // Each member checks each other once per rest, and audits one.
-    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_rest(world.len()));
+    let rests = 1.0 + s(30).div_duration_f64(world.params().alarm_rest(world.len(), true));
     let checks = (world.len() * world.len()) as f64 * rests;
     let answers = sum(&world, |counters| counters.answer_batches);
     assert!((100..checks as u64).contains(&answers), "{answers} answers");
