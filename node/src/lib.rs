@@ -60,8 +60,8 @@ pub use self::{
         CODE_FORBIDDEN, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaFailure,
         CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts, Counters,
         Failure, History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence, Offenders,
-        Output, Queue, Received, RequestError, RequestId, RequestToken, Requests, Save, Sent,
-        Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
+        Output, Queue, Received, Reply, RequestError, RequestId, RequestToken, Requests, Save,
+        Sent, Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
         Unfinished, Verdict, WaitFor, Wills,
     },
     types::{

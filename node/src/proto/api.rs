@@ -82,10 +82,8 @@ pub enum Output<'a> {
         segment: Option<usize>,
         /// The payload.
         bytes: &'a [u8],
-        /// Whether this replies to an unauthenticated packet from an address at which no member is live.
-        /// That address may be spoofed. Linux holds a datagram to an absent host on the local subnet for
-        /// three seconds, so let these use at most half of the socket's send buffer, as the drivers do.
-        is_to_stranger: bool,
+        /// Set if this replies to an unauthenticated packet, whose source address may be spoofed.
+        reply: Option<Reply>,
     },
     /// Resolve a seed's name and report the result with [`Input::Resolved`].
     Resolve {
@@ -134,4 +132,16 @@ pub enum WaitFor {
     Request,
     /// The next renewal or check-in, or the time at which an output's result is overdue.
     Upkeep,
+}
+
+/// The destination of a reply to an unauthenticated packet.
+///
+/// Linux holds a datagram to an absent host on the local subnet for three seconds. Once half of the socket's
+/// send buffer is in use, give each kind of reply only a small budget, as the drivers do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// An address that a live member advertises. That does not prove that it is reachable.
+    ToMember,
+    /// Any other address.
+    ToStranger,
 }

@@ -21,7 +21,7 @@ mod turn;
 mod wills;
 
 pub use self::{
-    api::{Input, Output, Save, WaitFor},
+    api::{Input, Output, Reply, Save, WaitFor},
     app::{
         AppSigner, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
         CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received,
@@ -327,8 +327,12 @@ impl Node {
                 return Output::Notify(event);
             }
             if let Some(packet) = self.transport.next_packet() {
-                let is_to_stranger =
-                    packet.is_reply && !self.transport.acceptor().has_live_member_at(packet.to);
+                let reply = packet.is_reply.then(|| {
+                    match self.transport.acceptor().has_live_member_at(packet.to) {
+                        true => Reply::ToMember,
+                        false => Reply::ToStranger,
+                    }
+                });
                 let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
                 return Output::Datagram {
                     to: *to,
@@ -336,7 +340,7 @@ impl Node {
                     ecn: *ecn,
                     segment: *segment,
                     bytes,
-                    is_to_stranger,
+                    reply,
                 };
             }
             if !self.step(now) {

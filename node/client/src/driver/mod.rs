@@ -400,12 +400,12 @@ impl<R: Runtime> Driver<R> {
                 Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
                 }
-                Output::Datagram { to, local, segment, bytes, is_to_stranger: true, .. } => {
+                Output::Datagram { to, local, segment, bytes, reply: Some(reply), .. } => {
                     let path = Path { to, local };
                     if network.is_packet(bytes) {
-                        self.udp.send_answer_to_stranger(path, bytes, now.mono);
+                        self.udp.send_answer(path, bytes, reply, now.mono);
                     } else {
-                        self.udp.send_quic_to_stranger(path, bytes, segment, now.mono);
+                        self.udp.send_quic_reply(path, bytes, segment, reply, now.mono);
                     }
                 }
                 Output::Datagram { to, local, segment, bytes, .. } => {

@@ -136,8 +136,7 @@ pub trait Socket: Send + Sync + 'static {
     fn batch_max(&self) -> usize;
 
     /// Returns `true` if the OS's send buffer is at least half full (see
-    /// [`Udp::is_congested`](super::Udp::is_congested)). The rest is then reserved for links and
-    /// live members.
+    /// [`Udp::is_congested`](super::Udp::is_congested)). The rest is then reserved for links.
     fn is_congested(&self) -> bool {
         false
     }

@@ -2,13 +2,13 @@
 //!
 //! Linux charges a datagram that waits for ARP or neighbour discovery to its socket for three seconds. A few
 //! hundred datagrams to absent hosts on the local subnet thus fill the send buffer, and mute the member.
-//! Half of the buffer is therefore reserved for links and live members. While the other half is full:
+//! Half of the buffer is therefore reserved for links. While the other half is full:
 //!
 //! | datagram | goes |
 //! |---|---|
 //! | a probe, which may be for a dead host | through an overflow socket that awaits the answer |
-//! | an answer to a stranger, whose address may be spoofed | through an overflow socket of its own |
-//! | any other reply to a stranger, which QUIC requires to come from the member's port | within a small budget |
+//! | a reply to an unauthenticated packet, whose source may be spoofed | within a small budget: one for live members' addresses, one for all others |
+//! | an answer beyond that budget | through an overflow socket of its own. QUIC's replies must come from the member's port, and are dropped |
 
 use super::{
     datagrams::{Datagrams, ReadBuffer},
@@ -19,6 +19,7 @@ use ifrit_core::{
     Mono,
     internals::{RateLimit, TokenBucket},
 };
+use ifrit_node::Reply;
 use std::{
     collections::VecDeque,
     io,
@@ -34,9 +35,9 @@ pub(super) const SEND_QUEUE_MAX: usize = 64;
 const PROBE_SOCKETS_MAX: usize = 64;
 /// Maximum number of sockets for answers. Nothing responds to those, so a full one is simply replaced.
 const ANSWER_SOCKETS_MAX: usize = 1;
-/// Datagrams to strangers that may use the reserved half of the send buffer, so that newcomers can connect
+/// Replies of each [kind](Reply) that may use the reserved half of the send buffer, so that peers can connect
 /// to a member that is busy sending. Three seconds' worth take at most 70 kB.
-const STRANGER_DATAGRAMS: RateLimit = RateLimit::per_second(12, 6);
+const REPLIES: RateLimit = RateLimit::per_second(12, 6);
 
 /// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the
 /// source address.
@@ -54,6 +55,7 @@ pub(crate) struct BufferedSocket<S> {
     recv_buffer: ReadBuffer,
     probe_overflow: Overflow,
     answer_overflow: Overflow,
+    member_budget: TokenBucket,
     stranger_budget: TokenBucket,
     /// Whether the last read drained the socket.
     is_drained: bool,
@@ -83,6 +85,7 @@ impl<S: Socket> BufferedSocket<S> {
             recv_buffer: ReadBuffer::new(),
             probe_overflow: Overflow::new(PROBE_SOCKETS_MAX),
             answer_overflow: Overflow::new(ANSWER_SOCKETS_MAX),
+            member_budget: TokenBucket::default(),
             stranger_budget: TokenBucket::default(),
             is_drained: false,
         }
@@ -147,9 +150,9 @@ impl<S: Socket> BufferedSocket<S> {
         self.send(Path { to, local: None }, bytes, None);
     }
 
-    /// Answers a probe (R27) from an address at which no member is live.
-    pub(crate) fn send_answer_to_stranger(&mut self, path: Path, bytes: &[u8], now: Mono) {
-        if !self.socket.is_congested() {
+    /// Answers a probe (R27).
+    pub(crate) fn send_answer(&mut self, path: Path, bytes: &[u8], reply: Reply, now: Mono) {
+        if self.admits(reply, now) {
             return self.send(path, bytes, None);
         }
 
@@ -163,20 +166,29 @@ impl<S: Socket> BufferedSocket<S> {
         }
     }
 
-    /// Sends a stateless QUIC reply, or part of a handshake, to an address at which no member is live.
-    pub(crate) fn send_quic_to_stranger(
+    /// Sends a stateless QUIC reply, or part of a handshake.
+    pub(crate) fn send_quic_reply(
         &mut self,
         path: Path,
         bytes: &[u8],
         segment: Option<usize>,
+        reply: Reply,
         now: Mono,
     ) {
         for datagram in bytes.chunks(segment.unwrap_or(bytes.len()).max(1)) {
-            if !self.socket.is_congested() || self.stranger_budget.try_take(STRANGER_DATAGRAMS, now)
-            {
+            if self.admits(reply, now) {
                 self.send(path, datagram, None);
             }
         }
+    }
+
+    /// Returns `true` if one more reply may use the member's socket.
+    fn admits(&mut self, reply: Reply, now: Mono) -> bool {
+        let budget = match reply {
+            Reply::ToMember => &mut self.member_budget,
+            Reply::ToStranger => &mut self.stranger_budget,
+        };
+        !self.socket.is_congested() || budget.try_take(REPLIES, now)
     }
 
     /// Sends queued datagrams until the socket would block.

@@ -187,16 +187,18 @@ mod tests {
     }
 
     #[test]
-    fn strangers_get_little_of_a_congested_socket() {
+    fn replies_get_little_of_a_congested_socket() {
         let (mut udp, mut peer) = (bind_loopback(0), bind_loopback(0));
         let path = Path { to: peer.socket.local_addr().unwrap(), local: None };
 
-        udp.send_answer_to_stranger(path, b"answer", Mono(0));
-        assert_eq!(receive(&mut peer, 1), [b"answer"]);
-        assert!(!udp.is_full());
+        for reply in [ifrit_node::Reply::ToStranger, ifrit_node::Reply::ToMember] {
+            let queued = udp.send_queue.len();
+            udp.send_quic_reply(path, &[0; 1000], Some(1), reply, Mono(0));
+            assert!((1..SEND_QUEUE_MAX / 4).contains(&(udp.send_queue.len() - queued)));
 
-        udp.send_quic_to_stranger(path, &[0; 1000], Some(1), Mono(0));
-        assert!((1..SEND_QUEUE_MAX / 4).contains(&udp.send_queue.len()));
+            udp.send_answer(path, b"answer", reply, Mono(0));
+            assert_eq!(receive(&mut peer, 1), [b"answer"]);
+        }
     }
 
     #[test]
