@@ -101,7 +101,7 @@ pub(crate) enum Command {
     Agent(agent::AgentArgs),
     /// List the members in a running agent's view.
     Members(members::MembersArgs),
-    /// Explain why a member is live, accused or down, with the signed evidence.
+    /// Explain why a member is live, accused or down, with any signed evidence.
     Explain(explain::ExplainArgs),
     /// List service instances and their health.
     Services(services::ServicesArgs),

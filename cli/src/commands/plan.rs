@@ -55,6 +55,8 @@ pub(crate) struct PlanArgs {
 /// `cargo bench --bench broadcast_cost`: 345 B/s at 2.3 pings per second
 /// (preset lan).
 const PING_BYTES: f64 = 150.0;
+/// Combined size of a probe and its answer, including IPv4 and UDP headers.
+const AUDIT_BYTES: f64 = 366.0;
 /// Memory per known member, excluding the per-ring cost. Measured with `cargo bench
 /// --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
 const MEMBER_BYTES: f64 = 990.0;
@@ -102,7 +104,6 @@ impl Plan {
             preset: args.preset.into(),
             patience: args.patience,
             values_rate: args.values_rate,
-            audits: true,
             ..NetworkSpec::default()
         };
         let network = NetworkParams::new(NetworkId([0; 32]), &spec)
@@ -127,9 +128,14 @@ impl Plan {
     }
 
     /// Returns the bytes per second sent by an idle member. On average, a member sends one ping and
-    /// one acknowledgement per period.
+    /// one acknowledgement per ping period, and one probe and one answer per audit period.
     fn idle_bytes(&self) -> f64 {
-        1.0 / self.params.ping_period.as_secs_f64() * PING_BYTES
+        PING_BYTES / self.params.ping_period.as_secs_f64()
+            + AUDIT_BYTES / self.params.audit_period(true).as_secs_f64()
+    }
+
+    fn audit_bound(&self) -> Duration {
+        self.params.audit_bound(self.members, true)
     }
 
     /// Returns the number of shares into which the value budget is divided (R21).
@@ -200,6 +206,7 @@ impl Plan {
             "risk": self.network.risk(0),
             "risk_until_all_are_replaced": self.network.risk(self.members),
             "patience_ms": self.network.patience_ms,
+            "audit_bound_ms": self.audit_bound().as_millis() as u64,
             "lease_ms": self.params.lease.as_millis() as u64,
             "monitors": round(self.monitors()),
             "links": round(self.links()),
@@ -231,9 +238,8 @@ impl Plan {
         let heading = paint(
             BOLD,
             format!(
-                "{} members, at most {} of them Byzantine, preset {}, {} % of pings lost",
+                "{} members, preset {}, {} % of pings lost",
                 self.members,
-                network.byzantine_max(),
                 parameters::preset(network.preset),
                 f64::from(self.loss_ppm) / 1e4,
             ),
@@ -248,9 +254,15 @@ impl Plan {
         let rows = [
             row("rings", params.rings.to_string(), parameters::describe_tolerance(network)),
             row(
+                "attackers",
+                network.byzantine_max().to_string(),
+                "Byzantine members do not delay a detection; more can, but never prevent it"
+                    .to_owned(),
+            ),
+            row(
                 "risk",
                 parameters::odds(network.risk(0)),
-                "that Byzantine members could hide a crash at any given time".to_owned(),
+                "at any given time that these attackers could delay a detection".to_owned(),
             ),
             row(
                 "",
@@ -288,7 +300,12 @@ impl Plan {
             row(
                 "",
                 format_duration(params.detection),
-                "worst case, with enough CPU time".to_owned(),
+                "worst case with a correct monitor and enough CPU time".to_owned(),
+            ),
+            row(
+                "",
+                format_duration(self.audit_bound()),
+                "worst case with any number of Byzantine members".to_owned(),
             ),
             row(
                 "idle traffic",
@@ -322,7 +339,7 @@ impl Plan {
             let share = f64::from(attackers) * 100.0 / f64::from(members);
             [
                 members.to_string(),
-                "members tolerate".to_owned(),
+                "members: no delay with".to_owned(),
                 attackers.to_string(),
                 format!("Byzantine ({share:.1} %)"),
                 format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
@@ -339,9 +356,9 @@ impl Plan {
                 format!("{:.0} B/s idle", other.idle_bytes()),
             ]
         });
-        let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size, if round \
-                        trips stay within the ping timeout and loss within 20 %. The limits above apply only to \
-                        hiding a crash (completeness).";
+        let accuracy = "No number of Byzantine members can hide a crash (completeness), or remove a correct member \
+                        (accuracy) if round trips stay within the ping timeout and loss within 20 %. More than \
+                        the limits above can delay a detection, and force members to keep rebutting.";
         let table = columns(fewer);
         let fewer = (!self.tolerance_at_smaller_sizes().is_empty())
             .then(|| [paint(BOLD, "With fewer live members"), table]);
@@ -433,15 +450,15 @@ mod tests {
     }
 
     #[test]
-    fn small_network_tolerates_requested_byzantine_members() {
+    fn small_network_counts_only_attackers_that_cannot_delay_a_detection() {
         for (members, byzantine, attackers) in
-            [(10, 100_000, 2), (20, 200_000, 4), (5, 100_000, 2), (4, 10_000, 1), (3, 100_000, 1)]
+            [(10, 100_000, 1), (20, 200_000, 4), (5, 100_000, 0), (4, 10_000, 0), (3, 100_000, 0)]
         {
             let plan = plan(members, byzantine, None, Preset::Lan).expect("valid plan");
             assert_eq!(plan.json()["attackers"], json!(attackers), "{members}");
         }
         let text = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").text();
-        assert!(text(5).contains("members tolerate") && !text(3).contains("With fewer"));
+        assert!(text(5).contains("no delay with") && !text(3).contains("With fewer"));
     }
 
     #[test]

@@ -128,7 +128,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         number(
             "tolerance",
             params.tolerance,
-            "a crash is detected with Byzantine monitors on at most this many rings",
+            "a crash is detected quickly with Byzantine monitors on at most this many rings",
         ),
         time("ping_period_ms", params.ping_period, "interval between pings to a member"),
         time("ping_interval_ms", params.ping_interval(), "interval between pings on the same ring"),
@@ -162,7 +162,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         time(
             "detection_bound_ms",
             params.detection,
-            "worst-case crash detection time, with enough CPU time",
+            "worst-case crash detection time, with a correct monitor and enough CPU time",
         ),
         time("slow_ms", params.slow_rtt(), "round-trip time that triggers a warning (Delta / 2)"),
         time(

@@ -77,8 +77,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member does not answer this member's probes directly, but through a relay. Requests to it
-    /// may fail.
+    /// A live member does not answer this member's probes directly, but through a relay, or not at all
+    /// during an upgrade from version 0.2.0. Requests to it may fail.
     Unreachable {
         /// The member.
         member: Member,
@@ -129,10 +129,12 @@ pub enum Event {
         /// epoch.
         until_ms: u64,
     },
-    /// The CA has changed the network's patience or preset.
+    /// The CA has changed the network's patience, preset or audits.
     TimingChanged {
         /// The new patience in milliseconds.
         patience_ms: u32,
+        /// Whether members now audit each other (R35).
+        audits: bool,
     },
     /// The local member has been accused. It rebuts the accusation automatically.
     AccusedMyself {
@@ -345,7 +347,8 @@ impl Event {
                 Self::RootRotated { until_ms: *until_ms }
             }
             Notification::TimingChanged => {
-                Self::TimingChanged { patience_ms: view.root().params.patience_ms }
+                let params = &view.root().params;
+                Self::TimingChanged { patience_ms: params.patience_ms, audits: params.audits }
             }
             Notification::AccusedMyself { accusation } => {
                 Self::AccusedMyself { evidence: (&**accusation).into() }
@@ -477,9 +480,10 @@ impl fmt::Display for Event {
             Self::ValuesChanged { member } => {
                 write!(f, "{} has published new values", name(member))
             }
-            Self::TimingChanged { patience_ms } => write!(
+            Self::TimingChanged { patience_ms, audits } => write!(
                 f,
-                "the network has a new root certificate with the same key; its patience is {patience_ms} ms"
+                "the network has a new root certificate with the same key; its patience is {patience_ms} ms, and audits are {}",
+                if *audits { "on" } else { "off" }
             ),
             Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
             Self::AccusedMyself { evidence } => {

@@ -139,7 +139,7 @@ async fn check_ready(agent: &Agent) -> Result<(), ApiError> {
     }
 }
 
-/// Explain a member's state, with the signed evidence.
+/// Explain a member's state, with any signed evidence.
 #[utoipa::path(get, path = "/v1/members/{member}",
     params(("member" = String, Path, description = "An attested name, `declared:NAME`, an id or an id prefix.")),
     responses((status = 200, body = ExplainRow)))]

@@ -32,11 +32,10 @@ Examples:
   ifrit ca init --dir net --open           without a CA: see `ifrit agent --open`
 
 These parameters apply to all members. Later, `ifrit ca serve` can change --cert-lifetime and --grace, \
-and `ifrit ca rotate` --patience and --preset. The defaults are a good starting point: they tolerate one Byzantine member out of 3, and \
-two out of 5.
+and `ifrit ca rotate` --patience, --preset and --audits. The defaults are a good starting point.
 
-Each member has one monitor per ring. Its crash cannot be hidden as long as fewer than half of them are \
-Byzantine. `ca init` picks the smallest number of rings for which the probability of violating this at any \
+Each member has one monitor per ring. Its crash is detected within seconds as long as fewer than half of them are \
+Byzantine, and otherwise by a slower audit. `ca init` picks the smallest number of rings for which the probability of a slow detection at any \
 given time is at most --epsilon. The risk accumulates as members are replaced: with the defaults it is \
 1 in 1300000 at any given time, and 1 in 16000 over a full turnover of all 1000 members. `ifrit plan` prints both \
 values for any network.")]
@@ -143,8 +142,9 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
 
 /// Checks the parameters of an existing network, except those that `ifrit ca rotate` changes.
 fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
-    let NetworkParams { id, preset, patience_ms, .. } = root.params;
-    let wanted = NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, ..it });
+    let NetworkParams { id, preset, patience_ms, audits, .. } = root.params;
+    let wanted =
+        NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, audits, ..it });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
             "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",
@@ -209,7 +209,7 @@ fn open_next_steps(dir: &Path) -> (String, String) {
 fn describe(root: &Root, params: &Params, open: bool) -> String {
     let network = &root.params;
     let guarantees = format!(
-        "  members      {} expected, at most {} of them Byzantine\n  \
+        "  members      {} expected; more than {} Byzantine members can delay a detection\n  \
            rings        {}; {}\n  \
            risk         {} that a member has too many Byzantine monitors at any given time;\n               \
                         {} over a full turnover of the membership\n",

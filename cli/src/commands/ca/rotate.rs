@@ -112,7 +112,9 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
                 file.display()
             )
         }
-        (None, None) => "Agents fetch it from `ifrit ca serve` within a minute.".to_owned(),
+        (None, None) => {
+            "Agents fetch the new root from `ifrit ca serve` within a minute.".to_owned()
+        }
     };
     let patience = paint(BOLD, format_ms(patience_ms.into()));
     let text = match until_ms {
