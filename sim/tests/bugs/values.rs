@@ -93,5 +93,7 @@ fn rejoining_owner() -> Result<(), String> {
     world.restart(29);
     world.publish(29, "name", Some(b"web"));
     world.run_for(s(1) / 100);
+    // A run that is young by the newcomer's clock would be listed without an answer (R30).
+    world.skew(30, 1000);
     complete_with_owner(&mut world)
 }
