@@ -55,7 +55,7 @@ fn setting(trace: &Trace) -> String {
         liars => format!("{liars} members are Byzantine."),
     };
     format!(
-        "{} on {} rings, tolerating {} among a member's {} predecessors. Δ is {}, and all members should detect a crash within {}. {byzantine}",
+        "{} on {} rings, tolerating {} among a member's {} predecessors. Δ is {}, and all members should detect a crash within {}, given a correct monitor. {byzantine}",
         numbers::members(header.members),
         header.rings,
         numbers::plural(header.tolerance.into(), "Byzantine member"),

@@ -104,7 +104,7 @@ pub struct NetworkParams {
     /// Fraction of members that may be Byzantine.
     #[serde(deserialize_with = "value::fraction")]
     pub p_byz: Option<f64>,
-    /// The accepted probability that a member has too many Byzantine predecessors.
+    /// The accepted probability that a member has too many Byzantine predecessors. Defaults to the CA's.
     #[serde(deserialize_with = "value::fraction")]
     pub epsilon: Option<f64>,
     /// The number of rings, as an alternative to `p_byz` and `epsilon`.
@@ -241,7 +241,7 @@ impl Scenario {
     /// Returns the spec of the network that the CA should create.
     pub fn network_spec(&self) -> NetworkSpec {
         let params = &self.network_params;
-        let default = crate::world::default_spec();
+        let default = NetworkSpec::default();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
         let members =
             params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));

@@ -75,8 +75,8 @@ use std::{
     time::Instant,
 };
 
-/// Returns the parameters of a simulated network. Its ε is 10⁻³ rather than the CA's default of
-/// 10⁻⁶, because fewer rings favour attackers and are faster to simulate.
+/// Returns the parameters of a world that is set up in code. Its ε is 10⁻³, because fewer rings favour
+/// attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
 pub fn default_spec() -> NetworkSpec {
     NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() }
 }

@@ -1,8 +1,8 @@
 //! Gets itself declared down, accepts a link from every member that redials it, and then stays
 //! silent.
 //!
-//! *Goal*: keep a crashed member live for longer, since accusations do not age during the first
-//! sync on a new link (R4). *Defence*: ageing may be paused for at most a quarter of the time (R4).
+//! *Goal*: keep a crashed member live for longer, by holding up the sync on each new link.
+//! *Defence*: neither the age of an accusation (R4) nor a test (R28) waits for a sync.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,8 +1,8 @@
 //! Never sends accusations, not even against crashed members.
 //!
-//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute.
+//! *Goal*: keep a crashed member in every view.
 //! *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is
-//! correct (R5).
+//! correct (R5). If all are mute, an audit finds the crash (R35).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

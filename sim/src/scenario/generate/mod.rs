@@ -41,6 +41,11 @@ pub fn generate(seed: u64) -> String {
         text = text.replacen("[network_params]\n", "[network_params]\naudits = false\n", 1);
     }
 
+    if seed % 64 == 36 {
+        // Long enough for disabled rings to be enabled again (R3).
+        text = text.replacen("until = \"80s\"", "until = \"700s\"", 1);
+    }
+
     let scenario = Scenario::parse("generated", &text, None).expect("generated scenario is valid");
     text += "\n[expect]\n";
     if meets_delta(&scenario) {
@@ -61,7 +66,7 @@ fn mixed(seed: u64) -> String {
     let rings = rng.pick(&[5, 7, 11, 23]);
     let mut text = format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"80s\"\n\
-         start = \"{}\"\npreset = \"{}\"\n\n[network_params]\nrings = {rings}\n",
+         start = \"{}\"\npreset = \"{}\"\n\n[network_params]\nrings = {rings}\nepsilon = 0.001\n",
         rng.pick(&["converged", "converged", "bootstrap"]),
         rng.pick(&["lan", "lan", "local"]),
     );
