@@ -1,4 +1,4 @@
-//! Byzantine fault-tolerant cluster membership for smol, backed by signed evidence.
+//! Byzantine fault-tolerant cluster membership for smol.
 //!
 //! ```text
 //!        your service

@@ -115,7 +115,7 @@ pub(super) enum Presence {
     Accused {
         overdue_at: Mono,
     },
-    /// Down by accusation, which a partition also causes.
+    /// Down because it did not answer, which a partition also causes.
     Silent {
         is_ephemeral: bool,
     },

@@ -300,7 +300,7 @@ impl Client {
         self.query(move |node| node.view().member(&id).map(Member::new)).await
     }
 
-    /// Explains a member's state, including the signed evidence. Returns `None` if the member has
+    /// Explains a member's state, including any signed evidence. Returns `None` if the member has
     /// never been seen.
     ///
     /// # Cancel safety
