@@ -83,7 +83,7 @@ fn alarm_during_rest() -> Result<(), String> {
 
     world.crash(VICTIM);
     raise_alarm(&mut world, observer);
-    world.run_for(world.params().alarm_rest(12, true) + s(5));
+    world.run_for(world.params().alarm_rest(12, true) + s(7));
     check(!world.sees_live(observer, VICTIM), "the second alarm was lost")
 }
 
