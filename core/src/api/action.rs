@@ -217,8 +217,8 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// The values that a member has named did not arrive within a detection bound of the join.
-    /// [`View::has_all_values`](crate::view::View::has_all_values) no longer waits for them (R33).
+    /// The values that a live member has named did not arrive within the detection bound (R33). They are
+    /// [overdue](crate::view::View::has_overdue_values) until the next [`Notification::ValuesChanged`].
     ValuesMissing {
         /// The member.
         member: MemberId,

@@ -99,7 +99,7 @@ impl Protocol {
             self.outcomes.on_action(Unreported::Packet, now.mono);
         }
 
-        self.values.expect(member, answer.values);
+        self.expect_values(member, answer.values);
         if !self.bootstrap.has_joined() {
             self.bootstrap.wake(now.mono);
         }

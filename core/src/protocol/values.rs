@@ -75,10 +75,20 @@ impl Protocol {
         if !self.values.is_complete() && self.view().live() > 1 {
             let may_grow = self.liveness.has_untested(&self.membership);
             let timeout = self.membership.params().slow_detection();
-            for member in self.values.poll_complete(may_grow, timeout, now.mono) {
+            self.values.poll_complete(may_grow, timeout, now.mono);
+        }
+
+        while let Some(member) = self.values.poll_overdue(now.mono) {
+            if !self.liveness.unlisted().contains(&member) {
                 self.out.notify(Notification::ValuesMissing { member });
             }
         }
+    }
+
+    /// Waits for the set that a member has named in a note or an answer (R33).
+    pub(super) fn expect_values(&mut self, owner: MemberId, number: u64) {
+        let deadline = self.now.mono + self.membership.params().slow_detection();
+        self.values.expect(owner, number, deadline);
     }
 
     fn on_value_set(
@@ -157,6 +167,7 @@ impl Protocol {
                 let is_restart = matches!(notification, Notification::Restarted { .. });
                 let grace = self.membership.params().patience * is_restart.into();
                 self.values.on_returned(&peer.note, self.now.mono + grace);
+                self.expect_values(peer.note.id(), peer.note.values());
             } else if let Some((member, false)) = notification.liveness() {
                 self.values.on_gone(&member);
             }

@@ -301,6 +301,12 @@ impl View<'_> {
             && self.0.values.is_unconfirmed(neighbours, since)
     }
 
+    /// Returns `true` if a member has named a newer set of values than the stored one, and that set has been
+    /// missing for the detection bound (R33). [`View::values`] is then out of date.
+    pub fn has_overdue_values(&self, id: &MemberId) -> bool {
+        self.0.values.is_overdue(id)
+    }
+
     /// Returns the sequence number of a member's latest value set, or 0 if there is none. It
     /// increases with every change.
     pub fn values_number(&self, id: &MemberId) -> u64 {

@@ -4,7 +4,7 @@
 //! third party says can delay or fake completion.
 
 use crate::{MemberId, Mono};
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 #[derive(Debug, Default)]
@@ -43,15 +43,11 @@ impl Completeness {
     }
 
     /// Completes if nothing is missing and no further owner may turn out to be live (`may_grow`),
-    /// or `timeout` after the first call. Returns the owners whose
-    /// sets are then still missing.
-    pub(super) fn poll(&mut self, may_grow: bool, timeout: Duration, now: Mono) -> Vec<MemberId> {
-        if (may_grow || !self.missing.is_empty()) && now < *self.since.get_or_insert(now) + timeout
-        {
-            return Vec::new();
+    /// or `timeout` after the first call.
+    pub(super) fn poll(&mut self, may_grow: bool, timeout: Duration, now: Mono) {
+        let is_waiting = may_grow || !self.missing.is_empty();
+        if !is_waiting || now >= *self.since.get_or_insert(now) + timeout {
+            self.set_complete();
         }
-        let missing = core::mem::take(&mut self.missing);
-        self.set_complete();
-        missing.into_keys().collect()
     }
 }

@@ -15,6 +15,7 @@
 //! cancel or hold up what another offers.
 
 mod completeness;
+mod overdue;
 mod own;
 mod requests;
 mod stored;
@@ -54,6 +55,7 @@ use alloc::{
 };
 use completeness::Completeness;
 use core::time::Duration;
+use overdue::Overdue;
 use own::LocalValues;
 use requests::{Request, Requests};
 use stored::SetStore;
@@ -74,6 +76,7 @@ pub(crate) struct Values {
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
     completeness: Completeness,
+    overdue: Overdue,
     /// Time at which the last local set was signed, and the neighbours that have confirmed it.
     signed_at: Option<Mono>,
     confirmed: BTreeSet<MemberId>,
@@ -511,6 +514,7 @@ impl Values {
         }
         self.changed.insert(id);
         self.completeness.on_set(&id, number);
+        self.overdue.on_set(&id, number);
         // R22: a correct member rarely uses more than half of its limit. A peer may be replaying old
         // sets one by one, so query a random neighbour, which probably has the newest.
         if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, ctx.now) {
@@ -593,10 +597,11 @@ impl Values {
 
     // ---- completeness ----
 
-    /// Waits for the set that a live member has named in a note or an answer (R33).
-    pub(crate) fn expect(&mut self, owner: MemberId, number: u64) {
+    /// Waits for the set that a live member has named in a note or an answer (R33). It is overdue at `deadline`.
+    pub(crate) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
         if number > self.number(&owner) {
             self.completeness.expect(owner, number);
+            self.overdue.expect(owner, number, deadline);
         }
     }
 
@@ -605,14 +610,18 @@ impl Values {
         self.completeness.on_set(owner, u64::MAX);
     }
 
-    /// Checks whether this member has all values. Returns the owners that it stops waiting for.
-    pub(crate) fn poll_complete(
-        &mut self,
-        may_grow: bool,
-        timeout: Duration,
-        now: Mono,
-    ) -> Vec<MemberId> {
-        self.completeness.poll(may_grow, timeout, now)
+    /// Checks whether this member has all values.
+    pub(crate) fn poll_complete(&mut self, may_grow: bool, timeout: Duration, now: Mono) {
+        self.completeness.poll(may_grow, timeout, now);
+    }
+
+    /// Returns a member whose named set has just become overdue.
+    pub(crate) fn poll_overdue(&mut self, now: Mono) -> Option<MemberId> {
+        self.overdue.poll(now)
+    }
+
+    pub(crate) fn is_overdue(&self, owner: &MemberId) -> bool {
+        self.overdue.contains(owner)
     }
 
     // ---- maintenance and queries ----
@@ -621,6 +630,7 @@ impl Values {
     pub(crate) fn remove(&mut self, id: &MemberId) {
         self.required.remove(id);
         self.on_gone(id);
+        self.overdue.on_set(id, u64::MAX);
         if self.store.remove(id) {
             self.changed.insert(*id);
         }
@@ -631,7 +641,6 @@ impl Values {
     /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do not extend.
     pub(crate) fn on_returned(&mut self, note: &Note, until: Mono) {
         let (id, required) = (note.id(), note.values().max(note.run()));
-        self.expect(id, note.values());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
         // Without a stored set, a peer may still supply an outdated one.
         if stored.map_or_else(|| note.values() > 0, |number| number < required) {
@@ -708,6 +717,7 @@ impl Values {
             .completeness
             .deadline(ctx.members.params().slow_detection())
             .filter(|at| *at > ctx.now);
+        let overdue = overdue.into_iter().chain(self.overdue.next());
         let walk = (!self.differing.is_empty()).then_some(self.next_walk);
         let requests =
             self.requests.next(ctx.members.slow_delta()).into_iter().chain(walk).chain(overdue);
