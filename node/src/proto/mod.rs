@@ -62,9 +62,13 @@ use ifrit_core::{
 use rustls::crypto::CryptoProvider;
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
+
+/// Time for which a peer's packet proves an address. On a LAN, some peer audits a member about every 10 s (R35).
+const REACHED_RETENTION: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// An owned [`Output`], queued for the next [`Node::poll`].
 #[derive(Debug)]
@@ -137,6 +141,8 @@ pub struct Node {
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R25).
     wills_signed_for: Option<(u64, usize)>,
+    /// The local address at which a live member's packet last arrived outside a link, and when.
+    reached: Option<(IpAddr, Mono)>,
 }
 
 impl Node {
@@ -265,6 +271,7 @@ impl Node {
             confirm_at: None,
             stopped: false,
             wills_signed_for: None,
+            reached: None,
         };
         node.index_member_addrs();
         if config.delivered.is_empty() {
@@ -315,6 +322,18 @@ impl Node {
         Ok(())
     }
 
+    /// Returns whether others can reach this member at the local address `ip`, or `None` without evidence.
+    ///
+    /// A packet from a live member within the last minute shows that they can. Otherwise the CA's probe at
+    /// the last check-in decides.
+    pub fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
+        let is_recent = |at| self.now.mono.since(at) <= REACHED_RETENTION;
+        match self.reached {
+            Some((reached, at)) if reached == ip && is_recent(at) => Some(true),
+            _ => self.ca.is_reachable_at(ip),
+        }
+    }
+
     /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next
     /// deadline.
     pub fn poll(&mut self, now: Now) -> Output<'_> {
@@ -333,6 +352,9 @@ impl Node {
                         false => Reply::ToStranger,
                     }
                 });
+                if reply == Some(Reply::ToMember) {
+                    self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
+                }
                 let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
                 return Output::Datagram {
                     to: *to,

@@ -75,7 +75,7 @@ impl Node {
     }
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
-        self.ca.log_reachability(&outcome);
+        self.ca.on_probed(&outcome);
         self.ca.on_reached(now);
         for bundle in outcome.roots {
             self.install_root(now, bundle);

@@ -1,14 +1,22 @@
 //! Automatic detection of the advertised address.
 //!
-//! If no address is configured, a member advertises the local address that routes to the CA, a seed
-//! or an arbitrary remote host. Detection is repeated while the member runs, because the host may
+//! If no address is configured, a member starts with the local address that routes to the CA, a seed
+//! or an arbitrary remote host. It reconsiders that [`choice`] while it runs, because the host may
 //! change networks. A configured host name is likewise resolved again periodically.
 
-use super::{Client, WeakClient};
-use crate::driver::{Runtime, tasks::in_span};
+mod choice;
+
+use super::WeakClient;
+use crate::{
+    driver::{Runtime, tasks::in_span},
+    store,
+};
+use choice::Choice;
 use ifrit_core::ADDRS_MAX;
+use ifrit_node::internals::own_addrs;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -45,6 +53,9 @@ struct Targets {
     seeds: Vec<String>,
     /// Most recently detected address.
     detected: Option<IpAddr>,
+    choice: Choice,
+    /// The data directory, and the proven address that is saved in it.
+    saved: Option<(PathBuf, Option<IpAddr>)>,
 }
 
 impl AutoAddress {
@@ -64,7 +75,36 @@ impl AutoAddress {
             ca: None,
             seeds,
             detected: None,
+            choice: Choice::default(),
+            saved: None,
         })))
+    }
+
+    /// Starts from the address that the previous run has proven. Blocks on disk I/O.
+    pub(super) fn resume(&self, dir: PathBuf) {
+        let proven = store::proven_address(&dir);
+        let mut targets = self.targets();
+        if let Some(ip) = proven.filter(|ip| ip.is_ipv4() || targets.is_ipv6) {
+            targets.choice.on_evidence(ip, true);
+        }
+        targets.saved = Some((dir, proven));
+    }
+
+    /// Saves a newly proven address. The next check repeats a failed attempt.
+    async fn save<R: Runtime>(&self, runtime: &R) {
+        let Targets { choice, saved, .. } = self.targets().clone();
+        let Some((ip, (dir, _))) =
+            choice.working().zip(saved).filter(|(ip, (_, saved))| Some(*ip) != *saved)
+        else {
+            return;
+        };
+
+        let save = move || store::save_proven_address(&dir, ip).map(|()| (dir, Some(ip)));
+        match runtime.spawn_blocking(save).await {
+            Some(Ok(saved)) => self.targets().saved = Some(saved),
+            Some(Err(error)) => tracing::debug!(%error, "failed to save the proven address"),
+            None => {}
+        }
     }
 
     /// Returns `true` if the addresses need to be monitored.
@@ -107,7 +147,7 @@ impl AutoAddress {
     /// starts with `skip_dns` and leaves name resolution to [`monitor`].
     pub(super) fn detect(&self, skip_dns: bool) -> SocketAddr {
         let targets = self.targets().clone();
-        let ip = local_ips(&targets.resolve(skip_dns)).first().copied();
+        let ip = targets.choose(&targets.resolve(skip_dns).addrs);
         if ip.is_none() {
             tracing::warn!("host has no externally reachable address yet; retrying every second");
         }
@@ -145,19 +185,36 @@ impl Targets {
     }
 
     /// Resolves the targets to socket addresses. Blocks on DNS lookups.
-    fn resolve(&self, skip_dns: bool) -> Vec<SocketAddr> {
-        let mut resolved = Vec::new();
+    fn resolve(&self, skip_dns: bool) -> Resolved {
+        let mut resolved = Resolved { addrs: Vec::new(), is_complete: true };
         for name in self.ca.iter().chain(&self.seeds) {
+            let mut addrs = Vec::new();
             if !skip_dns || name.parse::<SocketAddr>().is_ok() {
-                let mut addrs: Vec<_> = name.to_socket_addrs().into_iter().flatten().collect();
-                addrs.sort_by_key(SocketAddr::is_ipv4);
-                resolved.extend(addrs);
+                addrs.extend(name.to_socket_addrs().into_iter().flatten());
             }
+            addrs.sort_by_key(SocketAddr::is_ipv4);
+            resolved.is_complete &= !addrs.is_empty();
+            resolved.addrs.extend(addrs);
         }
-        resolved.extend(REMOTE_ADDRS);
-        resolved.retain(|target| target.is_ipv4() || self.is_ipv6);
+
+        resolved.addrs.extend(REMOTE_ADDRS);
+        resolved.addrs.retain(|target| target.is_ipv4() || self.is_ipv6);
         resolved
     }
+
+    fn choose(&self, targets: &[SocketAddr]) -> Option<IpAddr> {
+        // The kernel selects a local address as its own source. Binding may be allowed for any address.
+        let host_has = |ip| local_ip_towards(SocketAddr::new(ip, 9)) == Some(ip);
+        self.choice.choose(local_ips(targets).first().copied(), host_has)
+    }
+}
+
+/// The addresses towards which routes are looked up, best first.
+#[derive(Debug)]
+struct Resolved {
+    addrs: Vec<SocketAddr>,
+    /// Whether every name has resolved.
+    is_complete: bool,
 }
 
 /// Periodically checks the host's address while the member runs, and advertises it when it changes.
@@ -174,49 +231,47 @@ async fn check<R: Runtime>(
     client: &WeakClient,
     address: &AutoAddress,
     runtime: &R,
-    resolved: &mut Option<Vec<SocketAddr>>,
+    resolved: &mut Option<Resolved>,
 ) -> Result<Duration, super::Stopped> {
     if address.targets().host.is_some() {
         return check_host(client, address, runtime).await;
     }
-    let advertised = |client: Client| async move {
-        let own = client.member(client.id()).await?.map(|own| own.addrs).unwrap_or_default();
-        let port = client.local_addr().port();
-        // Ignore addresses that were not detected automatically.
-        Ok(own.first().filter(|addr| own.len() == 1 && addr.port() == port).map(SocketAddr::ip))
-    };
-    let current = advertised(client.upgrade()?).await?;
-    let targets = address.targets().clone();
-    let is_automatic = targets.is_automatic;
-    if is_automatic {
-        let is_new = resolved.is_none();
-        if is_new {
-            *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
-        }
-        let mut candidates = local_ips(resolved.as_deref().unwrap_or(&REMOTE_ADDRS));
-        let still_works = !is_new && candidates.iter().any(|ip| Some(*ip) == current);
-        // An address may have been set explicitly during the DNS lookup, which can take a minute.
-        if still_works || !address.targets().is_automatic {
-            candidates.clear();
-        }
-        // If the host has no address, keep advertising the previous one, since it may become
-        // available again.
-        if let Some(ip) =
-            candidates.first().filter(|ip| Some(**ip) != current && !ip.is_loopback()).copied()
-        {
-            tracing::info!("host address changed; now advertising {ip}");
-            address.targets().detected = Some(ip);
-            if let Err(error) =
-                client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await
-            {
-                tracing::warn!(%error, "failed to advertise the new host address");
-            }
-            // Names may resolve differently on the new network.
-            *resolved = None;
-        }
+    if !address.targets().is_automatic {
+        return Ok(CHECK_INTERVAL);
     }
-    let should_retry = is_automatic && current.is_none_or(|ip| ip.is_loopback());
-    Ok(if should_retry { RETRY_INTERVAL } else { CHECK_INTERVAL })
+
+    let current = client.query(|node| own_addrs(&node.view()).first().map(SocketAddr::ip)).await?;
+    if let Some(ip) = current.filter(|ip| !ip.is_loopback())
+        && let Some(is_reachable) = client.query(move |node| node.is_reachable_at(ip)).await?
+    {
+        address.targets().choice.on_evidence(ip, is_reachable);
+    }
+
+    // A name that did not resolve may be why the guess does not work.
+    let targets = address.targets().clone();
+    let is_working = current.is_some() && current == targets.choice.working();
+    if resolved.as_ref().is_none_or(|resolved| !resolved.is_complete && !is_working) {
+        *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
+    }
+
+    // An address may have been set explicitly during the lookup, which can take a minute. A host without any
+    // address keeps advertising the previous one, since it may return.
+    let targets = address.targets().clone();
+    let chosen =
+        resolved.as_ref().filter(|_| targets.is_automatic).and_then(|it| targets.choose(&it.addrs));
+    if let Some(ip) = chosen.filter(|ip| Some(*ip) != current && !ip.is_loopback()) {
+        tracing::info!("host address changed; now advertising {ip}");
+        address.targets().detected = Some(ip);
+        if let Err(error) = client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await
+        {
+            tracing::warn!(%error, "failed to advertise the new host address");
+        }
+        // Names may resolve differently on the new network.
+        *resolved = None;
+    }
+
+    address.save(runtime).await;
+    Ok(if current.is_none_or(|ip| ip.is_loopback()) { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
 /// Resolves the host name, and advertises its addresses if they have changed.
@@ -283,6 +338,6 @@ mod tests {
     #[test]
     fn ipv4_member_does_not_advertise_ipv6_address() {
         let address = AutoAddress::new(addr("0.0.0.0:8301"), Vec::new(), None, Vec::new());
-        assert!(address.targets().resolve(false).iter().all(SocketAddr::is_ipv4));
+        assert!(address.targets().resolve(false).addrs.iter().all(SocketAddr::is_ipv4));
     }
 }

@@ -447,6 +447,21 @@ pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
+/// Saves the detected address at which the member in `dir` has been reached, for [`proven_address`].
+#[cfg(feature = "driver")]
+pub(crate) fn save_proven_address(dir: &Path, ip: std::net::IpAddr) -> Result<(), StoreError> {
+    StateFile::new(dir, Kind::Address).write(ip.to_string().as_bytes())
+}
+
+/// Returns the address at which the member in `dir` was last reached. It is only a hint, so errors are ignored.
+#[cfg(feature = "driver")]
+pub(crate) fn proven_address(dir: &Path) -> Option<std::net::IpAddr> {
+    let Ok(StateRead::Current(text)) = StateFile::new(dir, Kind::Address).read() else {
+        return None;
+    };
+    str::from_utf8(&text).ok()?.parse().ok()
+}
+
 /// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not
 /// enough: a child process being spawned by another thread shares the descriptor until it calls
 /// `exec`.

@@ -25,6 +25,8 @@ pub(super) enum Kind {
     Delivered = 5,
     #[cfg(feature = "driver")]
     Port = 6,
+    #[cfg(feature = "driver")]
+    Address = 7,
 }
 
 impl Kind {
@@ -37,6 +39,8 @@ impl Kind {
             Self::Delivered => "delivered",
             #[cfg(feature = "driver")]
             Self::Port => "port",
+            #[cfg(feature = "driver")]
+            Self::Address => "address",
         }
     }
 }

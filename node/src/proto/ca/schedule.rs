@@ -35,7 +35,7 @@ use ifrit_core::{
     Mono, Now, Rng, RngSeed, Wall,
     certificate::{Certificate, Root},
 };
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 /// Average interval between deadlines across all members.
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
@@ -117,6 +117,8 @@ pub(crate) struct CaSchedule {
     addr: Option<Contact>,
     /// The advertised address at which the CA last failed to reach this member.
     unreachable: Option<Contact>,
+    /// The addresses that the CA has last probed, and whether it reached them.
+    probed: Option<(Contact, bool)>,
     has_warned_alone: bool,
     is_leaving: bool,
     rng: Rng,
@@ -147,6 +149,7 @@ impl CaSchedule {
             in_flight: None,
             addr: None,
             unreachable: None,
+            probed: None,
             has_warned_alone: false,
             is_leaving: false,
             rng,
@@ -369,9 +372,17 @@ impl CaSchedule {
         }
     }
 
-    /// Logs whether the CA can reach this member, once per address.
-    pub(crate) fn log_reachability(&mut self, outcome: &CheckInOutcome) {
+    /// Returns the result of the CA's last probe, if that went only to `ip`.
+    pub(crate) fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
+        let (contact, is_reachable) = self.probed.as_ref()?;
+        contact.addrs().iter().all(|addr| addr.ip() == ip).then_some(*is_reachable)
+    }
+
+    /// Records whether the CA can reach this member, and logs that once per address.
+    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) {
         let (Some(addr), Some(is_reachable)) = (&self.addr, outcome.is_reachable) else { return };
+        self.probed = Some((addr.clone(), is_reachable));
+
         if is_reachable {
             if self.unreachable.take().is_some() {
                 tracing::info!("the CA now reaches this member at {addr}");

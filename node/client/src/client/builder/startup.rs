@@ -104,7 +104,11 @@ impl<R: Runtime> Builder<R> {
                 store::check_unused(dir)?; // or this would rotate the trace of a running member
             }
             let trace = record.map(create).transpose()?;
+            let dir = source.dir.clone();
             let addrs = |ca: Option<&String>, is_enrolled| {
+                if let Some(dir) = dir {
+                    auto_address.resume(dir);
+                }
                 auto_address.set_ca(ca.cloned());
                 advertised(auto_address.initial(is_enrolled), local_addr)
             };
