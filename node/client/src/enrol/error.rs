@@ -87,7 +87,7 @@ pub enum EnrolError {
     #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
     Revoked,
     /// The token's file cannot be read.
-    #[error("failed to read the token from {}: {source}", path.display())]
+    #[error("failed to read the token from {}: {source}.", path.display())]
     TokenFile {
         /// The file.
         path: PathBuf,
@@ -128,6 +128,7 @@ impl EnrolError {
             self,
             Self::Unreachable { .. }
                 | Self::NotYet(_)
+                | Self::TokenFile { .. }
                 | Self::RateLimited
                 | Self::Unavailable
                 | Self::Expired { .. }

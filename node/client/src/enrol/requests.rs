@@ -55,7 +55,12 @@ pub(super) fn request_enrolment(
 pub(super) fn read_token(
     PlatformToken { file, .. }: &PlatformToken,
 ) -> Result<Vec<u8>, EnrolError> {
-    read_trusted(file).map_err(|source| EnrolError::TokenFile { path: file.clone(), source })
+    // The platform may be writing the file just now.
+    let token = read_trusted(file).and_then(|token| match token.trim_ascii().is_empty() {
+        true => Err(std::io::Error::other("the file is empty")),
+        false => Ok(token),
+    });
+    token.map_err(|source| EnrolError::TokenFile { path: file.clone(), source })
 }
 
 /// Enrols or renews with a token.

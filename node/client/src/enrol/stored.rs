@@ -2,6 +2,7 @@
 
 use super::{
     error::EnrolError,
+    protocol::workload_digest,
     requests::{Enrolment, read_token, request_enrolment, request_renewal, request_with_token},
 };
 use crate::store::{
@@ -10,7 +11,7 @@ use crate::store::{
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_core::{
-    Wall,
+    MemberId, Wall,
     certificate::{Root, claimed_id},
     crypto::P256Signer,
 };
@@ -19,7 +20,7 @@ use ifrit_node::{
     pki::{Admission, Identity, IdentityError, Invite, PlatformToken, RingVerifier, generate_key},
 };
 use serde_json::Value;
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
 
 /// Returns a usable identity for the store's directory, and saves it there.
 ///
@@ -45,11 +46,8 @@ pub fn obtain_identity(
     now: Wall,
 ) -> Result<Identity, EnrolError> {
     let mut files = Files::read(store)?;
-    if let (Some(root), Some(der)) = (&mut files.root, &files.certificate) {
-        let revoked = store.persisted().revocations(root, &RingVerifier, now);
-        if claimed_id(der, root).is_some_and(|id| revoked.contains(&id)) {
-            return Err(EnrolError::Revoked);
-        }
+    if files.is_revoked(store, now) {
+        return Err(EnrolError::Revoked);
     }
     let stored =
         files.identity(store).and_then(|identity| identity.check_dates(now).map(|()| identity));
@@ -103,10 +101,13 @@ pub fn obtain_identity(
 
 /// Like [`obtain_identity`], but with a platform's token.
 ///
-/// The directory may have been another workload's, so this always asks the CA, and then replaces that
-/// workload's key. If the CA is unreachable, a valid stored identity is used, provided that it was
-/// obtained with the same claims. A member that
-/// enrolled with an invite keeps its identity.
+/// | the directory holds | result |
+/// |---|---|
+/// | a member that enrolled with an invite | as for [`obtain_identity`] |
+/// | a valid identity, and the token is this workload's or is unreadable | that identity, without a request |
+/// | the same, but it is revoked | [`EnrolError::Revoked`], or the token's error: the next token may be a replacement's |
+/// | another workload's identity | a new key, enrolled with the token |
+/// | an expired identity, or none | renewed or enrolled with the token |
 ///
 /// # Errors
 /// See [`obtain_identity`].
@@ -116,7 +117,8 @@ pub fn obtain_identity_with_token(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let files = Files::read(store)?;
+    let mut files = Files::read(store)?;
+    let is_revoked = files.is_revoked(store, now);
     let stored = files.identity(store).ok();
     if stored.as_ref().is_some_and(|it| it.certificate.grant().scope.is_none()) {
         return obtain_identity(None, store, addrs, now);
@@ -124,9 +126,31 @@ pub fn obtain_identity_with_token(
     // The configured root may have been rotated out because its key leaked.
     let fingerprint = stored.as_ref().map_or(token.fingerprint, |it| it.root.fingerprint);
     let token = &PlatformToken { fingerprint, ..token.clone() };
-    // Read once, so that the saved claims are those that the CA has verified.
-    let jwt = read_token(token)?;
-    let (claims, claims_file) = (stable_claims(&jwt), store.dir().join("workload"));
+    let admission = Some(Admission::Token(token.clone()));
+
+    let jwt = read_token(token);
+    let is_own = |identity: &Identity| is_token_of(jwt.as_ref().ok()?, &identity.id());
+    match &stored {
+        Some(identity) if is_revoked && is_own(identity) == Some(true) => {
+            return Err(EnrolError::Revoked);
+        }
+        Some(identity)
+            if !is_revoked
+                && is_own(identity) != Some(false)
+                && identity.check_dates(now).is_ok() =>
+        {
+            store.set_identity(identity.clone(), admission);
+            if store.ca() != Some(&token.ca)
+                && let Err(error) = store.save_ca(&token.ca)
+            {
+                tracing::warn!(%error, "failed to save the CA's address");
+            }
+            return Ok(identity.clone());
+        }
+        _ => {}
+    }
+
+    let jwt = jwt?;
     let request = || {
         let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
         request_with_token(token, &jwt, &key, files.certificate.as_deref(), addr, now)
@@ -148,34 +172,32 @@ pub fn obtain_identity_with_token(
         }
         request()
     });
-    let identity = match (enrolment, load_identity(store.dir())) {
-        (Ok(enrolment), _) => {
-            if let Err(error) = file::write_atomic(&claims_file, &claims) {
-                tracing::warn!(%error, "failed to save the token's claims");
-            }
-            save(store, &token.ca, enrolment)
-        }
-        (Err(error @ EnrolError::Unreachable { .. }), Ok(stored))
-            if stored.check_dates(now).is_ok()
-                && file::read_regular(&claims_file).is_ok_and(|it| it == claims) =>
-        {
-            tracing::warn!(%error, "using the stored identity");
-            stored
-        }
-        (Err(error), _) => return Err(error),
-    };
-    store.set_identity(identity.clone(), Some(Admission::Token(token.clone())));
+    let identity = save(store, &token.ca, enrolment?);
+    store.set_identity(identity.clone(), admission);
     Ok(identity)
 }
 
-/// Returns the claims that all tokens of a workload share, or nothing if the token is malformed.
-fn stable_claims(token: &[u8]) -> Vec<u8> {
-    let json =
-        token.split(|byte| *byte == b'.').nth(1).and_then(|it| BASE64URL_NOPAD.decode(it).ok());
-    let mut claims: BTreeMap<String, Value> =
-        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
-    claims.retain(|name, _| !["iat", "nbf", "exp", "jti"].contains(&name.as_str()));
-    Value::from_iter(claims).to_string().into()
+/// Returns whether a token names the workload of `member`, or `None` if it is malformed.
+///
+/// The id commits to the claim that identifies the workload. Only the CA knows which claim that is, so this
+/// tries all. The token need not be valid: the CA verifies it at the next renewal.
+fn is_token_of(token: &[u8], member: &MemberId) -> Option<bool> {
+    let json = BASE64URL_NOPAD.decode(token.split(|byte| *byte == b'.').nth(1)?).ok()?;
+    let claims: Value = serde_json::from_slice(&json).ok()?;
+    let issuer = claims["iss"].as_str()?;
+
+    let mut pending = vec![&claims];
+    while let Some(claim) = pending.pop() {
+        match claim {
+            Value::String(text) if workload_digest::<16>(&[issuer, text]) == member.0[16..] => {
+                return Some(true);
+            }
+            Value::Array(items) => pending.extend(items),
+            Value::Object(fields) => pending.extend(fields.values()),
+            _ => {}
+        }
+    }
+    Some(false)
 }
 
 /// Checks that the network of the stored `root` is the one that the configuration names.
@@ -210,6 +232,13 @@ impl Files {
         let root = intact(load_root(&dir.join(ROOT_FILE)))?;
         let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
         Ok(Self { root, certificate, key: intact(load_existing_key(dir))?.flatten() })
+    }
+
+    /// Returns `true` if a stored list revokes the certificate. The lists also bring the root up to date.
+    fn is_revoked(&mut self, store: &Store, now: Wall) -> bool {
+        let (Some(root), Some(der)) = (&mut self.root, &self.certificate) else { return false };
+        let revoked = store.persisted().revocations(root, &RingVerifier, now);
+        claimed_id(der, root).is_some_and(|id| revoked.contains(&id))
     }
 
     fn renewal(&self) -> Option<(&Root, &[u8], &P256Signer)> {
