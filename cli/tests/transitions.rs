@@ -211,6 +211,8 @@ fn change_role(site: &Site, flag: &str, role: &str) {
 #[test]
 fn role_of_a_down_member_can_be_withdrawn() {
     let site = Site::new(0);
+    // Without any link, the front agent would list the instance as stale.
+    let _bystander = site.ca.admit(&site.world, "bystander", &[]);
     let mut agent = site.ca.admit(&site.world, "node", &["--name", "node", "--role", "web"]);
     agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
     site.front.wait_for_ports("web", &[80]);
