@@ -83,7 +83,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member's values have not arrived within the detection bound, so waiting for them has ended.
+    /// A live member's latest values have not arrived within the detection bound. Its instances count as
+    /// [unknown](crate::Health::Unknown) until they do.
     ValuesMissing {
         /// The member.
         member: Member,
@@ -469,7 +470,7 @@ impl fmt::Display for Event {
                 name(member)
             ),
             Self::ValuesMissing { member } => {
-                write!(f, "the values of {} have not arrived; continuing without them", name(member))
+                write!(f, "the values of {} have not arrived, so its instances get no traffic", name(member))
             }
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),

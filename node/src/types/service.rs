@@ -76,9 +76,12 @@ pub enum Health {
     Maintenance,
     /// The member is down. Only readers assign this; if published, it means critical.
     Down,
-    /// The instance was passing when the reader was cut off from its member, and the reader sees no
-    /// passing instance of the service. Only readers assign this.
+    /// The instance was passing when the reader was cut off from its member, and no other instance in the
+    /// same answer passes. Only readers assign this.
     Stale,
+    /// The member is live, but its latest report has been missing for the detection bound. Only readers
+    /// assign this.
+    Unknown,
 }
 
 /// An instance of a service, as accepted by the local member.
@@ -431,6 +434,7 @@ impl Health {
             Self::Down => "down",
             Self::Pending => "pending",
             Self::Stale => "stale",
+            Self::Unknown => "unknown",
         }
     }
 }

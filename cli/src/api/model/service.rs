@@ -23,8 +23,8 @@ pub(crate) struct InstanceRow {
     #[schema(value_type = Vec<String>)]
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) tags: BTreeSet<String>,
-    /// `pending`, `passing`, `critical`, `maintenance`, `down` if the member is, or `stale` if it was passing
-    /// when this agent was cut off. Stale instances count as passing.
+    /// `pending`, `passing`, `critical`, `maintenance`, `down` if the member is, `unknown` if its latest report is
+    /// missing, or `stale` if it was passing when this agent was cut off. Stale instances count as passing.
     #[schema(value_type = String)]
     pub(crate) health: Health,
 }

@@ -143,7 +143,7 @@ fn services(catalog: &Catalog) -> Markup {
         Health::Passing => "live",
         Health::Pending | Health::Stale => "accused",
         Health::Maintenance => "left",
-        Health::Critical | Health::Down => "down",
+        Health::Critical | Health::Down | Health::Unknown => "down",
     };
     html! {
         @if catalog.completeness() != Completeness::Complete { p.soft { "Instances may be missing: " (catalog.completeness()) "." } }

@@ -18,16 +18,24 @@ const CUT_OFF_MIN: usize = 2;
 /// the condition in a network that has really shrunk.
 const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
 
+/// Time after the last of several expiries during which they count as one event. Ephemeral certificates
+/// that cannot be renewed expire over half an hour.
+const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
+
 /// How far a [`Catalog`] can be trusted. Displays as a sentence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Completeness {
     /// The member is not [ready](super::Client::readiness), or does not have
-    /// [all values](super::Values::complete) yet. Any instance may be missing.
+    /// [all values](super::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry). Any
+    /// instance may be missing.
     #[default]
     Incomplete,
-    /// At least two peers, and four fifths of all, went silent together, so this member may be isolated.
-    /// Peers that have not rebutted an accusation count once one is down, and ephemeral ones only if no peer is left. A service without a passing instance lists those that
-    /// last passed as [`Health::Stale`]. This ends after 15 minutes, unless no peer is left.
+    /// This member may be isolated, so an answer in which nothing passes lists the instances that last passed,
+    /// as [`Health::Stale`].
+    ///
+    /// Either it has no link, or at least two peers, and four fifths of all, went silent together. Peers that
+    /// have not rebutted an accusation count once one is down, and ephemeral ones only if no peer is left. This
+    /// ends after 15 minutes, unless no peer is left.
     CutOff,
     /// The catalog is the network's, apart from changes that are still propagating.
     Complete,
@@ -49,6 +57,7 @@ impl fmt::Display for Completeness {
 pub struct Catalog {
     services: Arc<BTreeMap<String, Arc<Entry>>>,
     completeness: Completeness,
+    is_mass_expiry: bool,
     version: u64,
     /// The version at which a service last lost its last instance.
     removed: u64,
@@ -59,12 +68,20 @@ pub struct Catalog {
 struct Entry {
     version: u64,
     instances: Vec<Arc<Instance>>,
+    /// While this member is cut off: the instances that last passed, as they appear if no other passes.
+    stale: BTreeMap<MemberId, Instance>,
 }
 
 impl Catalog {
     /// Returns how far this snapshot can be trusted. Check it before acting on an absence.
     pub fn completeness(&self) -> Completeness {
         self.completeness
+    }
+
+    /// Returns `true` if the catalog is incomplete because most peers have expired together, as after an outage
+    /// of the CA or a token issuer. This ends once half as many peers are live again, or after an hour.
+    pub fn is_mass_expiry(&self) -> bool {
+        self.is_mass_expiry
     }
 
     /// Returns the names of all services that have an instance of any health, sorted.
@@ -75,8 +92,26 @@ impl Catalog {
     /// Returns the instances of a service, of any health, sorted by member id. An instance that is down
     /// is omitted if another member has taken over its address.
     pub fn instances(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
+        self.select(name, |_| true)
+    }
+
+    /// Like [`Catalog::instances`], but returns only those that match `filter`.
+    ///
+    /// Prefer this to filtering afterwards, for example by tag: if this member is
+    /// [cut off](Completeness::CutOff) and no *matching* instance passes, those that last passed are stale.
+    pub fn select<F: Fn(&Instance) -> bool>(
+        &self,
+        name: &str,
+        filter: F,
+    ) -> impl Iterator<Item = &Instance> + use<'_, F> {
         let entry = self.services.get(name).into_iter();
-        entry.flat_map(|entry| &entry.instances).map(Arc::as_ref)
+        let instances = entry.clone().flat_map(|entry| &entry.instances).map(Arc::as_ref);
+        let stale = entry.map(|entry| &entry.stale).find(|stale| {
+            !stale.is_empty() && !instances.clone().any(|it| it.is_passing() && filter(it))
+        });
+
+        let matching = instances.filter(move |instance| filter(instance));
+        matching.map(move |it| stale.and_then(|stale| stale.get(&it.member)).unwrap_or(it))
     }
 
     /// Returns the instances of a service that should receive traffic.
@@ -86,7 +121,7 @@ impl Catalog {
 
     /// Returns the instances of all services, of any health, sorted by service and member id.
     pub fn all(&self) -> impl Iterator<Item = &Instance> {
-        self.services.values().flat_map(|entry| &entry.instances).map(Arc::as_ref)
+        self.names().flat_map(|name| self.instances(name))
     }
 
     /// Returns the local member's first advertised address.
@@ -121,8 +156,8 @@ pub(super) enum Presence {
     },
     /// Absent by its own or the CA's signature.
     Absent,
-    /// Removed from the view, which says nothing about why it went silent.
-    Forgotten,
+    /// Expired, which says nothing about why it went silent.
+    Expired,
 }
 
 /// Maintains a catalog. A change costs time in proportion to the number of service names and the
@@ -142,6 +177,9 @@ pub(super) struct Indexer {
     accused: BTreeMap<MemberId, Mono>,
     /// Peers that were live and went silent.
     lost: BTreeMap<MemberId, Lost>,
+    /// Members whose latest values are overdue.
+    overdue: BTreeSet<MemberId>,
+    expiries: Option<Expiries>,
     is_cut_off: bool,
     hide_after: Option<Duration>,
     /// The providers that are down, with the time from which they are omitted; `None` once they are.
@@ -154,10 +192,27 @@ struct Lost {
     is_ephemeral: bool,
 }
 
+/// The peers that have expired while they were live. Members that leave or crash, as in a scale-in, do not count.
+#[derive(Debug)]
+struct Expiries {
+    /// The peers that were live at the first expiry. Only they count, so a minority cannot add up identities.
+    cohort: BTreeSet<MemberId>,
+    expired: BTreeSet<MemberId>,
+    until: Mono,
+}
+
+impl Expiries {
+    fn is_majority(&self, live: usize) -> bool {
+        let (cohort, expired) = (self.cohort.len(), self.expired.len());
+        expired >= CUT_OFF_MIN && 2 * expired > cohort && 2 * live < cohort
+    }
+}
+
 /// The facts about the local member on which the catalog depends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Local {
     pub(super) has_complete_view: bool,
+    pub(super) has_link: bool,
     pub(super) ip: Option<IpAddr>,
     /// The time within which one outage makes all its peers go down. Slower losses are churn.
     pub(super) outage_window: Duration,
@@ -166,20 +221,20 @@ pub(super) struct Local {
 impl Indexer {
     pub(super) fn new(me: MemberId, now: Now) -> Self {
         let catalog = Catalog { version: now.wall.0, removed: now.wall.0, ..Catalog::default() };
-        let (offered, claims, changed, live, accused, lost) = Default::default();
-        let (is_cut_off, hide_after, down) = Default::default();
         Self {
             me,
             catalog,
-            offered,
-            claims,
-            changed,
-            live,
-            accused,
-            lost,
-            is_cut_off,
-            hide_after,
-            down,
+            offered: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            live: BTreeSet::new(),
+            accused: BTreeMap::new(),
+            lost: BTreeMap::new(),
+            overdue: BTreeSet::new(),
+            expiries: None,
+            is_cut_off: false,
+            hide_after: None,
+            down: BTreeMap::new(),
         }
     }
 
@@ -235,19 +290,52 @@ impl Indexer {
         }
     }
 
+    /// Records whether a live member's latest values are overdue.
+    pub(super) fn set_overdue(&mut self, id: MemberId, is_overdue: bool) {
+        let has_changed =
+            if is_overdue { self.overdue.insert(id) } else { self.overdue.remove(&id) };
+        if has_changed {
+            self.changed.extend(self.offered.get(&id).into_iter().flatten().cloned());
+        }
+    }
+
+    /// Returns `true` if the state of some peer is uncertain, so that it matters whether there is any link.
+    pub(super) fn has_doubts(&self) -> bool {
+        !self.lost.is_empty() || !self.overdue.is_empty()
+    }
+
+    fn count_expiry(&mut self, id: MemberId, now: Mono) {
+        let expiries = self.expiries.get_or_insert_with(|| Expiries {
+            cohort: self.live.clone(),
+            expired: BTreeSet::new(),
+            until: now,
+        });
+        if expiries.cohort.contains(&id) {
+            expiries.expired.insert(id);
+            expiries.until = now + EXPIRY_RETENTION;
+        }
+    }
+
     fn set_presence(&mut self, id: MemberId, presence: Presence, now: Mono) {
+        if presence == Presence::Expired && self.live.contains(&id) {
+            self.count_expiry(id, now);
+        }
+
         let was_live = self.live.remove(&id);
         self.accused.remove(&id);
         match presence {
             Presence::Silent { is_ephemeral } if was_live => {
                 _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
             }
-            Presence::Live | Presence::Silent { .. } | Presence::Forgotten => {}
+            Presence::Live | Presence::Silent { .. } | Presence::Expired => {}
             Presence::Accused { overdue_at } => _ = self.accused.insert(id, overdue_at),
             Presence::Absent => _ = self.lost.remove(&id),
         }
         if matches!(presence, Presence::Live | Presence::Accused { .. }) {
             self.lost.remove(&id);
+            if let Some(expiries) = &mut self.expiries {
+                expiries.expired.remove(&id);
+            }
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
                 self.lost.values_mut().for_each(|lost| lost.since = now);
@@ -271,7 +359,8 @@ impl Indexer {
         let silent = self.accused.values().filter(|overdue_at| **overdue_at <= now.mono).count();
         let healthy = self.live.len() - silent;
         let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
-        self.is_cut_off = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
         if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
             self.changed.extend(self.claims.keys().cloned());
         }
@@ -285,7 +374,13 @@ impl Indexer {
             self.rebuild(name, version);
         }
         self.catalog.local_ip = local.ip;
-        self.catalog.completeness = match (local.has_complete_view, self.is_cut_off) {
+
+        self.expiries.take_if(|expiries| expiries.until <= now.mono || expiries.expired.is_empty());
+        let mass_expiry = self.expiries.as_ref().filter(|it| it.is_majority(self.live.len()));
+        self.catalog.is_mass_expiry = mass_expiry.is_some();
+
+        let is_complete = local.has_complete_view && mass_expiry.is_none();
+        self.catalog.completeness = match (is_complete, self.is_cut_off) {
             (false, _) => Completeness::Incomplete,
             (true, true) => Completeness::CutOff,
             (true, false) => Completeness::Complete,
@@ -293,7 +388,8 @@ impl Indexer {
         let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
         let expiry = expiry.filter(|_| self.is_cut_off && !self.live.is_empty());
         let overdue = self.accused.values().filter(|at| lost > 0 && **at > now.mono);
-        self.down.values().flatten().chain(overdue).copied().chain(expiry).min()
+        let ends = expiry.into_iter().chain(mass_expiry.map(|expiries| expiries.until));
+        self.down.values().flatten().chain(overdue).copied().chain(ends).min()
     }
 
     /// Derives what a lookup of one service returns.
@@ -301,14 +397,25 @@ impl Indexer {
         let claims = self.claims.get(&name).into_iter().flat_map(BTreeMap::values);
         let is_live = |it: &Arc<Instance>| it.member == self.me || self.live.contains(&it.member);
         let (mut instances, mut down): (Vec<_>, Vec<_>) = claims.cloned().partition(is_live);
-        let has_fallback = self.is_cut_off && !instances.iter().any(|it| it.is_passing());
-        for instance in down.iter_mut().map(Arc::make_mut) {
-            let is_stale =
-                has_fallback && instance.is_passing() && self.lost.contains_key(&instance.member);
-            instance.health = if is_stale { Health::Stale } else { Health::Down };
+
+        let mut stale = BTreeMap::new();
+        for instance in instances.iter_mut().chain(&mut down) {
+            let id = instance.member;
+            let (health, is_in_doubt) = match is_live(instance) {
+                true if self.overdue.contains(&id) => (Health::Unknown, true),
+                true => continue,
+                false => (Health::Down, self.lost.contains_key(&id)),
+            };
+            if self.is_cut_off && is_in_doubt && instance.is_passing() {
+                stale.insert(id, Instance { health: Health::Stale, ..Instance::clone(instance) });
+            }
+            Arc::make_mut(instance).health = health;
         }
-        down.retain(|it| it.is_passing() || self.down.get(&it.member) != Some(&None));
-        down.sort_by_key(|it| !it.is_passing());
+
+        down.retain(|it| {
+            stale.contains_key(&it.member) || self.down.get(&it.member) != Some(&None)
+        });
+        down.sort_by_key(|it| !stale.contains_key(&it.member));
         let mut taken: BTreeSet<_> = instances.iter().flat_map(|it| &it.addrs).copied().collect();
         instances.extend(down.into_iter().filter(|it| taken.insert(it.addr())));
         instances.sort_by_key(|it| it.member);
@@ -317,7 +424,8 @@ impl Indexer {
         if self.claims.get(&name).is_some_and(BTreeMap::is_empty) {
             self.claims.remove(&name);
         }
-        if catalog.instances(&name).eq(instances.iter().map(Arc::as_ref)) {
+        let is_same = |entry: &Arc<Entry>| entry.instances == instances && entry.stale == stale;
+        if catalog.services.get(&name).map_or(instances.is_empty(), is_same) {
             return;
         }
         catalog.version = version;
@@ -326,7 +434,7 @@ impl Indexer {
             services.remove(&name);
             catalog.removed = version;
         } else {
-            services.insert(name, Arc::new(Entry { version, instances }));
+            services.insert(name, Arc::new(Entry { version, instances, stale }));
         }
     }
 }
@@ -337,8 +445,12 @@ mod tests {
     use ifrit_core::Wall;
 
     const NOW: Now = Now { mono: Mono(0), wall: Wall(1_000) };
-    const LOCAL: Local =
-        Local { has_complete_view: true, ip: None, outage_window: Duration::from_secs(40) };
+    const LOCAL: Local = Local {
+        has_complete_view: true,
+        has_link: true,
+        ip: None,
+        outage_window: Duration::from_secs(40),
+    };
     const ACCUSED: Presence = Presence::Accused { overdue_at: NOW.mono };
     const SILENT: Presence = Presence::Silent { is_ephemeral: false };
 
@@ -403,8 +515,7 @@ mod tests {
     fn long_isolation_outlasts_leases_and_the_first_returning_peer() {
         let (mut indexer, later) =
             (Indexer::new(id(0), NOW), Now { mono: NOW.mono + LOST_RETENTION * 2, ..NOW });
-        for (presence, now) in [(Presence::Live, NOW), (SILENT, NOW), (Presence::Forgotten, later)]
-        {
+        for (presence, now) in [(Presence::Live, NOW), (SILENT, NOW), (Presence::Expired, later)] {
             (1..10).for_each(|n| indexer.set(id(n), presence, Vec::new(), now.mono));
             indexer.commit(LOCAL, now);
         }
@@ -468,5 +579,71 @@ mod tests {
             assert_eq!(found.map(|it| it.health), expected, "{n}");
         }
         assert_eq!(offer(&mut indexer, 2, &[]).passing("lost").count(), 0);
+    }
+
+    #[test]
+    fn fallback_is_decided_after_the_filter() {
+        let mut indexer = Indexer::new(id(0), NOW);
+        (0..=2).for_each(|n| _ = offer(&mut indexer, n, &["db"]));
+        for n in 1..=2 {
+            indexer.set(id(n), SILENT, vec![instance(n, "db", Health::Passing)], NOW.mono);
+        }
+        indexer.commit(LOCAL, NOW);
+
+        let health = |members: &[u8]| {
+            let selected = indexer.catalog().select("db", |it| members.contains(&it.member.0[0]));
+            selected.map(|it| it.health).collect::<Vec<_>>()
+        };
+        assert_eq!(health(&[0, 1]), [Health::Passing, Health::Down]);
+        assert_eq!(health(&[1]), [Health::Stale]);
+    }
+
+    #[test]
+    fn overdue_instance_is_unknown_or_stale_without_a_link() {
+        let mut indexer = Indexer::new(id(0), NOW);
+        (1..=3).for_each(|n| _ = offer(&mut indexer, n, &[]));
+        let mut version = offer(&mut indexer, 1, &["db"]).version();
+
+        for (is_overdue, has_link, expected) in [
+            (true, true, Health::Unknown),
+            (true, false, Health::Stale),
+            (false, false, Health::Passing),
+            (true, true, Health::Unknown),
+        ] {
+            indexer.set_overdue(id(1), is_overdue);
+            indexer.commit(Local { has_link, ..LOCAL }, NOW);
+            assert!(indexer.catalog().all().map(|it| it.health).eq([expected]));
+            assert!(std::mem::replace(&mut version, indexer.catalog().version()) < version);
+        }
+    }
+
+    #[test]
+    fn only_the_expiry_of_most_live_peers_is_an_error() {
+        use Presence::{Absent, Expired, Live};
+        let identities: Vec<_> =
+            (20..40).flat_map(|n| [(n..n + 1, Live), (n..n + 1, Expired)]).collect();
+
+        for (case, steps, expected) in [
+            ("most expire", vec![(0..6, Expired)], true),
+            ("half expire", vec![(0..5, Expired)], false),
+            ("scale-in", vec![(0..9, Absent), (0..9, Expired)], false),
+            ("scale-in by force", vec![(0..7, SILENT), (0..7, Expired)], false),
+            ("minority, then scale-in", vec![(0..2, Expired), (2..10, Absent)], false),
+            ("one peer with many identities", identities, false),
+            ("they return", vec![(0..10, Expired), (0..5, Live)], false),
+            ("they are replaced", vec![(0..10, Expired), (20..25, Live)], false),
+            ("again", vec![(0..10, Expired), (0..10, Live), (4..10, Expired)], true),
+        ] {
+            let mut indexer = Indexer::new(id(99), NOW);
+            for (members, presence) in [(0..10, Live)].into_iter().chain(steps) {
+                members.for_each(|n| indexer.set(id(n), presence, Vec::new(), NOW.mono));
+                indexer.commit(LOCAL, NOW);
+            }
+            let is_error = |it: &Indexer| it.catalog().completeness() == Completeness::Incomplete;
+            assert_eq!(is_error(&indexer), expected, "{case}");
+
+            indexer.commit(LOCAL, Now { mono: NOW.mono + EXPIRY_RETENTION, ..NOW });
+            assert!(!is_error(&indexer), "{case}");
+        }
     }
 }

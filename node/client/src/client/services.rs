@@ -133,7 +133,8 @@ impl Services<'_> {
         if !claims.local.has_complete_view {
             return Err(LookupError::Incomplete);
         }
-        let instances = claims.parse().flat_map(|(.., instances)| instances);
+        let current = claims.parse().filter(|(peer, _)| !peer.is_overdue);
+        let instances = current.flat_map(|(_, instances)| instances);
         Ok(instances.filter(|instance| instance.service == name && instance.is_passing()).collect())
     }
 
@@ -159,6 +160,7 @@ impl Services<'_> {
             events: member.events.subscribe(),
             indexer: Indexer::new(member.id, member.clock.now()),
             stale: Some(Stale::All),
+            local: None,
             reassess_at: None,
             restarting: BTreeMap::new(),
             reported: None,
@@ -170,13 +172,24 @@ fn has_complete_view(view: &View<'_>) -> bool {
     view.is_ready() && view.has_all_values()
 }
 
+fn has_link(view: &View<'_>) -> bool {
+    view.links().next().is_some()
+}
+
 /// Members' service records, copied on the event loop so that they can be parsed elsewhere.
 struct Claims {
-    members: Vec<(MemberId, Presence, Option<Records>)>,
-    /// The members whose records are from their previous run, and when those expire.
-    restarting: Vec<(MemberId, Mono)>,
+    members: Vec<(Peer, Option<Records>)>,
     reader: ServiceReader,
     local: Local,
+}
+
+/// The state of a member, as far as its instances depend on it.
+struct Peer {
+    id: MemberId,
+    presence: Presence,
+    is_overdue: bool,
+    /// If its records are from its previous run, the time at which they expire.
+    restarting_until: Option<Mono>,
 }
 
 /// A member and its values under the reserved prefix.
@@ -184,53 +197,57 @@ type Records = (Member, Vec<(String, Vec<u8>)>);
 
 impl Claims {
     fn copy(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>, now: Mono) -> Self {
-        let mut restarting = Vec::new();
-        let copy = |id| {
-            let Some(mut member) = view.member(&id) else { return (id, Presence::Forgotten, None) };
-            let presence = match member.state {
-                State::Accused => {
-                    Presence::Accused { overdue_at: member.since + view.params().delta }
-                }
-                state if state.is_live() => Presence::Live,
-                State::Down if member.cause.is_none() => {
-                    Presence::Silent { is_ephemeral: member.grant.ephemeral }
-                }
-                State::Expired => Presence::Forgotten,
-                _ => Presence::Absent,
-            };
-            // The indexer needs the health that the member last signed. A remembered member goes down without an event.
-            if matches!(member.state, State::Down | State::Remembered) {
-                member.state = State::Live;
-            }
-            let (until, previous) =
-                view.carried_over_values(&id).filter(|(until, _)| now < *until).unzip();
-            restarting.extend(until.map(|until| (id, until)));
-            let records = view.values(&id).chain(previous.into_iter().flatten());
-            let records = records.filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
-            let pairs: Vec<_> = records.map(|(key, value)| (key.into(), value.into())).collect();
-            (id, presence, (!pairs.is_empty()).then(|| (Member::new(member), pairs)))
-        };
         Self {
-            members: ids.into_iter().map(copy).collect(),
+            members: ids.into_iter().map(|id| copy_member(view, id, now)).collect(),
             reader: ServiceReader::new(view),
-            restarting,
             local: Local {
                 has_complete_view: has_complete_view(view),
+                has_link: has_link(view),
                 ip: own_addrs(view).first().map(|addr| addr.ip()),
                 outage_window: view.params().detection * 2,
             },
         }
     }
 
-    fn parse(self) -> impl Iterator<Item = (MemberId, Presence, Vec<Instance>)> {
+    fn parse(self) -> impl Iterator<Item = (Peer, Vec<Instance>)> {
         let list = move |(member, pairs): Records| {
             let pairs = pairs.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
             Instance::list(&member, pairs, self.reader)
         };
-        let members = self.members.into_iter();
-        members
-            .map(move |(id, presence, claims)| (id, presence, claims.map(list).unwrap_or_default()))
+        self.members
+            .into_iter()
+            .map(move |(peer, claims)| (peer, claims.map(list).unwrap_or_default()))
     }
+}
+
+fn copy_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Records>) {
+    let mut peer =
+        Peer { id, presence: Presence::Expired, is_overdue: false, restarting_until: None };
+    let Some(mut member) = view.member(&id) else { return (peer, None) };
+
+    peer.presence = match member.state {
+        State::Accused => Presence::Accused { overdue_at: member.since + view.params().delta },
+        state if state.is_live() => Presence::Live,
+        State::Down if member.cause.is_none() => {
+            Presence::Silent { is_ephemeral: member.grant.ephemeral }
+        }
+        State::Expired => Presence::Expired,
+        _ => Presence::Absent,
+    };
+    peer.is_overdue = member.state.is_live() && view.has_overdue_values(&id);
+
+    // The indexer needs the health that the member last signed. A remembered member goes down without an event.
+    if matches!(member.state, State::Down | State::Remembered) {
+        member.state = State::Live;
+    }
+
+    let (until, previous) = view.carried_over_values(&id).filter(|(until, _)| now < *until).unzip();
+    peer.restarting_until = until;
+
+    let records = view.values(&id).chain(previous.into_iter().flatten());
+    let records = records.filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
+    let pairs: Vec<_> = records.map(|(key, value)| (key.into(), value.into())).collect();
+    (peer, (!pairs.is_empty()).then(|| (Member::new(member), pairs)))
 }
 
 /// Yields a [`Catalog`] after every change, created by [`Services::watch`].
@@ -245,6 +262,8 @@ pub struct ServiceWatch {
     indexer: Indexer,
     /// What must be read again. Kept until the read completes, for cancel safety.
     stale: Option<Stale>,
+    /// The state of the local member at the last read.
+    local: Option<Local>,
     reassess_at: Option<Mono>,
     /// The members to read again when the records of their previous run expire.
     restarting: BTreeMap<MemberId, Mono>,
@@ -288,14 +307,16 @@ impl ServiceWatch {
 
     /// Waits for an event, or for a change that comes without one.
     async fn wait(&mut self) -> Option<()> {
-        let is_incomplete = self.indexer.catalog().completeness() == Completeness::Incomplete;
+        let is_incomplete = !self.had_complete_view();
+        let had_link = self.local.filter(|_| self.indexer.has_doubts()).map(|local| local.has_link);
         let (client, reassess_at) = (self.client.clone(), self.reassess_at);
         let condition = async move {
-            if !is_incomplete && reassess_at.is_none() {
+            if !is_incomplete && reassess_at.is_none() && had_link.is_none() {
                 return pending().await;
             }
             let is_due = move |now, node: &Node| {
-                is_incomplete && has_complete_view(&node.view())
+                (is_incomplete && has_complete_view(&node.view()))
+                    || had_link.is_some_and(|had| had != has_link(&node.view()))
                     || reassess_at.is_some_and(|at| now >= at)
             };
             client.wait(is_due).await
@@ -306,6 +327,10 @@ impl ServiceWatch {
         };
         self.mark(event.as_ref());
         Some(())
+    }
+
+    fn had_complete_view(&self) -> bool {
+        self.local.is_some_and(|local| local.has_complete_view)
     }
 
     fn mark(&mut self, event: Option<&Event>) {
@@ -324,7 +349,7 @@ impl ServiceWatch {
     }
 
     async fn refresh(&mut self) -> Result<(), Stopped> {
-        let was_incomplete = self.indexer.catalog().completeness() == Completeness::Incomplete;
+        let was_incomplete = !self.had_complete_view();
         let (mut ids, is_all) = match self.stale.clone() {
             Some(Stale::Members(ids)) => (ids, false),
             _ => (self.indexer.members().collect(), true),
@@ -344,9 +369,11 @@ impl ServiceWatch {
         let claims = self.client.query(copy).await?;
         let local = claims.local;
         self.restarting.retain(|_, until| *until > now.mono);
-        self.restarting.extend(claims.restarting.iter().copied());
-        for (id, presence, instances) in claims.parse() {
-            self.indexer.set(id, presence, instances, now.mono);
+        self.local = Some(local);
+        for (peer, instances) in claims.parse() {
+            self.restarting.extend(peer.restarting_until.map(|until| (peer.id, until)));
+            self.indexer.set(peer.id, peer.presence, instances, now.mono);
+            self.indexer.set_overdue(peer.id, peer.is_overdue);
         }
         self.reassess_at =
             self.restarting.values().copied().chain(self.indexer.commit(local, now)).min();
