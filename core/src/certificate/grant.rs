@@ -39,7 +39,8 @@ pub struct Grant {
     /// Identifies the last change of the roles, or 0 if there was none. Only the CA sets it; see
     /// [`RoleChange`](crate::records::RoleChange).
     pub revision: u64,
-    /// The roles that were granted again after a withdrawal, each with its revision. Only the CA sets it.
+    /// The roles that were granted again after a withdrawal, or added to those of a trust rule, each with its
+    /// revision. Only the CA sets it.
     pub regranted: BTreeMap<String, u64>,
     /// For a member that enrolled with a platform's token: a hash of the issuer, rule and namespace.
     /// Only the CA sets it.

@@ -437,9 +437,9 @@ fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
 impl From<Refusal> for Response {
     fn from(refusal: Refusal) -> Self {
         let (status, code) = match &refusal {
-            Refusal::Token(TokenError::UnknownKey) | Refusal::Ca(super::CaError::Restored) => {
-                (403, Code::NotYet)
-            }
+            // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
+            Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
+            | Refusal::Ca(super::CaError::Restored) => (403, Code::NotYet),
             Refusal::Token(_) | Refusal::NeedsToken | Refusal::RevokedRule(_) => {
                 (403, Code::BadToken)
             }

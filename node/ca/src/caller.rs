@@ -16,7 +16,7 @@ use ifrit_node::{
     internals::SECRET_LEN,
     pki::{RingVerifier, requested_key},
 };
-use redb::{ReadableDatabase, ReadableTable};
+use redb::ReadableTable;
 
 /// A member that has proved possession of its key.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ impl Ca {
     }
 
     fn latest_record(&self, key: &PublicKey) -> Result<Option<CertificateRecord>, CaError> {
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         latest_record(&read.open_table(BY_KEY)?, &read.open_table(ISSUED)?, key)
     }
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use ifrit_core::{MemberId, RngSeed, Wall};
 use ifrit_node::{CONTACTS_MAX, Contact, Contacts, internals::fill_random};
-use redb::{ReadableDatabase, ReadableTable, WriteTransaction};
+use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Maximum time for which a member is assumed to be running without a check-in.
@@ -75,7 +75,7 @@ impl Ca {
     /// Returns the members other than `me` that have neither left nor missed their deadline.
     pub(super) fn running(&self, me: &MemberId) -> Result<Vec<(MemberId, Contact)>, CaError> {
         let mut running = Vec::new();
-        for entry in self.db.begin_read()?.open_table(CHECK_INS)?.iter()? {
+        for entry in self.read()?.open_table(CHECK_INS)?.iter()? {
             let (id, row) = entry?;
             let id = id.value().try_into().map_err(|_| CaError::Damaged(CheckInRecord::NAME))?;
             let check_in = CheckInRecord::decode(row.value())?;
@@ -101,7 +101,7 @@ impl Ca {
 
     /// Returns `true` if the member has checked in on schedule and has not left.
     pub(super) fn is_in_use(&self, id: &MemberId, now: Wall) -> Result<bool, CaError> {
-        let table = self.db.begin_read()?.open_table(CHECK_INS)?;
+        let table = self.read()?.open_table(CHECK_INS)?;
         let Some(row) = table.get(&id.0[..])? else { return Ok(false) };
         let (row, started_at) = (CheckInRecord::decode(row.value())?, self.started_at.get());
         Ok(!row.has_left() && row.deadline(started_at.copied().unwrap_or_default()) + GRACE >= now)

@@ -4,7 +4,7 @@
 //! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
 //! hashes. Records are encoded as JSON so that fields can be added later.
 
-use super::{DATABASE_FILE, error::CaError, rows};
+use super::{DATABASE_FILE, error::CaError, rows, storage::Storage};
 use ifrit_client::store::{self, ROOT_FILE, check_trusted};
 use ifrit_core::{
     NetworkId, Wall,
@@ -17,13 +17,13 @@ use ifrit_node::{
     pki::{Authority, generate_key, root_pem},
 };
 use redb::{
-    Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
-    WriteTransaction,
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    TableDefinition, WriteTransaction,
 };
 use std::{
-    fs::{self, OpenOptions},
+    fs,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
     time::Duration,
 };
 
@@ -47,6 +47,9 @@ pub(crate) const AUDIT_MAX: u64 = 100_000;
 /// Database format. Incremented when older versions could no longer use the database safely.
 pub(super) const FORMAT: u8 = 2;
 
+/// Name prefix of a database that [`Ca::init`] has not finished.
+const UNFINISHED: &str = ".unfinished-ca-";
+
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
 
@@ -65,10 +68,13 @@ pub(super) const REVOKED: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::n
 pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
 
 /// A CA and its database, which stays locked by this process until the value is dropped.
+///
+/// After an I/O error, such as a full disk, the next operation opens the database again.
 #[derive(Debug)]
 pub struct Ca {
     pub(super) dir: PathBuf,
-    pub(super) db: Database,
+    /// `None` from an I/O error until the file can be opened again.
+    storage: Mutex<Option<Arc<Storage>>>,
     /// The current signer. Writers read it from within their transaction, so that they never sign
     /// with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
@@ -83,8 +89,21 @@ impl Ca {
     ///
     /// # Errors
     /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
-    /// errors leave no usable CA behind.
+    /// errors, and a crash, leave either a complete CA behind or none.
     pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
+        Self::init_with(dir, spec, now, |_| Ok(()))
+    }
+
+    /// Like [`Ca::init`], but the CA comes into being only after `configure` has succeeded.
+    ///
+    /// # Errors
+    /// Also returns the error of `configure`.
+    pub fn init_with(
+        dir: &Path,
+        spec: &NetworkSpec,
+        now: Wall,
+        configure: impl FnOnce(&Self) -> Result<(), CaError>,
+    ) -> Result<Self, CaError> {
         let mut network = NetworkId([0; 32]);
         fill_random(&mut network.0);
         let not_after = now + ROOT_VALIDITY;
@@ -97,17 +116,19 @@ impl Ca {
             return Err(CaError::Exists(dir.into()));
         }
         store::create_private_dir(dir).map_err(CaError::io(dir))?;
-        let db = open(dir, true)?;
-        if read_meta(&db, "root")?.is_some() {
-            return Err(CaError::Exists(dir.into()));
-        }
-        let write = begin(&db)?;
+        remove_unfinished(dir)?;
+
+        // redb cannot open a file whose creation was interrupted, so it gets its name last.
+        let file = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(dir);
+        let file = file.map_err(CaError::io(dir))?.into_temp_path();
+        let ca = Self::from_parts(dir, Storage::open(&file)?, authority);
+        let (authority, write) = (ca.authority(), ca.begin()?);
         {
             let mut meta = write.open_table(META)?;
             meta.insert("format", &[FORMAT][..])?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("root", authority.root().der())?;
-            meta.insert("file", file_identity(dir).as_bytes())?;
+            meta.insert("file", file_identity(&file).as_bytes())?;
             write.open_table(ISSUED)?;
             write.open_table(BY_KEY)?;
             write.open_table(INVITES)?;
@@ -116,7 +137,14 @@ impl Ca {
         }
         log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
         write.commit()?;
-        let ca = Self::from_parts(dir, db, authority);
+        configure(&ca)?;
+
+        let path = dir.join(DATABASE_FILE);
+        file.persist_noclobber(&path).map_err(|error| match error.error.kind() {
+            std::io::ErrorKind::AlreadyExists => CaError::Exists(dir.into()),
+            _ => CaError::io(&path)(error.error),
+        })?;
+        // This also syncs the directory.
         ca.write_root()?;
         Ok(ca)
     }
@@ -126,40 +154,59 @@ impl Ca {
     /// # Errors
     /// Returns [`CaError::Missing`], [`CaError::Busy`], [`CaError::Newer`] or a database error.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
-        if !dir.join(DATABASE_FILE).exists() {
-            return Err(CaError::Missing(dir.into()));
-        }
-        let ca = Self::from_database(dir, open(dir, false)?)?;
+        let ca = Self::from_storage(dir, open(dir)?)?;
         // A previous process may have exited before writing the root file.
         ca.write_root()?;
         ca.detect_restore()?;
         Ok(ca)
     }
 
-    fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
-        if let Some(&[format]) = read_meta(&db, "format")?.as_deref()
-            && format > FORMAT
-        {
-            return Err(CaError::Newer { dir: dir.into(), format });
-        }
-        let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
-        let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
-        let key =
-            scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
-        Ok(Self::from_parts(dir, db, Authority::open(key, &root)?))
+    fn from_storage(dir: &Path, storage: Storage) -> Result<Self, CaError> {
+        let authority = read_authority(dir, &storage.db)?;
+        Ok(Self::from_parts(dir, storage, authority))
     }
 
-    fn from_parts(dir: &Path, db: Database, authority: Authority) -> Self {
+    fn from_parts(dir: &Path, storage: Storage, authority: Authority) -> Self {
         Self {
             dir: dir.into(),
-            db,
+            storage: Mutex::new(Some(Arc::new(storage))),
             authority: RwLock::new(Arc::new(authority)),
             started_at: OnceLock::new(),
         }
     }
 
+    /// Returns the database, which is opened again if its I/O has failed.
+    fn storage(&self) -> Result<Arc<Storage>, CaError> {
+        let mut current = self.storage.lock().unwrap_or_else(PoisonError::into_inner);
+        current.take_if(|storage| storage.has_failed());
+        if let Some(storage) = &*current {
+            return Ok(storage.clone());
+        }
+
+        // A commit that seemed to fail, or another process, may have changed the root meanwhile.
+        let storage = open(&self.dir)?;
+        let authority = read_authority(&self.dir, &storage.db)?;
+        *self.authority.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(authority);
+
+        tracing::info!("opened the database again after an I/O error");
+        Ok(current.insert(Arc::new(storage)).clone())
+    }
+
+    /// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
+    /// committed data if it crashes again during recovery. It would also identify the last commit by
+    /// checksums, which an attacker could try to forge.
     pub(super) fn begin(&self) -> Result<WriteTransaction, CaError> {
-        begin(&self.db)
+        let mut write = self.storage()?.db.begin_write()?;
+        write.set_two_phase_commit(true);
+        Ok(write)
+    }
+
+    pub(super) fn read(&self) -> Result<ReadTransaction, CaError> {
+        Ok(self.storage()?.db.begin_read()?)
+    }
+
+    pub(super) fn meta(&self, name: &str) -> Result<Option<Vec<u8>>, CaError> {
+        read_meta(&self.storage()?.db, name)
     }
 
     /// Returns the network's root. After a rotation, the result includes the previous root.
@@ -238,7 +285,7 @@ impl Ca {
     }
 
     fn duration(&self, name: &'static str, default: Duration) -> Result<Duration, CaError> {
-        let Some(ms) = read_meta(&self.db, name)? else { return Ok(default) };
+        let Some(ms) = self.meta(name)? else { return Ok(default) };
         let ms = ms.try_into().map_err(|_| CaError::Damaged(name))?;
         Ok(Duration::from_millis(u64::from_be_bytes(ms)))
     }
@@ -248,14 +295,14 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn address(&self) -> Result<Option<String>, CaError> {
-        let address = read_meta(&self.db, "address")?.map(String::from_utf8);
+        let address = self.meta("address")?.map(String::from_utf8);
         address.transpose().map_err(|_| CaError::Damaged("address"))
     }
 }
 
 /// Identifies the database file itself, as opposed to a copy of it.
-pub(super) fn file_identity(dir: &Path) -> String {
-    let meta = dir.join(DATABASE_FILE).metadata().ok();
+pub(super) fn file_identity(file: &Path) -> String {
+    let meta = file.metadata().ok();
     #[cfg(unix)]
     let inode = meta.as_ref().map(std::os::unix::fs::MetadataExt::ino);
     #[cfg(not(unix))]
@@ -265,34 +312,52 @@ pub(super) fn file_identity(dir: &Path) -> String {
     format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
 }
 
-/// Opens the database. A newly created file is accessible only to its owner.
-fn open(dir: &Path, create: bool) -> Result<Database, CaError> {
+fn open(dir: &Path) -> Result<Storage, CaError> {
     let path = dir.join(DATABASE_FILE);
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(create).truncate(false);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.open(&path).map_err(CaError::io(&path))?;
-    if fs::metadata(&path).is_ok_and(|meta| meta.len() > 0) || create {
-        let file = redb::backends::FileBackend::new(file)?;
-        return Database::builder().create_with_backend(file).map_err(|error| match error {
-            redb::DatabaseError::DatabaseAlreadyOpen => CaError::Busy(dir.into()),
-            error => error.into(),
-        });
+    match fs::metadata(&path) {
+        Ok(file) if file.len() > 0 => Storage::open(&path),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound && dir.is_dir() => {
+            Err(CaError::io(&path)(error))
+        }
+        _ => Err(CaError::Missing(dir.into())),
     }
-    Err(CaError::Missing(dir.into()))
 }
 
-/// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
-/// committed data if it crashes again during recovery. It would also identify the last commit by
-/// checksums, which an attacker could try to forge.
-fn begin(db: &Database) -> Result<WriteTransaction, CaError> {
-    let mut write = db.begin_write()?;
-    write.set_two_phase_commit(true);
-    Ok(write)
+/// Removes what an interrupted [`Ca::init`] has left. In version 0.2.0, that was a database without a root.
+fn remove_unfinished(dir: &Path) -> Result<(), CaError> {
+    // A concurrent call may create the database at any moment, so only one that was inspected is removed.
+    let has_database = dir.join(DATABASE_FILE).exists();
+    let has_root = |storage: Storage| Ok(read_meta(&storage.db, "root")?.is_some());
+    match open(dir).and_then(has_root) {
+        Ok(true) => return Err(CaError::Exists(dir.into())),
+        Ok(false) | Err(CaError::Missing(_)) => {}
+        Err(error) => return Err(error),
+    }
+
+    for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
+        let name = entry.file_name();
+        if (has_database && name == DATABASE_FILE) || name.to_string_lossy().starts_with(UNFINISHED)
+        {
+            fs::remove_file(entry.path()).map_err(CaError::io(&entry.path()))?;
+        }
+    }
+    Ok(())
 }
 
-pub(super) fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, CaError> {
+fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
+    if let Some(&[format]) = read_meta(db, "format")?.as_deref()
+        && format > FORMAT
+    {
+        return Err(CaError::Newer { dir: dir.into(), format });
+    }
+
+    let root = read_meta(db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
+    let scalar = read_meta(db, "key")?.and_then(|scalar| scalar.try_into().ok());
+    let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
+    Ok(Authority::open(key, &root)?)
+}
+
+fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, CaError> {
     match db.begin_read()?.open_table(META) {
         Ok(table) => Ok(table.get(name)?.map(|value| value.value().to_vec())),
         Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),

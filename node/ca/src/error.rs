@@ -40,9 +40,7 @@ pub enum CaError {
         source: io::Error,
     },
     /// The database is corrupt or cannot be written.
-    #[error(
-        "CA database error: {0}; if the database is corrupt, restore {DATABASE_FILE} from a backup"
-    )]
+    #[error("CA database error: {0}; {advice}", advice = advise(.0))]
     Database(#[source] Box<redb::Error>),
     /// A database record is invalid.
     #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
@@ -153,7 +151,7 @@ pub enum Refusal {
         "this member enrolled with a platform's token, and needs a fresh one to renew: set --token-file"
     )]
     NeedsToken,
-    /// The operator has revoked the matching trust rule.
+    /// The operator has revoked the matching trust rule with version 0.2.0, which left it in the file.
     #[error("{0} has been revoked: to admit workloads again, give the rule another id")]
     RevokedRule(String),
     /// The workload is bound to another key.
@@ -173,6 +171,16 @@ pub enum Refusal {
     #[error("the CA is currently unable to issue certificates: {0}")]
     Ca(#[from] CaError),
 }
+
+fn advise(error: &redb::Error) -> String {
+    match error {
+        redb::Error::Io(cause) if cause.kind() != io::ErrorKind::InvalidData => DISK_ADVICE.into(),
+        redb::Error::PreviousIo | redb::Error::DatabaseClosed => DISK_ADVICE.into(),
+        _ => format!("if the database is corrupt, restore {DATABASE_FILE} from a backup"),
+    }
+}
+
+const DISK_ADVICE: &str = "check the disk; the CA recovers once it works again";
 
 macro_rules! database_errors {
     ($($error:ident),*) => {$(

@@ -17,7 +17,7 @@ use ifrit_node::{
     internals::{INVITE_MEMBERS_MAX, SECRET_LEN, base32, fill_random},
     pki::Invite,
 };
-use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, WriteTransaction};
+use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -176,7 +176,7 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn invites(&self, skip: usize, count: usize, now: Wall) -> Result<Vec<InviteRow>, CaError> {
-        let table = self.db.begin_read()?.open_table(INVITES)?;
+        let table = self.read()?.open_table(INVITES)?;
         let rows = table.iter()?.skip(skip).take(count);
         rows.map(|entry| {
             let (invite_hash, stored) = entry?;
@@ -191,7 +191,7 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn invite_of(&self, member: &MemberId, now: Wall) -> Result<Option<InviteRow>, CaError> {
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         let mut id = None;
         for entry in read.open_table(ISSUED)?.iter()? {
             let issued = CertificateRecord::decode(entry?.1.value())?;
@@ -209,7 +209,7 @@ impl Ca {
 
     /// Returns the invite with this secret hash. This is a cheap lookup.
     pub(super) fn stored_invite(&self, invite: &Hash) -> Result<Option<InviteRecord>, CaError> {
-        let table = self.db.begin_read()?.open_table(INVITES)?;
+        let table = self.read()?.open_table(INVITES)?;
         table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
     }
 

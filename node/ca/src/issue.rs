@@ -1,7 +1,7 @@
 //! Enrolment, renewal and check-ins: the requests for which the CA checks or issues a certificate.
 
 use super::{
-    caller::{Applicant, Caller, Holder, latest_record},
+    caller::{Applicant, Caller, latest_record},
     check_ins::{last_check_in, record_check_in},
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
@@ -9,7 +9,6 @@ use super::{
     invites::{consume_invite, id_from_hash},
     revoke::{is_revoked, records, remove_withdrawn},
     rows::{CertificateRecord, Row},
-    tokens::Workload,
     workloads::bind,
 };
 use ifrit_core::{
@@ -32,7 +31,7 @@ const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
 /// Recorded as the invite of a member that was recovered from its certificate.
-const UNKNOWN_INVITE: &str = "unknown";
+pub(super) const UNKNOWN_INVITE: &str = "unknown";
 
 /// The result of a successful enrolment or renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +97,10 @@ impl Ca {
         };
         let grant = match (last, kept) {
             (Some(last), _)
-                if is_retry && self.is_from_current_root(&last)? && now < last.not_after()? =>
+                if is_retry
+                    && self.is_from_current_root(&last)?
+                    && !self.is_postdated(&last, now)
+                    && now < last.not_after()? =>
             {
                 let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
                 return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
@@ -121,65 +123,6 @@ impl Ca {
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
-        if let Some(addr) = addr {
-            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
-        }
-        write.commit().map_err(CaError::from)?;
-        Ok(Enrolled { certificate, contacts, is_duplicate: false })
-    }
-
-    /// Enrols a workload, or renews its certificate.
-    pub(super) fn admit_workload(
-        &self,
-        workload: &Workload,
-        Holder { key, previous, .. }: &Holder,
-        addr: Option<Contact>,
-        from: &str,
-        now: Wall,
-    ) -> Result<Enrolled, Refusal> {
-        let write = self.begin()?;
-        let last = last_issued(&write, key)?;
-        let known = last.as_ref().map(CertificateRecord::id).transpose()?;
-        let (id, is_new) = self.identify(
-            &write,
-            workload,
-            key,
-            known.or_else(|| previous.as_ref().map(|it| it.id)),
-            now,
-        )?;
-        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
-        if let Some(last) = &last
-            && self.is_recent(last, now)?
-        {
-            write.commit().map_err(CaError::from)?; // the time of the token
-            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
-        }
-        // The rule decides the roles, unless the operator has changed them for this member under that rule.
-        let held =
-            last.iter().map(|it| it.grant.clone()).chain(previous.iter().map(Certificate::grant));
-        let mut grant = workload.grant.clone();
-        let changed = held.filter(|it| it.revision > 0 && it.scope == grant.scope);
-        if let Some(changed) = changed.max_by_key(|it| it.revision) {
-            (grant.roles, grant.revision) = (changed.roles, changed.revision);
-            grant.regranted = changed.regranted;
-        }
-        // While its certificate is valid, nobody else can have taken the member's name, except after a restore.
-        let is_held = |it: CertificateRecord| {
-            it.grant.name == grant.name
-                && it.not_after().ok() >= Some(now)
-                && it.invite.as_ref() == Some(&workload.rule)
-        };
-        if !last.is_some_and(is_held) {
-            // A workload that returns after a pause must not supersede its own replacement.
-            let held = previous.as_ref().filter(|it| now < it.not_after).map(Certificate::grant);
-            if is_new || held.is_some_and(|it| it.name == grant.name && it.scope == grant.scope) {
-                self.supersede(&write, &id, &grant, is_new.then_some(workload.issued), now)?;
-            }
-            self.check_name(&write, &grant, id, now)?;
-        }
-        let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
-        let action = if known.is_some() { "renew" } else { "enrol" };
-        let certificate = self.issue_in(&write, member, (action, from), now)?;
         if let Some(addr) = addr {
             record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
@@ -348,7 +291,7 @@ impl Ca {
         Ok((row, true))
     }
 
-    fn check_name(
+    pub(super) fn check_name(
         &self,
         write: &WriteTransaction,
         grant: &Grant,
@@ -369,7 +312,13 @@ impl Ca {
             !it.is_issued_by_former() && it.grant() == last.grant && now < it.not_after
         };
         Ok(now.since(Wall(last.at_ms)) < self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME
+            && !self.is_postdated(last, now)
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
+    }
+
+    /// Returns `true` if the certificate was issued while the CA's clock was ahead, and is not valid yet.
+    fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
+        Wall(issued.at_ms) > now + self.root().params.max_clock_skew()
     }
 
     /// Returns `true` if the certificate was issued by the current root rather than a previous one.
@@ -381,7 +330,7 @@ impl Ca {
         }
     }
 
-    fn issue_in(
+    pub(super) fn issue_in(
         &self,
         write: &WriteTransaction,
         Subject { id, key, invite, mut grant }: Subject<'_>,
@@ -442,11 +391,11 @@ impl Ca {
 }
 
 /// The member to which a certificate is issued.
-struct Subject<'a> {
-    id: MemberId,
-    key: &'a PublicKey,
-    invite: Option<String>,
-    grant: Grant,
+pub(super) struct Subject<'a> {
+    pub(super) id: MemberId,
+    pub(super) key: &'a PublicKey,
+    pub(super) invite: Option<String>,
+    pub(super) grant: Grant,
 }
 
 /// Commits only if something has changed, so that repeated requests do not keep the disk busy.
@@ -473,7 +422,7 @@ fn new_id() -> MemberId {
     id
 }
 
-fn last_issued(
+pub(super) fn last_issued(
     write: &WriteTransaction,
     key: &PublicKey,
 ) -> Result<Option<CertificateRecord>, CaError> {

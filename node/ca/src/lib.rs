@@ -7,6 +7,17 @@
 //!
 //! Members do not need this crate. From `ifrit-client`, it uses only the messages, the HTTP framing and
 //! the file functions.
+//!
+//! # Auditing admission
+//! | question | source |
+//! |---|---|
+//! | Is the token genuine, and which rule admits it? | `tokens.rs` |
+//! | Does the sender hold its key, and has this CA certified it? | `caller.rs` |
+//! | Which identity, roles and name does a workload get? | `policy.rs`: pure functions, tested as tables |
+//! | How is that stored? | `workloads.rs`; `issue.rs` for invites and renewals |
+//! | What does a certificate contain? | `pki/authority` in `ifrit-node` |
+//! | How are requests encoded? | `enrol/protocol.rs` and `enrol/http.rs` in `ifrit-client` |
+//! | Where do the rules and the issuers' keys come from, and who may administer the CA? | `commands/ca/platform.rs` and `admin.rs` in `ifrit` |
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 #![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
@@ -21,6 +32,7 @@ mod http;
 mod invites;
 mod issue;
 mod lists;
+mod policy;
 mod presence;
 mod reach;
 mod restore;
@@ -33,6 +45,7 @@ mod rows;
     reason = "the server reads the clock for socket deadlines and passes the time to the CA"
 )]
 mod server;
+mod storage;
 #[cfg(feature = "driver")]
 pub mod testing;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use ifrit_core::{
     MemberId, Wall,
     certificate::{self, Certificate, CertificateError, Grant},
 };
-use redb::{ReadableDatabase, ReadableTableMetadata};
+use redb::ReadableTableMetadata;
 use serde::{Deserialize, Serialize};
 
 /// An issued certificate.
@@ -79,7 +79,7 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn issued(&self) -> Result<u64, CaError> {
-        Ok(self.db.begin_read()?.open_table(ISSUED)?.len()?)
+        Ok(self.read()?.open_table(ISSUED)?.len()?)
     }
 
     /// Returns up to `count` certificates with serial numbers greater than `after`, including
@@ -93,7 +93,7 @@ impl Ca {
         count: usize,
         now: Wall,
     ) -> Result<Vec<IssuedRow>, CaError> {
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         let table = read.open_table(ISSUED)?;
         let rows = table.range(after.saturating_add(1)..)?.take(count);
         rows.map(|entry| {
@@ -151,7 +151,7 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn log(&self, before: Option<u64>, count: usize) -> Result<Vec<LogRow>, CaError> {
-        let table = self.db.begin_read()?.open_table(AUDIT)?;
+        let table = self.read()?.open_table(AUDIT)?;
         let entries = table.range(..before.unwrap_or(u64::MAX))?.rev().take(count);
         entries
             .map(|entry| {

@@ -2,7 +2,8 @@
 //! its members have checked in.
 
 use super::{
-    database::{Ca, FORMAT, META, file_identity, read_meta},
+    DATABASE_FILE,
+    database::{Ca, FORMAT, META, file_identity},
     error::CaError,
 };
 use ifrit_core::Wall;
@@ -35,8 +36,9 @@ impl Ca {
             let number = name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse().ok());
             markers.extend(number.map(|number: u64| (number, entry.path())));
         }
-        let (file, generation) = (file_identity(&self.dir), self.read_number(GENERATION)?);
-        let is_restored = read_meta(&self.db, "file")?.as_deref() != Some(file.as_bytes())
+        let (file, generation) =
+            (file_identity(&self.dir.join(DATABASE_FILE)), self.read_number(GENERATION)?);
+        let is_restored = self.meta("file")?.as_deref() != Some(file.as_bytes())
             || markers.iter().any(|(number, _)| Some(*number) > generation);
         let next = markers.iter().map(|(number, _)| *number).chain(generation).max();
         let next = next.map_or(0, |last| last.saturating_add(1));
@@ -94,6 +96,6 @@ impl Ca {
 
     fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
         let decode = |bytes: Vec<u8>| bytes.try_into().map_err(|_| CaError::Damaged(key));
-        read_meta(&self.db, key)?.map(|bytes| decode(bytes).map(u64::from_be_bytes)).transpose()
+        self.meta(key)?.map(|bytes| decode(bytes).map(u64::from_be_bytes)).transpose()
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
     error::CaError,
+    issue::UNKNOWN_INVITE,
     rows::{CertificateRecord, RevocationRecord, Row},
 };
 use data_encoding::BASE64;
@@ -13,7 +14,7 @@ use ifrit_core::{
     records::{RevocationEntry, RevocationFields, RevocationSet, Revocations, RoleChange},
 };
 use ifrit_node::pki::{Authority, RingVerifier, pem};
-use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{ReadableTable, TableDefinition, WriteTransaction};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -62,8 +63,11 @@ impl Ca {
         self.revoke_member(id, reason, true, now)
     }
 
-    /// Withdraws an invite or, given `rule:ID`, a trust rule, and revokes all members that it has admitted. Returns those that were not
-    /// revoked before.
+    /// Withdraws an invite, and revokes all members that it has admitted. Returns those that were not revoked
+    /// before.
+    ///
+    /// `rule:ID` selects the members of a trust rule instead. The rules alone decide who is admitted, so
+    /// first [remove](super::Server::set_trust) that rule.
     ///
     /// # Errors
     /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID.
@@ -75,20 +79,46 @@ impl Ca {
     ) -> Result<Vec<MemberId>, CaError> {
         let withdrawn = self.uninvite(invite, now);
         let (write, invite) = (self.begin()?, invite.trim());
-        let admitted = records(&write, |row| {
+        let mut admitted = records(&write, |row| {
             row.invite.as_ref().is_some_and(|id| id.eq_ignore_ascii_case(invite))
         })?;
-        // Certificates outlive the record of their invite.
-        if admitted.is_empty() || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
+
+        // Certificates outlive the record of their invite, and a rule has no record.
+        let is_known = !admitted.is_empty() || invite.starts_with("rule:");
+        if !is_known || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
             withdrawn?;
         }
-        if invite.starts_with("rule:") {
-            write.open_table(META)?.insert(&*invite.to_ascii_lowercase(), &[][..])?;
-        }
+
+        // A workload that was recovered after a restore shows its rule only by its scope.
+        let scopes: BTreeSet<u64> =
+            admitted.iter().filter_map(|(_, row)| row.grant.scope).collect();
+        admitted
+            .extend(records(&write, |row| row.grant.scope.is_some_and(|it| scopes.contains(&it)))?);
+
         let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
         let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;
         write.commit()?;
         Ok(revoked)
+    }
+
+    /// Returns the workloads that were recovered after a restore, and have not shown their rule by renewing
+    /// since. [`Ca::revoke_invite`] may have missed them.
+    ///
+    /// # Errors
+    /// Returns a [`CaError`] if the database cannot be read.
+    pub fn workloads_without_rule(&self, now: Wall) -> Result<Vec<MemberId>, CaError> {
+        let write = self.begin()?;
+        let mut unknown = BTreeSet::new();
+        for (_, row) in records(&write, |row| row.grant.scope.is_some())? {
+            let id = row.id()?;
+            let has_rule = row.invite.as_deref() != Some(UNKNOWN_INVITE);
+            if has_rule || row.not_after()? < now || is_revoked(&write, &id)? {
+                unknown.remove(&id);
+            } else {
+                unknown.insert(id);
+            }
+        }
+        Ok(unknown.into_iter().collect())
     }
 
     /// Revokes known members with one scan and one list. Returns those that were not revoked before.
@@ -187,7 +217,7 @@ impl Ca {
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn revocations(&self) -> Result<RevocationSet, CaError> {
-        match self.db.begin_read()?.open_table(LISTS) {
+        match self.read()?.open_table(LISTS) {
             Ok(table) => self.load_lists(&table),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(RevocationSet::default()),
             Err(error) => Err(error.into()),
@@ -221,7 +251,7 @@ impl Ca {
         let not_found = || CaError::NoMember(text.to_owned());
         let lower = text.to_ascii_lowercase();
         let prefix = lower.strip_prefix("m-").unwrap_or(&lower);
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         let issued = read.open_table(ISSUED)?;
         let (mut found, mut named) = (BTreeSet::new(), None);
         for entry in issued.iter()? {
@@ -320,7 +350,7 @@ impl Ca {
 
     /// Returns `true` if the member was ever revoked.
     pub(super) fn was_revoked(&self, id: &MemberId) -> Result<bool, CaError> {
-        match self.db.begin_read()?.open_table(REVOKED) {
+        match self.read()?.open_table(REVOKED) {
             Ok(table) => Ok(table.get(&id.0[..])?.is_some()),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(false),
             Err(error) => Err(error.into()),

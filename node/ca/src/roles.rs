@@ -37,7 +37,9 @@ impl Ca {
         let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
-        let again = add.iter().filter(|role| !never_withdrawn.has_role(role));
+        // A workload's other roles come from its rule, which may change.
+        let again =
+            add.iter().filter(|role| grant.scope.is_some() || !never_withdrawn.has_role(role));
         grant.regranted.extend(again.map(|role| (role.clone(), grant.revision)));
         grant.roles.extend(add.iter().cloned());
         if add.is_empty() && remove.is_empty() {

@@ -2,7 +2,7 @@
 
 use super::{
     OVERLAP_MIN,
-    database::{Ca, META, OPERATOR, log, read_meta},
+    database::{Ca, META, OPERATOR, log},
     error::CaError,
     revoke::REISSUED,
     rows::{Lineage, Row},
@@ -140,7 +140,7 @@ impl Ca {
     /// Returns the bundles of the roots between the first and the current one, oldest first. They
     /// lead a member that has missed several rotations to the current root.
     pub(super) fn lineage(&self) -> Result<Vec<Vec<u8>>, CaError> {
-        let stored = read_meta(&self.db, "lineage")?.map(|bytes| Lineage::decode(&bytes));
+        let stored = self.meta("lineage")?.map(|bytes| Lineage::decode(&bytes));
         Ok(stored.transpose()?.map(|lineage| lineage.0).unwrap_or_default())
     }
 

@@ -62,6 +62,10 @@ pub(super) struct CertificateRecord {
     /// What the member's next certificate grants. A role change precedes that certificate.
     #[serde(default)]
     pub(super) grant: Grant,
+    /// Whether `grant.regranted` has all roles that the operator has added to a workload. Version 0.2.0
+    /// did not tell them from the rule's.
+    #[serde(default)]
+    pub(super) marks_added_roles: bool,
     der: String,
 }
 
@@ -77,7 +81,8 @@ impl CertificateRecord {
         grant: Grant,
         der: &[u8],
     ) -> Self {
-        Self { id: id.to_string(), at_ms: at.0, invite, grant, der: BASE64.encode(der) }
+        let der = BASE64.encode(der);
+        Self { id: id.to_string(), at_ms: at.0, invite, grant, marks_added_roles: true, der }
     }
 
     pub(super) fn is_of(&self, member: &MemberId) -> bool {

@@ -1,9 +1,10 @@
 //! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
 
+use super::policy::{Names, name_owner};
+use ifrit_client::enrol::protocol::workload_digest as digest;
 use ifrit_core::{
     Wall,
     certificate::{Grant, GrantError},
-    crypto::hash,
 };
 use ifrit_node::internals::ROUTES_ROLE;
 use jsonwebtoken::{
@@ -28,7 +29,7 @@ const AGE_MAX: Duration = Duration::from_secs(25 * 3600);
 /// let rule: ifrit_ca::TrustRule = serde_json::from_str(r#"{
 ///     "id": "web", "issuer": "https://oidc.example", "audience": "ifrit",
 ///     "claims": { "/sub": "system:serviceaccount:shop:web" },
-///     "roles": ["web"], "name": "{/kubernetes.io/pod/name}"
+///     "roles": ["web"], "name": "{/kubernetes.io/pod/name}.{/kubernetes.io/namespace}"
 /// }"#)?;
 /// # Ok::<(), serde_json::Error>(())
 /// ```
@@ -47,7 +48,8 @@ pub struct TrustRule {
     /// The roles to grant. A claim never yields `*` or `routes`.
     #[serde(default)]
     pub roles: Vec<String>,
-    /// The name to grant.
+    /// The name to grant. A workload gets none if the rule of another namespace spells out more of the name,
+    /// or as much and comes first.
     pub name: Option<String>,
     /// Whether the certificates are [short-lived](Grant::ephemeral), which is the default.
     pub ephemeral: Option<bool>,
@@ -119,6 +121,8 @@ pub(super) struct Workload {
     /// `rule:ID`, which stands in for an invite's id.
     pub(super) rule: String,
     pub(super) grant: Grant,
+    /// The name that the rule would grant, and the other namespace to which it belongs.
+    pub(super) withheld: Option<(String, String)>,
 }
 
 impl Trust {
@@ -194,12 +198,33 @@ impl Trust {
             .find(|rule| rule.claims.iter().all(|(key, value)| claim(key) == Ok(value)))
             .ok_or(TokenError::NoRule)?;
         let workload = claim(rule.workload.as_deref().unwrap_or("/kubernetes.io/pod/uid"))?;
+
+        let mut grant = rule.grant(&claim)?;
+        let namespace = claim(rule.namespace_claim())?;
+        let owner = grant.name.as_ref().and_then(|name| self.other_owner(name, rule, namespace));
         Ok(Workload {
             tag: digest(&[&rule.issuer, workload]),
             issued,
             rule: format!("rule:{}", rule.id.to_ascii_lowercase()),
-            grant: rule.grant(&claim)?,
+            withheld: owner.and_then(|owner| Some((grant.name.take()?, owner))),
+            grant,
         })
+    }
+
+    /// Returns the namespace to which `name` belongs, unless that is the workload's own.
+    fn other_owner(&self, name: &str, own_rule: &TrustRule, own: &str) -> Option<String> {
+        let patterns = self.rules.iter().filter_map(|rule| {
+            rule.names(if rule.id == own_rule.id { own } else { rule.fixed_namespace()? })
+        });
+        let patterns: Vec<Names<'_>> = patterns.collect();
+
+        let (issuer, namespace) = patterns[name_owner(name, &patterns)?].namespace;
+        (issuer != own_rule.issuer || namespace != own).then(|| format!("{namespace} of {issuer}"))
+    }
+
+    /// Returns `true` if there is a rule with this id, in any case.
+    pub fn has_rule(&self, id: &str) -> bool {
+        self.rules.iter().any(|rule| rule.id.eq_ignore_ascii_case(id))
     }
 
     /// Returns the claims if the issuer that they name has signed them. Keys in the header are ignored.
@@ -231,38 +256,70 @@ impl Trust {
     }
 }
 
+/// Replaces each `{POINTER}` in `template` with that claim.
+fn expand<'a>(
+    mut template: &str,
+    claim: &dyn Fn(&str) -> Result<&'a str, TokenError>,
+) -> Result<String, TokenError> {
+    let mut text = String::new();
+    while let Some((start, rest)) = template.split_once('{')
+        && rest.starts_with('/')
+        && let Some((pointer, rest)) = rest.split_once('}')
+    {
+        text = text + start + claim(pointer)?;
+        template = rest;
+    }
+    Ok(text + template)
+}
+
 impl TrustRule {
+    fn namespace_claim(&self) -> &str {
+        self.namespace.as_deref().unwrap_or("/kubernetes.io/namespace")
+    }
+
+    /// Returns the namespace of all workloads of this rule, if its claims require one.
+    fn fixed_namespace(&self) -> Option<&str> {
+        match (self.claims.get(self.namespace_claim()), self.namespace.as_deref()) {
+            (Some(namespace), _) => Some(namespace),
+            (None, Some("/iss")) => Some(&self.issuer),
+            (None, None | Some("/kubernetes.io/namespace")) => {
+                self.claims.get("/sub")?.strip_prefix("system:serviceaccount:")?.split(':').next()
+            }
+            (None, Some(_)) => None,
+        }
+    }
+
+    /// Returns the names that this rule can grant in `namespace`.
+    fn names<'a>(&'a self, namespace: &'a str) -> Option<Names<'a>> {
+        // No name contains this character.
+        const ANY: &str = "*";
+        let claim = |pointer: &str| match self.claims.get(pointer) {
+            _ if pointer == self.namespace_claim() => Ok(namespace),
+            required => Ok(required.map_or(ANY, String::as_str)),
+        };
+
+        let parts =
+            expand(self.name.as_ref()?, &claim).ok()?.split(ANY).map(String::from).collect();
+        Some(Names { namespace: (&self.issuer, namespace), parts })
+    }
+
     fn grant<'a>(
         &self,
         claim: &dyn Fn(&str) -> Result<&'a str, TokenError>,
     ) -> Result<Grant, TokenError> {
-        let expand = |mut template: &str| {
-            let mut text = String::new();
-            while let Some((start, rest)) = template.split_once('{')
-                && rest.starts_with('/')
-                && let Some((pointer, rest)) = rest.split_once('}')
-            {
-                (text, template) = (text + start + claim(pointer)?, rest);
-            }
-            Ok::<_, TokenError>(text + template)
-        };
         let mut grant = Grant::default();
         for template in &self.roles {
-            let role = expand(template)?;
+            let role = expand(template, claim)?;
             if role != *template && ["*", ROUTES_ROLE].contains(&&*role) {
                 return Err(TokenError::Claim(template.clone()));
             }
             grant.roles.insert(role);
         }
-        grant.name = self.name.as_deref().map(expand).transpose()?;
+        grant.name = self.name.as_deref().map(|name| expand(name, claim)).transpose()?;
         grant.ephemeral = self.ephemeral.unwrap_or(true);
-        let namespace = claim(self.namespace.as_deref().unwrap_or("/kubernetes.io/namespace"))?;
+        let namespace = claim(self.namespace_claim())?;
         grant.scope = Some(u64::from_be_bytes(digest(&[&self.issuer, &self.id, namespace])));
         grant.encode()?;
         Ok(grant)
     }
-}
-
-fn digest<const N: usize>(parts: &[&str]) -> [u8; N] {
-    hash(b"ifrit workload 1", &[Value::from(parts).to_string().as_bytes()]).as_chunks().0[0]
 }

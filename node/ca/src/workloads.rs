@@ -1,17 +1,18 @@
-//! Binds each workload to one identity, and passes names on to replacement workloads.
-//!
-//! The second half of a workload's id is its [tag](Workload::tag), so that a restored CA recognises the
-//! workload in a certificate or a revocation. The first half is random.
+//! Admits workloads: loads their history, applies the [`policy`], and stores the outcome.
 
 use super::{
-    database::{Ca, read_meta},
+    caller::Holder,
+    check_ins::record_check_in,
+    database::Ca,
     error::{CaError, Refusal},
+    issue::{Enrolled, Subject, last_issued},
+    policy::{self, History, Issued, NameClaim},
     revoke::{REVOKED_TAGS, records},
     rows::CertificateRecord,
     tokens::Workload,
 };
 use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
-use ifrit_node::pki::random;
+use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX, pki::random};
 use redb::{ReadableTable, TableDefinition, WriteTransaction};
 use std::collections::BTreeSet;
 
@@ -22,39 +23,81 @@ const WORKLOADS: TableDefinition<'_, &[u8], Binding> = TableDefinition::new("wor
 type Binding = ([u8; 32], [u8; 65], u64);
 
 impl Ca {
-    /// Returns the workload's id and whether that is new, and binds it to `key`.
-    /// `known` is the id that the key already has.
-    pub(super) fn identify(
+    /// Enrols a workload, or renews its certificate.
+    pub(super) fn admit_workload(
+        &self,
+        workload: &Workload,
+        holder: &Holder,
+        addr: Option<Contact>,
+        from: &str,
+        now: Wall,
+    ) -> Result<Enrolled, Refusal> {
+        let (write, key) = (self.begin()?, &holder.key);
+        let last = last_issued(&write, key)?;
+        let history = load_history(&write, workload, holder, last.as_ref())?;
+
+        // Version 0.2.0 recorded revoked rules here. An upgrade must not reopen them.
+        if self.meta(&workload.rule)?.is_some() {
+            return Err(Refusal::RevokedRule(workload.rule.clone()));
+        }
+
+        let id = match policy::identity(&history, workload, key)? {
+            Some(id) => id,
+            None => self.new_id(&write, workload, now)?,
+        };
+        bind(&write, &id, key, workload.issued)?;
+
+        let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+        if let Some(last) = &last
+            && self.is_recent(last, now)?
+        {
+            write.commit().map_err(CaError::from)?; // the time of the token
+            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
+        }
+
+        let grant = policy::grant(&history, workload);
+        let claim = policy::name_claim(&history, workload, now);
+        match claim {
+            NameClaim::Replaces(issued) => {
+                self.supersede(&write, &id, &grant, Some(issued), now)?
+            }
+            NameClaim::Reclaims => self.supersede(&write, &id, &grant, None, now)?,
+            NameClaim::Held | NameClaim::MustBeFree => {}
+        }
+        if claim != NameClaim::Held {
+            self.check_name(&write, &grant, id, now)?;
+        }
+
+        let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
+        let action = if last.is_some() { "renew" } else { "enrol" };
+        let certificate = self.issue_in(&write, member, (action, from), now)?;
+        if let Some(addr) = addr {
+            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
+        }
+        write.commit().map_err(CaError::from)?;
+
+        if let Some((name, owner)) = &workload.withheld {
+            tracing::warn!(
+                member = %id,
+                "not granting the name {name} under {}, because it belongs to the namespace {owner}: \
+                 put the namespace into the rule's `name`",
+                workload.rule
+            );
+        }
+        Ok(Enrolled { certificate, contacts, is_duplicate: false })
+    }
+
+    fn new_id(
         &self,
         write: &WriteTransaction,
         workload: &Workload,
-        key: &PublicKey,
-        known: Option<MemberId>,
         now: Wall,
-    ) -> Result<(MemberId, bool), Refusal> {
-        if known.is_some_and(|id| tag(&id) != workload.tag) {
-            return Err(Refusal::OtherWorkload);
-        }
-        if is_tag_revoked(write, &workload.tag)? {
-            return Err(Refusal::Revoked);
-        }
-        if read_meta(&self.db, &workload.rule)?.is_some() {
-            return Err(Refusal::RevokedRule(workload.rule.clone()));
-        }
-        let bound = binding(write, &workload.tag)?.map(|(id, ..)| MemberId(id));
-        ifrit_core::planted!(TokenReused => let bound = None);
-        let id = match known.or(bound) {
-            Some(id) => id,
-            None => {
-                self.check_settled(write, now)?;
-                let mut id = MemberId(random());
-                id.0[16..].copy_from_slice(&workload.tag);
-                id
-            }
-        };
-        bind(write, &id, key, workload.issued)?
-            .then_some((id, known.or(bound).is_none()))
-            .ok_or(Refusal::OtherKey)
+    ) -> Result<MemberId, CaError> {
+        self.check_settled(write, now)?;
+
+        let mut id = MemberId(random());
+        id.0[16..].copy_from_slice(&workload.tag);
+        Ok(id)
     }
 
     /// Revokes other workloads that hold the grant's name. Given the time of a new workload's token, these are the
@@ -88,6 +131,37 @@ impl Ca {
         }
         Ok(())
     }
+}
+
+fn load_history(
+    write: &WriteTransaction,
+    workload: &Workload,
+    holder: &Holder,
+    last: Option<&CertificateRecord>,
+) -> Result<History, CaError> {
+    let recorded = last.map(|row| {
+        let (id, not_after) = (row.id()?, row.not_after()?);
+        let mut grant = row.grant.clone();
+        if !row.marks_added_roles && grant.revision > 0 {
+            let added = grant.roles.difference(&workload.grant.roles);
+            grant.regranted.extend(added.map(|role| (role.clone(), row.grant.revision)));
+        }
+        Ok::<_, CaError>(Issued { id, grant, not_after, rule: row.invite.clone() })
+    });
+
+    let presented = holder.previous.as_ref().map(|certificate| Issued {
+        id: certificate.id,
+        grant: certificate.grant(),
+        not_after: certificate.not_after,
+        rule: None,
+    });
+
+    Ok(History {
+        recorded: recorded.transpose()?,
+        presented,
+        bound: binding(write, &workload.tag)?.map(|(id, key, _)| (MemberId(id), PublicKey(key))),
+        is_revoked: is_tag_revoked(write, &workload.tag)?,
+    })
 }
 
 /// Records a workload's identity and token. Returns `false` if it has another identity.

@@ -278,11 +278,90 @@ fn expired_workload_does_not_supersede_its_replacement() -> TestResult {
 }
 
 #[test]
-fn revoked_rule_admits_no_replacement() -> TestResult {
+fn rule_is_revoked_without_members_and_after_a_restore() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, []);
+
+    let empty = site.backup();
+    let first = site.enrol(&site.token("a"), &generate_key())?;
+    let restored = site.backup();
+    let second = site.enrol(&site.token_with("b", "/kubernetes.io/pod/name", "web-1"), &key)?;
+
+    for (site, revoked, unknown) in
+        [(restored, vec![first.id, second.id], vec![]), (empty, vec![], vec![second.id])]
+    {
+        let ca = site.service.ca();
+        ca.check_in(second.der(), &generate_csr(&key), None, Duration::ZERO, NOW.wall)?;
+        let found = ca.revoke_invite("rule:web", "", NOW.wall)?;
+        assert_eq!(BTreeSet::from_iter(found), BTreeSet::from_iter(revoked));
+        assert_eq!(ca.workloads_without_rule(NOW.wall)?, unknown);
+    }
+    Ok(())
+}
+
+#[test]
+fn rule_that_version_0_2_0_has_revoked_stays_revoked() -> TestResult {
     let site = Site::new();
-    let id = site.enrol(&site.token("a"), &generate_key())?.id;
-    assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
+    let write = site.service.ca().begin()?;
+    write.open_table(crate::database::META)?.insert("rule:web", &[][..])?;
+    write.commit()?;
+
     site.assert_refused(&site.token("b"), &generate_key(), "rule:web has been revoked");
+    Ok(())
+}
+
+#[test]
+fn workload_gets_no_name_of_another_namespace() -> TestResult {
+    const POD: &str = "{/kubernetes.io/pod/name}";
+    const QUALIFIED: &str = "{/kubernetes.io/pod/name}.{/kubernetes.io/namespace}";
+    let account = |namespace| format!("system:serviceaccount:{namespace}:app");
+
+    for (templates, pods, expected) in [
+        ([POD, POD], ["db-1", "db-1"], [Some("db-1"), None]),
+        ([QUALIFIED, QUALIFIED], ["db-1", "db-1"], [Some("db-1.a"), Some("db-1.b")]),
+        ([POD, QUALIFIED], ["db-1.b", "db-1"], [None, Some("db-1.b")]),
+    ] {
+        let site = Site::new();
+        let rules = ["a", "b"].into_iter().zip(templates).map(|(id, name)| {
+            json!({ "id": id, "issuer": "https://a", "audience": "ifrit", "claims": { "/sub": account(id) }, "name": name })
+        });
+        let mut trust = Trust::clone(&site.service.trust.lock().expect("not poisoned"));
+        trust.set_rules(serde_json::from_value(rules.collect())?)?;
+        site.service.set_trust(trust);
+
+        for at in [1, 0] {
+            let namespace = ["a", "b"][at];
+            let mut claims = site.claims(namespace);
+            claims["sub"] = account(namespace).into();
+            claims["kubernetes.io"]["namespace"] = namespace.into();
+            claims["kubernetes.io"]["pod"]["name"] = pods[at].into();
+            let token = sign(&site.issuer, &json!({ "alg": "ES256", "kid": "1" }), &claims);
+            assert_eq!(site.enrol(&token, &generate_key())?.grant().name.as_deref(), expected[at]);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn rule_still_decides_its_roles_after_the_operator_has_added_one() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    let id = site.enrol(&site.token("a"), &key)?.id;
+    site.service.ca().change_roles(&id, &["exporter".into()], &[], NOW.wall)?;
+    site.wait(25);
+
+    let roles = site.enrol(&site.token_with("a", "/role", "api"), &key)?.grant().roles;
+    assert!(roles.iter().eq(["api", "exporter"]), "{roles:?}");
+    Ok(())
+}
+
+#[test]
+fn certificate_from_a_clock_that_was_ahead_is_replaced() -> TestResult {
+    let (mut site, key) = (Site::new(), generate_key());
+    site.wait(6000);
+    site.enrol(&site.token("a"), &key)?;
+
+    site.now = Now { wall: NOW.wall, ..site.now };
+    assert!(site.enrol(&site.token("a"), &key)?.not_before <= NOW.wall);
     Ok(())
 }
 

@@ -92,7 +92,7 @@ impl redb::StorageBackend for Disk {
 }
 
 fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
-    Ca::from_database(dir, Database::builder().create_with_backend(disk.clone())?)
+    Ca::from_storage(dir, Storage::with_backend(disk.clone())?)
 }
 
 #[test]
@@ -131,4 +131,38 @@ fn committed_invites_survive_crash_during_recovery() {
         }
     }
     assert!(during_recovery > 50, "{during_recovery}");
+}
+
+#[test]
+fn ca_works_again_after_a_failed_write() {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created"));
+
+    for _ in 0..2 {
+        // This copy of the file accepts no more writes. The file itself is intact.
+        let current = fs::read(dir.path().join(DATABASE_FILE)).expect("database file exists");
+        let image =
+            Image { synced: current.clone(), current, unsynced: vec![], remaining: usize::MAX };
+        let disk = Disk(Arc::new(Mutex::new(image)));
+        let ca = open(&disk, dir.path()).expect("CA opens");
+        disk.image().remaining = 0;
+
+        let invite = || ca.invite("ca.example:1", 1, Duration::from_secs(60), NOW);
+        let error = invite().expect_err("the disk fails").to_string();
+        assert!(!error.contains("backup"), "{error}");
+        invite().expect("the database is opened again");
+    }
+}
+
+#[test]
+fn interrupted_init_can_be_repeated() {
+    let (dir, spec) = (tempfile::tempdir().expect("temp dir is created"), NetworkSpec::default());
+    assert!(Ca::init_with(dir.path(), &spec, NOW, |_| Err(CaError::Restored)).is_err());
+    assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
+
+    let leftover = dir.path().join(format!("{UNFINISHED}1"));
+    fs::write(&leftover, [7; 100]).expect("file is written");
+    fs::write(dir.path().join(DATABASE_FILE), []).expect("file is written");
+    drop(Ca::init(dir.path(), &spec, NOW).expect("CA is created"));
+    assert!(Ca::open(dir.path()).is_ok() && !leftover.exists());
 }

@@ -1,0 +1,253 @@
+//! Decides what a workload gets: its identity, its roles and its name.
+//!
+//! Everything here is a pure function. [`tokens`](super::tokens) supplies what the token attests, and
+//! [`workloads`](super::workloads) loads the [`History`] and stores the outcome.
+//!
+//! The second half of a workload's id is its [tag](Workload::tag), so that a restored CA recognises the
+//! workload in a certificate or a revocation. The first half is random.
+
+use super::{error::Refusal, tokens::Workload};
+use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
+
+/// What the CA knows about a workload, and about the key that it presents.
+#[derive(Clone, Debug, Default)]
+pub(super) struct History {
+    /// The key's latest certificate in the database.
+    pub(super) recorded: Option<Issued>,
+    /// The certificate that came with the request. The database may have forgotten it, or be older.
+    pub(super) presented: Option<Issued>,
+    /// The identity to which the workload is bound.
+    pub(super) bound: Option<(MemberId, PublicKey)>,
+    /// Whether any identity of the workload was revoked.
+    pub(super) is_revoked: bool,
+}
+
+/// An earlier certificate.
+#[derive(Clone, Debug)]
+pub(super) struct Issued {
+    pub(super) id: MemberId,
+    pub(super) grant: Grant,
+    pub(super) not_after: Wall,
+    /// The rule that admitted the workload, if the database has recorded it.
+    pub(super) rule: Option<String>,
+}
+
+/// Returns the workload's id, or `None` if it needs a new one. One workload gets one identity.
+pub(super) fn identity(
+    history: &History,
+    workload: &Workload,
+    key: &PublicKey,
+) -> Result<Option<MemberId>, Refusal> {
+    let of_key = history.recorded.as_ref().or(history.presented.as_ref()).map(|issued| issued.id);
+    if of_key.is_some_and(|id| id.0[16..] != workload.tag) {
+        return Err(Refusal::OtherWorkload);
+    }
+    if history.is_revoked {
+        return Err(Refusal::Revoked);
+    }
+
+    ifrit_core::planted!(TokenReused => return Ok(of_key));
+    match history.bound {
+        None => Ok(of_key),
+        Some((id, bound_key)) if bound_key == *key && of_key.is_none_or(|it| it == id) => {
+            Ok(Some(id))
+        }
+        Some(_) => Err(Refusal::OtherKey),
+    }
+}
+
+/// Returns the rule's grant, plus the roles that the operator has added to this member under the same rule.
+/// The operator's withdrawals are applied when the certificate is issued.
+pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
+    let mut grant = workload.grant.clone();
+    // Among equal revisions, the last one counts.
+    let earlier = history.presented.iter().chain(&history.recorded).map(|issued| &issued.grant);
+    let same_rule = earlier.filter(|earlier| earlier.scope == workload.grant.scope);
+
+    if let Some(latest) = same_rule.max_by_key(|earlier| earlier.revision) {
+        grant.roles.extend(latest.regranted.keys().cloned());
+        grant.regranted.clone_from(&latest.regranted);
+        grant.revision = latest.revision;
+    }
+    grant
+}
+
+/// How a workload comes by the name in its grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NameClaim {
+    /// Its recorded certificate has the name and is valid, so nobody else can have taken it.
+    Held,
+    /// It is new, and replaces the holders of its own scope whose tokens are older than this.
+    Replaces(Wall),
+    /// It has a valid certificate with the name, which a restored CA lacks. Holders of other scopes can
+    /// have taken the name only because of the restore, and lose it.
+    Reclaims,
+    /// The name must be free. A workload that returns after a pause must not supersede its own replacement.
+    MustBeFree,
+}
+
+pub(super) fn name_claim(history: &History, workload: &Workload, now: Wall) -> NameClaim {
+    let Grant { name, scope, .. } = &workload.grant;
+    let has_name = |issued: &&Issued| issued.grant.name == *name && now < issued.not_after;
+    let recorded = history.recorded.as_ref().filter(has_name);
+    let presented = history.presented.as_ref().filter(has_name);
+
+    if recorded.is_some_and(|issued| issued.rule.as_ref() == Some(&workload.rule)) {
+        NameClaim::Held
+    } else if history.recorded.is_none() && history.presented.is_none() && history.bound.is_none() {
+        NameClaim::Replaces(workload.issued)
+    } else if presented.is_some_and(|issued| issued.grant.scope == *scope) {
+        NameClaim::Reclaims
+    } else {
+        NameClaim::MustBeFree
+    }
+}
+
+/// The names that one rule can grant in one namespace.
+#[derive(Clone, Debug)]
+pub(super) struct Names<'a> {
+    /// The issuer and the namespace.
+    pub(super) namespace: (&'a str, &'a str),
+    /// The text of a name, split wherever a workload can choose any text.
+    pub(super) parts: Vec<String>,
+}
+
+/// Returns the index of the owner of `name`: the pattern that spells out most of it, or else the first.
+///
+/// Whoever creates a pod chooses its name. Without an owner, any trusted namespace could take a name
+/// that another is about to use.
+pub(super) fn name_owner(name: &str, patterns: &[Names<'_>]) -> Option<usize> {
+    let name = name.to_ascii_lowercase();
+    let fitting = patterns.iter().enumerate().filter(|(_, names)| fits(&name, &names.parts));
+    let spelled_out = |names: &Names<'_>| names.parts.iter().map(String::len).sum::<usize>();
+
+    fitting.min_by_key(|(_, names)| std::cmp::Reverse(spelled_out(names))).map(|(at, _)| at)
+}
+
+/// Returns `true` if `name` consists of `parts`, with any text between them.
+fn fits(name: &str, parts: &[String]) -> bool {
+    let parts: Vec<String> = parts.iter().map(|part| part.to_ascii_lowercase()).collect();
+    let [first, inner @ .., last] = &parts[..] else { return parts == [name] };
+
+    let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let rest = middle.and_then(|middle| {
+        inner.iter().try_fold(middle, |rest, part| Some(rest.split_once(part)?.1))
+    });
+    rest.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Wall = Wall(1_000);
+    const ID: MemberId = MemberId([1; 32]);
+    const KEY: PublicKey = PublicKey([1; 65]);
+
+    fn workload() -> Workload {
+        let mut grant = Grant::default().with_name("db-0").with_role("db");
+        grant.scope = Some(1);
+        Workload { tag: [1; 16], issued: Wall(900), rule: "rule:db".into(), grant, withheld: None }
+    }
+
+    /// Returns the workload's own valid certificate, after `change`.
+    fn issued(change: impl FnOnce(&mut Issued)) -> Option<Issued> {
+        let Workload { grant, rule, .. } = workload();
+        let mut issued = Issued { id: ID, grant, not_after: Wall(2_000), rule: Some(rule) };
+        change(&mut issued);
+        Some(issued)
+    }
+
+    fn history(recorded: Option<Issued>, presented: Option<Issued>, is_bound: bool) -> History {
+        History { recorded, presented, bound: is_bound.then_some((ID, KEY)), is_revoked: false }
+    }
+
+    #[test]
+    fn one_workload_gets_one_identity() {
+        let (own, other_key) = (|| issued(|_| {}), PublicKey([2; 65]));
+        let foreign = || issued(|it| it.id = MemberId([2; 32]));
+        let twin = || issued(|it| it.id.0[0] = 9);
+        let revoked = || History { is_revoked: true, ..History::default() };
+
+        for (case, history, key, expected) in [
+            ("new", history(None, None, false), KEY, "Ok(false)"),
+            ("renewal", history(own(), own(), true), KEY, "Ok(true)"),
+            ("certificate forgotten", history(None, None, true), KEY, "Ok(true)"),
+            ("after a restore", history(None, own(), false), KEY, "Ok(true)"),
+            ("stolen token", history(None, None, true), other_key, "Err(OtherKey)"),
+            ("second identity", history(None, twin(), true), KEY, "Err(OtherKey)"),
+            ("reused directory", history(foreign(), None, false), KEY, "Err(OtherWorkload)"),
+            ("reused, after a restore", history(None, foreign(), false), KEY, "Err(OtherWorkload)"),
+            ("revoked, with a new key", revoked(), other_key, "Err(Revoked)"),
+        ] {
+            let outcome = identity(&history, &workload(), &key).map(|id| id == Some(ID));
+            assert_eq!(format!("{outcome:?}"), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn roles_are_the_rules_plus_the_operators() {
+        let added = |role: &str, revision, scope| {
+            issued(|it| {
+                it.grant.roles.extend([role.into(), "no-longer-in-the-rule".into()]);
+                it.grant.regranted.insert(role.into(), revision);
+                it.grant.revision = revision;
+                it.grant.scope = Some(scope);
+            })
+        };
+
+        for (case, recorded, presented, expected) in [
+            ("new", None, None, &["db"][..]),
+            ("added", added("x", 5, 1), None, &["db", "x"]),
+            ("added after the backup", added("x", 5, 1), added("y", 6, 1), &["db", "y"]),
+            ("old certificate replayed", added("x", 6, 1), added("y", 5, 1), &["db", "x"]),
+            ("added under another rule", added("x", 5, 2), None, &["db"]),
+        ] {
+            let roles = grant(&history(recorded, presented, true), &workload()).roles;
+            assert!(roles.iter().eq(expected), "{case}: {roles:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_new_workload_replaces_and_only_a_valid_certificate_reclaims() {
+        use NameClaim::*;
+        let own = || issued(|_| {});
+        let expired = || issued(|it| it.not_after = Wall(999));
+        let renamed = || issued(|it| it.grant.name = None);
+        let recovered = || issued(|it| it.rule = None);
+        let moved = || issued(|it| (it.rule, it.grant.scope) = (None, Some(2)));
+
+        for (case, history, expected) in [
+            ("new", history(None, None, false), Replaces(Wall(900))),
+            ("renewal", history(own(), own(), true), Held),
+            ("after a restore", history(None, own(), false), Reclaims),
+            ("recovered at a check-in", history(recovered(), own(), true), Reclaims),
+            ("expired", history(expired(), expired(), true), MustBeFree),
+            ("forgotten", history(None, None, true), MustBeFree),
+            ("rule has a new name", history(renamed(), renamed(), true), MustBeFree),
+            ("from another rule", history(moved(), moved(), true), MustBeFree),
+        ] {
+            assert_eq!(name_claim(&history, &workload(), NOW), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn name_belongs_to_the_most_specific_pattern() {
+        for (name, patterns, expected) in [
+            ("db-1", &["*", "*"][..], Some(0)),
+            ("db-1.prod", &["*", "*.prod"], Some(1)),
+            ("db-1.PROD", &["*", "*.prod"], Some(1)),
+            ("db-1.prod.dev", &["*.prod", "*.dev"], Some(1)),
+            ("db", &["d*", "db"], Some(1)),
+            ("a-x-b", &["*-y-*", "*-x-*"], Some(1)),
+            ("a", &["a*a", "b"], None),
+        ] {
+            let names = |pattern: &&str| Names {
+                namespace: ("", ""),
+                parts: pattern.split('*').map(String::from).collect(),
+            };
+            let patterns: Vec<_> = patterns.iter().map(names).collect();
+            assert_eq!(name_owner(name, &patterns), expected, "{name}");
+        }
+    }
+}
