@@ -470,7 +470,20 @@ fn cut_off_agent_serves_only_what_it_can_see() {
     }
     agent.wait_for_log("cut off");
     agent.wait_for_ports("web", &[80]);
-    for path in ["services/web?tag=n0", "services/db", "prometheus/targets?service=db"] {
+    // The rule applies after the filter, which leaves no passing instance.
+    let tagged = || agent.api("GET services/web?tag=n0", "").json();
+    wait_for("the tagged instance is stale", || (tagged()[0]["health"] == "stale").then_some(()));
+    assert_eq!(dns::udp(dns, "n0.web.service.ifrit", Rtype::SRV).records.len(), 1);
+    assert_eq!(
+        get(consul, "/v1/health/service/web?passing&tag=n0")
+            .unwrap()
+            .json()
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    for path in ["services/db", "prometheus/targets?service=db"] {
         assert_eq!(agent.api(&format!("GET {path}"), "").json(), json!([]));
     }
     assert_eq!(
@@ -567,4 +580,59 @@ fn consul_api_omits_pending_instances_and_puts_the_nearest_first() {
         let rows = get(port, "/v1/health/service/web?near=_agent").unwrap().json();
         assert_eq!(rows[0]["Node"]["Node"], "node");
     }
+}
+
+#[test]
+fn maintenance_outlasts_a_deregistration() {
+    let site = Site::new(1);
+    let (app, agent) = &site.backends[0];
+    let set_maintenance = |is_on: bool| {
+        agent
+            .api("PUT agent/services/web/maintenance", &json!({ "enabled": is_on }).to_string())
+            .expect(200);
+    };
+    let health_after_restart = |while_away: &dyn Fn()| {
+        agent.api("DELETE agent/services/web", "").expect(200);
+        while_away();
+        agent.api("PUT agent/services/web", &json!({ "port": app.port }).to_string()).expect(200);
+        agent.api("GET agent/services", "").json()[0]["health"].clone()
+    };
+
+    set_maintenance(true);
+    assert_eq!(health_after_restart(&|| {}), "maintenance");
+    assert_eq!(health_after_restart(&|| set_maintenance(false)), "passing");
+}
+
+#[test]
+fn dns_address_limit_spreads_clients_over_the_instances() {
+    let (site, port) = (Site::new(1), free_port());
+    let args = ["--dns", &port.to_string(), "--dns-address-limit=1", "--listen", "127.0.0.2:0"];
+    let agent = site.ca.admit_with(&site.world, "limited", &["--role", "web"], &args);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+    agent.wait_for_ports("web", &[80, site.ports()[0]]);
+
+    let resolve = |rtype| dns::udp(port, "web.service.ifrit", rtype).records;
+    let answers: std::collections::BTreeSet<_> = (0..64).map(|_| resolve(Rtype::A)).collect();
+    assert_eq!(
+        answers,
+        [["127.0.0.1"], ["127.0.0.2"]].map(|it| it.map(String::from).to_vec()).into()
+    );
+    assert_eq!(resolve(Rtype::SRV).len(), 2);
+}
+
+#[test]
+fn service_waits_for_its_address_instead_of_stopping_the_agent() {
+    let (site, port) = (Site::new(0), free_port());
+    let config = site.world.path("late.toml");
+    let service = "service = [{ name = 'web', port = 80, address = '127.0.0.2' }]";
+    fs::write(&config, service).unwrap();
+
+    let (listen, file) = (format!("0.0.0.0:{port}"), config.to_str().unwrap());
+    let args = ["--config", file, "--listen", &listen];
+    let agent = site.ca.admit_with(&site.world, "late", &["--role", "web"], &args);
+    agent.wait_for_log("not offering every service yet");
+
+    fs::write(&config, format!("{service}\nadvertise = ['127.0.0.2:{port}']")).unwrap();
+    agent.process.signal("-HUP");
+    agent.wait_for_ports("web", &[80]);
 }

@@ -105,6 +105,9 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
     first.wait_for_log("the certificate is renewed");
     first.process.kill();
 
+    let revoke = ["ca", "revoke", "--dir", &ca.dir, "--invite", "rule:web"];
+    world.run(&revoke).expect_code(2).expect_stderr(&["remove it from the file"]);
+
     let second = start(2, "pod", &fingerprint);
     second.wait_for_log("signing key");
     current.store(2, Ordering::Relaxed);
@@ -119,4 +122,50 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
     }
     drop((server, second));
     start(3, "pod", &fingerprint).wait_for_log("will keep retrying");
+}
+
+#[test]
+fn valid_certificate_is_enough_to_restart() {
+    let world = World::new();
+    let (mut ca, file) = (Ca::init(&world, "ca"), world.path("token"));
+    let [x, y] = [1, 33].map(|at| BASE64URL_NOPAD.encode(&key(1).public_key().0[at..][..32]));
+    let keys = json!({ "keys": [{ "kty": "EC", "crv": "P-256", "kid": "1", "x": x, "y": y }] });
+    fs::write(world.path("keys.json"), keys.to_string()).unwrap();
+    let rule = "keys.a = 'keys.json'\n[[rule]]\nid = 'web'\nissuer = 'a'\naudience = 'ifrit'\nclaims.'/sub' = 'web'\nworkload = '/pod/uid'\nnamespace = '/sub'";
+    fs::write(world.path("trust.toml"), rule).unwrap();
+    ca.start(&world, &["--trust", world.path("trust.toml").to_str().unwrap()]);
+
+    let write_token = |uid: &str, age: u64| {
+        let issued = wall().0 / 1000 - age;
+        let claims = json!({ "iss": "a", "aud": "ifrit", "sub": "web", "pod": { "uid": uid }, "uti": age.to_string(), "iat": issued, "exp": issued + 600 });
+        let parts = [json!({ "alg": "ES256", "kid": "1" }), claims];
+        let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
+        let token = format!("{text}.{}", BASE64URL_NOPAD.encode(&key(1).sign(text.as_bytes()).0));
+        ifrit_client::store::write_atomic(&file, token.as_bytes()).unwrap();
+    };
+    let root = ifrit_client::store::load_root(&world.path("ca/root.pem")).unwrap();
+    let (addr, fingerprint) =
+        (format!("127.0.0.1:{}", ca.port), data_encoding::HEXLOWER.encode(&root.fingerprint));
+    let start = || {
+        world.agent(
+            "pod",
+            &["--ca", &addr, "--fingerprint", &fingerprint, "--token-file", file.to_str().unwrap()],
+        )
+    };
+
+    let first = start();
+    first.wait_for_log("failed to read the token");
+    write_token("a", 3600);
+    first.wait_for_log("the token has expired");
+    write_token("a", 0);
+    let id = first.started().id;
+
+    ca.stop();
+    write_token("a", 3600);
+    assert_eq!(start().started().id, id);
+    fs::remove_file(&file).unwrap();
+    assert_eq!(start().started().id, id);
+
+    write_token("b", 0);
+    start().wait_for_log("cannot reach the CA");
 }

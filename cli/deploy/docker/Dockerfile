@@ -5,7 +5,7 @@
 #   docker build -t ifrit:0.2.0 target/artefacts/image
 #
 # The image runs as user 65532 and writes only to /var/lib/ifrit. It contains the build machine's C
-# library, which must be glibc 2.34 or newer. Rebuild the image when that library is updated.
+# library, which must be glibc 2.34 or newer, and its trusted certificates. Rebuild the image when either is updated.
 FROM scratch
 COPY root /
 # New named volumes inherit this directory's owner and mode.

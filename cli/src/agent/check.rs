@@ -11,6 +11,7 @@ use axum::http::{
 };
 use http_body_util::{BodyExt, Full};
 use ifrit_tokio::{Client, ServiceDefinition};
+use iri_string::types::{UriAbsoluteStr, UriReferenceStr};
 use serde::{Deserialize, Serialize};
 use std::{
     io,
@@ -156,7 +157,7 @@ async fn attempt(
             .body(Full::default())?;
         let response = if target.scheme == "https" {
             let name = probe.tls_server_name.as_ref().unwrap_or(&target.host);
-            let roots = (!probe.tls_skip_verify).then(|| tls::ROOTS.clone());
+            let roots = (!probe.tls_skip_verify).then(tls::roots);
             let stream = tls::connect(stream, name, roots).await;
             client::send(
                 stream.context("TLS failed (see tls_server_name and tls_skip_verify)")?,
@@ -183,17 +184,12 @@ async fn attempt(
     bail!("more than {REDIRECTS_MAX} redirects")
 }
 
-/// Resolves a `Location` header (RFC 3986, section 5.2). Dot segments are left to the server.
+/// Resolves a `Location` header (RFC 3986, section 5.2).
 fn redirect(base: &Target, location: &str) -> Option<Target> {
-    let path = base.path.split('?').next()?;
-    let path = match location.as_bytes() {
-        [b'/', b'/', ..] => return Target::from_url(&format!("{}:{location}", base.scheme)),
-        [b'/', ..] => location.into(),
-        [b'?', ..] => format!("{path}{location}"),
-        _ if location.split(['/', '?']).next()?.contains(':') => return Target::from_url(location),
-        _ => format!("{}/{location}", path.rsplit_once('/')?.0),
-    };
-    Some(Target { path, ..base.clone() })
+    let base = base.to_string();
+    let resolved =
+        UriReferenceStr::new(location).ok()?.resolve_against(UriAbsoluteStr::new(&base).ok()?);
+    Target::from_url(&resolved.to_string())
 }
 
 #[cfg(test)]
@@ -206,6 +202,7 @@ mod tests {
         for (location, expected) in [
             ("/x?to=http://y", "https://a:1/x?to=http://y"),
             ("x", "https://a:1/b/x"),
+            ("../ok#top", "https://a:1/ok"),
             ("?x", "https://a:1/b/c?x"),
             ("//x", "https://x/"),
             ("http://[::1]//x", "http://[::1]//x"),

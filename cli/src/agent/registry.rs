@@ -98,7 +98,8 @@ impl Drop for Task {
 struct State {
     /// Oldest first.
     entries: Vec<Entry>,
-    /// The names of the services in maintenance.
+    /// The names of the services in maintenance. An application may deregister while it restarts, so they
+    /// need not have an instance.
     maintenance: BTreeSet<String>,
     /// Whether the agent is about to leave.
     is_withdrawn: bool,
@@ -146,13 +147,14 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Resumes the saved instances, and then applies the settings as in a reload. Only that can fail.
+    /// Resumes the saved instances, and then applies the settings as in a reload. A service that fails is logged: its
+    /// address or role may arrive later, and the others must be offered meanwhile.
     pub(crate) async fn start(
         client: Client,
         dir: &Path,
         saved: Saved,
         configured: &[ServiceSetting],
-    ) -> Result<Arc<Self>, ApiError> {
+    ) -> Arc<Self> {
         let (dir, instances, changed) = (dir.to_owned(), saved.instances.clone(), Notify::new());
         let state =
             Mutex::new(State { maintenance: saved.maintenance.clone(), ..State::default() });
@@ -164,9 +166,11 @@ impl Registry {
             }
         }
         // Targets are not validated, because names may not resolve yet. The checks report such errors.
-        registry.configure(configured, BTreeMap::new()).await?;
+        if let Err(error) = registry.configure(configured, BTreeMap::new()).await {
+            tracing::error!("not offering every service yet: {error}");
+        }
         tokio::spawn(registry.clone().maintain());
-        Ok(registry)
+        registry
     }
 
     /// Replaces the instances that come from the settings. A service that fails keeps its previous
@@ -194,15 +198,11 @@ impl Registry {
         configured: &[ServiceSetting],
         mut invalid: BTreeMap<&String, ApiError>,
     ) -> Result<(), ApiError> {
-        let mut names = BTreeSet::new();
-        if let Some(twice) = configured.iter().find(|service| !names.insert(&service.name)) {
-            return Err(ApiError::bad_request(format!(
-                "service {} is defined twice: lookups list one instance per agent and service",
-                twice.name
-            )));
-        }
+        let names: BTreeSet<_> = configured.iter().map(|service| &service.name).collect();
         let mut state = self.state.lock().await;
         while let Some(at) = state.position(|own| own.is_configured && !names.contains(&own.name)) {
+            let name = state.entries[at].own.name.clone();
+            state.maintenance.remove(&name);
             self.remove(&mut state, at).await?;
         }
         let mut result = Ok(());
@@ -240,9 +240,6 @@ impl Registry {
         {
             self.remove(&mut state, at).await?;
         }
-        let State { maintenance, entries, .. } = &mut *state;
-        maintenance
-            .retain(|name| names.contains(name) || entries.iter().any(|it| it.own.name == *name));
         self.changed.notify_one();
         result
     }
@@ -271,7 +268,11 @@ impl Registry {
         let mut state = self.state.lock().await;
         let delay = match change {
             Change::Maintenance(is_on) => {
-                state.position(|own| own.name == id).ok_or_else(|| unknown(&id))?;
+                if state.position(|own| own.name == id).is_none()
+                    && !state.maintenance.contains(&id)
+                {
+                    return Err(unknown(&id));
+                }
                 let before = state.maintenance.clone();
                 state.maintenance.remove(&id);
                 state.maintenance.extend(is_on.then_some(id));
@@ -408,9 +409,6 @@ impl Registry {
 
     async fn remove(&self, state: &mut State, at: usize) -> Result<Duration, ApiError> {
         let Own { name, registration, .. } = state.entries.remove(at).own;
-        if state.position(|own| own.name == name).is_none() {
-            state.maintenance.remove(&name);
-        }
         Ok(self.client.services().deregister(name, registration.port).await?.delay)
     }
 
@@ -551,7 +549,9 @@ impl Registry {
         match &result {
             Ok(()) => *saved = new,
             Err(error) => {
-                tracing::warn!("failed to save the services in {}: {error}", self.dir.display())
+                tracing::warn!("failed to save the services in {}: {error}", self.dir.display());
+                // This makes `maintain` try again.
+                self.changed.notify_one();
             }
         }
         result.is_ok()

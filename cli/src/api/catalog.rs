@@ -1,7 +1,7 @@
 //! The snapshot that answers all service lookups, and the rule for when it may.
 
 use crate::http::{ApiError, server::Connection};
-use ifrit_tokio::{Catalog, Completeness, MemberId, ServiceWatch};
+use ifrit_tokio::{Catalog, Completeness, Instance, MemberId, ServiceWatch};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     sync::watch,
@@ -16,6 +16,18 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Duration of a query with a higher index than this agent's. Each agent has its own, so a client behind a
 /// load balancer would otherwise spin.
 const WAIT_FOREIGN: Duration = Duration::from_secs(1);
+
+/// Returns the instances of `service`, or of all services, that match `filter`.
+pub(crate) fn select<'a>(
+    catalog: &'a Catalog,
+    service: Option<&str>,
+    filter: impl Fn(&Instance) -> bool,
+) -> Vec<&'a Instance> {
+    match service {
+        Some(name) => catalog.select(name, filter).collect(),
+        None => catalog.names().flat_map(|name| catalog.select(name, &filter)).collect(),
+    }
+}
 
 /// A handle to the latest catalog.
 #[derive(Clone)]
@@ -46,12 +58,20 @@ impl Feed {
                     _ => providers.clear(),
                 }
             }
-            let (completeness, previous) = (catalog.completeness(), self.0.send_replace(catalog));
+            let (completeness, is_mass_expiry) = (catalog.completeness(), catalog.is_mass_expiry());
+            let previous = self.0.send_replace(catalog);
+            match (previous.is_mass_expiry(), is_mass_expiry) {
+                (false, true) => tracing::warn!(
+                    "most peers have expired, so lookups fail: check the CA and the token issuer"
+                ),
+                (true, false) => tracing::info!("lookups no longer fail because of expired peers"),
+                _ => {}
+            }
             match (previous.completeness(), completeness) {
                 (Completeness::CutOff, Completeness::CutOff) => {}
                 (_, Completeness::CutOff) => {
                     tracing::warn!(
-                        "{completeness}: services without a passing instance keep those that last passed"
+                        "{completeness}: lookups without a passing instance list those that last passed"
                     );
                 }
                 (Completeness::CutOff, _) => tracing::info!("this member is no longer cut off"),

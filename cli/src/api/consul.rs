@@ -4,7 +4,10 @@
 //! fields that look redundant: Prometheus panics without `Node`, Traefik needs `Node.ID`, and both
 //! take an instance without `Checks` for healthy.
 
-use super::state::{Agent, Shared};
+use super::{
+    catalog::select,
+    state::{Agent, Shared},
+};
 use crate::{
     http::{
         ApiError,
@@ -180,15 +183,10 @@ impl Lookup {
         // Consul's names are case-insensitive.
         let name = name.map(str::to_ascii_lowercase);
         let body = |catalog: &Catalog, index| {
-            let mut found: Vec<_> = match &name {
-                Some(name) => catalog.instances(name).collect(),
-                None => catalog.all().collect(),
-            };
+            let mut found = select(catalog, name.as_deref(), |it| self.has_tags(it));
             // Consul has no state for an instance that is neither healthy nor failed.
             found.retain(|it| {
-                it.health != Health::Pending
-                    && (!self.only_passing || it.is_passing())
-                    && self.has_tags(it)
+                it.health != Health::Pending && (!self.only_passing || it.is_passing())
             });
             if let Some(agent) = self.shared.running.get().filter(|_| self.is_near) {
                 // There are no coordinates. Each agent has its own order, which spreads the clients.

@@ -59,13 +59,21 @@ pub(crate) struct Zones {
     catalog: Snapshots,
     domains: Vec<String>,
     datacenter: String,
+    addresses_max: usize,
 }
 
 impl Zones {
     pub(crate) fn new(catalog: Snapshots, settings: &AgentSettings) -> Arc<Self> {
         let domains =
             settings.dns_domain.iter().map(|it| it.0.clone()).chain([ZONE.into()]).collect();
-        Arc::new(Self { catalog, domains, datacenter: settings.datacenter.0.clone() })
+        let addresses_max =
+            settings.dns_address_limit.map_or(usize::MAX, |limit| limit.get().into());
+        Arc::new(Self {
+            catalog,
+            domains,
+            datacenter: settings.datacenter.0.clone(),
+            addresses_max,
+        })
     }
 }
 
@@ -207,9 +215,13 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
                     targets: vec![local],
                 })
             }
-            (Some(labels), rtype) => {
-                find(strip(labels, &zones.datacenter).unwrap_or(labels), rtype, zone, catalog)
-            }
+            (Some(labels), rtype) => find(
+                strip(labels, &zones.datacenter).unwrap_or(labels),
+                rtype,
+                zone,
+                catalog,
+                zones.addresses_max,
+            ),
         },
     };
     let rcode = found.as_ref().err().copied().unwrap_or(Rcode::NOERROR);
@@ -270,7 +282,13 @@ fn strip<'a>(labels: &'a [&'a str], suffix: &'a str) -> Option<&'a [&'a str]> {
     suffix.rsplit('.').try_fold(labels, |labels, last| labels.strip_suffix(&[last]))
 }
 
-fn find(labels: &[&str], rtype: Rtype, zone: &str, catalog: &Catalog) -> Result<Found, Rcode> {
+fn find(
+    labels: &[&str],
+    rtype: Rtype,
+    zone: &str,
+    catalog: &Catalog,
+    addresses_max: usize,
+) -> Result<Found, Rcode> {
     // RFC 8482 allows any subset of the records for ANY.
     let matches = |ip: &IpAddr| {
         rtype == Rtype::ANY || rtype == if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA }
@@ -298,15 +316,17 @@ fn find(labels: &[&str], rtype: Rtype, zone: &str, catalog: &Catalog) -> Result<
         return Err(Rcode::SERVFAIL);
     }
     let has_tag =
-        |it: &&Instance| tag.is_empty() || it.tags.iter().any(|own| own.eq_ignore_ascii_case(&tag));
-    let instances = Vec::from_iter(catalog.passing(service).filter(has_tag));
+        |it: &Instance| tag.is_empty() || it.tags.iter().any(|own| own.eq_ignore_ascii_case(&tag));
+    let instances = Vec::from_iter(catalog.select(service, has_tag).filter(|it| it.is_passing()));
     if instances.is_empty() {
         // A resolver may ask for `2.web` before `v1.2.web`. Otherwise NXDOMAIN, as in Consul: HAProxy
         // could not tell an empty answer from SERVFAIL.
-        let (mut tags, suffix) =
-            (catalog.passing(service).flat_map(|it| &it.tags), format!(".{tag}"));
-        return tags
-            .any(|own| own.to_ascii_lowercase().ends_with(&suffix))
+        let suffix = format!(".{tag}");
+        let has_longer_tag =
+            |it: &Instance| it.tags.iter().any(|own| own.to_ascii_lowercase().ends_with(&suffix));
+        return catalog
+            .select(service, has_longer_tag)
+            .any(Instance::is_passing)
             .then(Found::default)
             .ok_or(Rcode::NXDOMAIN);
     }
@@ -325,7 +345,10 @@ fn find(labels: &[&str], rtype: Rtype, zone: &str, catalog: &Catalog) -> Result<
     let is_own = matches(&catalog.local_ip().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
     let is_served = 2 * ips.len() + usize::from(is_own) > instances.len();
     let ips = rotated(ips.into_iter().filter(|_| is_served));
-    Ok(Found { answers: ips.into_iter().map(address).collect(), ..Found::default() })
+    Ok(Found {
+        answers: ips.into_iter().take(addresses_max).map(address).collect(),
+        ..Found::default()
+    })
 }
 
 /// Removes duplicates and starts at a pseudo-random item, because many clients use only the first.

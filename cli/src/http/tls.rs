@@ -1,6 +1,6 @@
 //! The TLS client for HTTPS checks and token issuers.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, Once, OnceLock};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -13,15 +13,26 @@ use tokio_rustls::{
     },
 };
 
-/// This host's trusted certificates, or those in `SSL_CERT_FILE`.
-pub(crate) static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
-    for error in found.errors {
-        tracing::warn!("failed to load trusted certificates: {error}");
+/// Returns this host's trusted certificates, or those in `SSL_CERT_FILE`. They are loaded until that succeeds.
+pub(crate) fn roots() -> Arc<RootCertStore> {
+    static ROOTS: OnceLock<Arc<RootCertStore>> = OnceLock::new();
+    static WARNING: Once = Once::new();
+    if let Some(roots) = ROOTS.get() {
+        return roots.clone();
     }
+
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
-    Arc::new(roots)
-});
+    if roots.is_empty() || !found.errors.is_empty() {
+        WARNING.call_once(|| {
+            tracing::warn!(errors = ?found.errors, "failed to load trusted certificates: check SSL_CERT_FILE");
+        });
+    }
+
+    let roots = Arc::new(roots);
+    if roots.is_empty() { roots } else { ROOTS.get_or_init(|| roots).clone() }
+}
 
 /// Without `roots`, the server is not authenticated.
 pub(crate) async fn connect(

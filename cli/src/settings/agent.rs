@@ -1,6 +1,7 @@
 //! Settings for `ifrit agent`.
 
 use super::{
+    directory::Access,
     flags::{Settings, defaults},
     service::ServiceSetting,
     tags::{self, Name, Tag},
@@ -11,14 +12,17 @@ use super::{
 };
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
-use ifrit_client::store::read_trusted;
+use ifrit_client::store::{CERTIFICATE_FILE, read_trusted};
+use ifrit_core::ADDRS_MAX;
 use ifrit_node::{
-    Tags,
+    SERVICES_MAX, Tags,
     pki::{Invite, PlatformToken},
 };
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
+    num::NonZeroU16,
     path::{Path, PathBuf},
 };
 
@@ -107,6 +111,12 @@ pub(crate) struct AgentSettings {
     /// DNS domain to serve in addition to `ifrit`, such as `consul`
     #[arg(long, value_name = "DOMAIN", help_heading = "Services")]
     pub(crate) dns_domain: Option<Domain>,
+    /// Maximum number of A or AAAA records in an answer, chosen at random; by default all
+    ///
+    /// Set it to 1 if clients resolve names with glibc, which sorts the addresses and so sends all traffic to one
+    /// instance. Clients that balance over the whole list, such as gRPC, need all. SRV answers are not limited.
+    #[arg(long, value_name = "COUNT", help_heading = "Services")]
+    pub(crate) dns_address_limit: Option<NonZeroU16>,
     /// Data centre name in Consul's API and in names such as NAME.service.dc1.ifrit
     #[arg(long, value_name = "NAME", default_value = "dc1", help_heading = "Services")]
     pub(crate) datacenter: Domain,
@@ -239,9 +249,68 @@ impl Settings for AgentSettings {
     fn directory(&self) -> Option<&Path> {
         self.dir.as_deref()
     }
+
+    fn validate(&self) -> Result<(), String> {
+        self.validate_identity()?;
+        self.validate_services()?;
+        self.name_and_tags().encode().map_err(|error| format!("name and tags: {error}"))?;
+        self.socket_access().map_err(|error| error.to_string())?;
+
+        if self.advertise.len() > ADDRS_MAX {
+            return Err(format!("--advertise: use at most {ADDRS_MAX} addresses"));
+        }
+        if let Some(addr) = self.advertise.iter().find(|addr| addr.ip().is_unspecified()) {
+            return Err(format!(
+                "--advertise {addr}: use an address at which peers reach this agent"
+            ));
+        }
+        if let Some(Endpoint(addr)) = self.web.filter(|web| !web.0.ip().is_loopback()) {
+            return Err(format!(
+                "--web {addr}: the page is not encrypted, so it must be on loopback. Specify only a port, and use `ssh -L` \
+                 for remote access"
+            ));
+        }
+        Ok(())
+    }
 }
 
 impl AgentSettings {
+    fn validate_identity(&self) -> Result<(), String> {
+        self.token().map_err(|error| error.to_string())?;
+
+        // Only the identity is copied, so the member would otherwise found a network of its own.
+        let is_copied = self.identity.is_some() && !self.is_enrolled();
+        if is_copied && self.ca.is_none() && self.seed_addr.is_empty() {
+            return Err("--identity requires --ca or --seed-addr".into());
+        }
+        Ok(())
+    }
+
+    fn validate_services(&self) -> Result<(), String> {
+        let mut names = BTreeSet::new();
+        if let Some(twice) = self.service.iter().find(|service| !names.insert(&service.name)) {
+            return Err(format!(
+                "service {} is defined twice: lookups list one instance per agent and service",
+                twice.name
+            ));
+        }
+        if names.len() > SERVICES_MAX {
+            return Err(format!("service: an agent offers at most {SERVICES_MAX} instances"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_enrolled(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(CERTIFICATE_FILE).exists())
+    }
+
+    pub(crate) fn socket_access(&self) -> anyhow::Result<Access> {
+        Access::new(
+            self.control_socket_group.as_deref(),
+            self.control_socket_mode.map(|mode| mode.0),
+        )
+    }
+
     /// Reads the invite from a file if `join` has the form `@FILE`.
     pub(crate) fn read_invite(&mut self, is_enrolled: bool) -> anyhow::Result<()> {
         let Some(Secret(text)) = &self.join else { return Ok(()) };

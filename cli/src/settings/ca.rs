@@ -66,4 +66,17 @@ impl Settings for CaSettings {
     fn directory(&self) -> Option<&Path> {
         self.dir.as_deref()
     }
+
+    fn validate(&self) -> Result<(), String> {
+        if self.contacts > CONTACTS_MAX {
+            return Err(format!("contacts must be at most {CONTACTS_MAX}, got {}", self.contacts));
+        }
+        if self.listen.ip().is_unspecified() && self.advertise.is_none() {
+            return Err(format!(
+                "{} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA",
+                self.listen
+            ));
+        }
+        Ok(())
+    }
 }

@@ -4,6 +4,7 @@ use super::{
     flags::{Flags, Settings, as_toml},
     load::Loaded,
 };
+use std::collections::BTreeMap;
 
 /// Re-reads the settings and detects changes.
 #[derive(Debug)]
@@ -13,17 +14,25 @@ pub(crate) struct Reload<S> {
     running: toml::Table,
 }
 
+/// Valid settings that are yet to be applied.
+#[derive(Debug)]
+pub(crate) struct Update<S> {
+    pub(crate) settings: S,
+    /// The keys that can change at runtime, and whose values are not those in effect.
+    pub(crate) changed: Vec<&'static str>,
+    origins: BTreeMap<String, String>,
+}
+
 impl<S: Settings> Reload<S> {
     /// Creates a reloader from the process's original flags and its current settings.
     pub(crate) fn new(flags: Flags<S>, settings: &S) -> Self {
         Self { flags, running: as_toml(settings) }
     }
 
-    /// Returns the new settings and the changed keys that take effect immediately. Logs every
-    /// changed key, including those that require a restart.
+    /// Returns the new settings. Logs the changed keys that require a restart.
     ///
     /// If the new settings are invalid, logs the error and returns `None`.
-    pub(crate) fn read(&mut self) -> Option<(S, Vec<&'static str>)> {
+    pub(crate) fn read(&self) -> Option<Update<S>> {
         let loaded = match Loaded::load(&self.flags) {
             Ok(loaded) => loaded,
             Err(error) => {
@@ -37,25 +46,45 @@ impl<S: Settings> Reload<S> {
                 loaded.origins[key]
             );
         }
-        let mut new = as_toml(&loaded.settings);
+
+        let new = as_toml(&loaded.settings);
         let is_changed = |key: &&String| new.get(*key) != self.running.get(*key);
-        let changed: Vec<_> = loaded.origins.keys().filter(is_changed).collect();
-        if changed.is_empty() {
+        let keys: Vec<_> = loaded.origins.keys().filter(is_changed).collect();
+        if keys.is_empty() {
             tracing::info!("settings are unchanged");
         }
-        let mut live = Vec::new();
-        for key in changed {
-            let (value, origin) = (new.remove(key), &loaded.origins[key]);
-            let text = value.as_ref().map_or_else(|| "not set".to_owned(), ToString::to_string);
-            let Some(key) = S::LIVE.iter().find(|live| *live == key) else {
-                tracing::warn!("setting {key} will be {text} after a restart ({origin})");
-                continue;
-            };
-            tracing::info!("setting {key} is now {text} ({origin})");
-            live.push(*key);
-            self.running.remove(*key);
-            self.running.extend(value.map(|value| ((*key).to_owned(), value)));
+
+        let mut changed = Vec::new();
+        for key in keys {
+            match S::LIVE.iter().find(|live| *live == key) {
+                Some(key) => changed.push(*key),
+                None => {
+                    let (text, origin) = (describe(new.get(key)), &loaded.origins[key]);
+                    tracing::warn!("setting {key} will be {text} after a restart ({origin})");
+                }
+            }
         }
-        Some((loaded.settings, live))
+        Some(Update { settings: loaded.settings, changed, origins: loaded.origins })
     }
+
+    /// Records the result of applying one setting. After a failure, the next reload finds it changed again.
+    pub(crate) fn finish(&mut self, update: &Update<S>, key: &str, result: anyhow::Result<()>) {
+        if let Err(error) = result {
+            return tracing::error!("failed to apply setting {key}: {error:#}");
+        }
+
+        let value = as_toml(&update.settings).remove(key);
+        if self.running.remove(key) != value {
+            tracing::info!(
+                "setting {key} is now {} ({})",
+                describe(value.as_ref()),
+                update.origins[key]
+            );
+        }
+        self.running.extend(value.map(|value| (key.to_owned(), value)));
+    }
+}
+
+fn describe(value: Option<&toml::Value>) -> String {
+    value.map_or_else(|| "not set".to_owned(), ToString::to_string)
 }

@@ -126,7 +126,12 @@ fn reload_applies_each_live_setting_change_once() {
         Reload::new(flags.clone(), &Loaded::load(&flags).expect("valid settings").settings);
     let mut changed = |text: &str| {
         fs::write(format!("{path}/ifrit.toml"), text).expect("failed to write config");
-        reload.read().map(|(_, keys)| keys)
+        let update = reload.read()?;
+        for key in &update.changed {
+            let result = if *key == "log" { Err(anyhow::anyhow!("it fails")) } else { Ok(()) };
+            reload.finish(&update, key, result);
+        }
+        Some(update.changed)
     };
     assert_eq!(changed(""), Some(vec![]));
     let text = "name = \"one\"\nmetrics = 7\nleave_on_stop = false\n";
@@ -138,6 +143,12 @@ fn reload_applies_each_live_setting_change_once() {
         "removing a key counts as a change"
     );
     assert_eq!(changed("nmae = \"one\"\n"), None);
+    assert_eq!(changed("service = ['db:1', 'db:2']"), None);
+    assert_eq!(changed("token_file = 'token'"), None);
+
+    for _ in 0..2 {
+        assert_eq!(changed("leave_on_stop = false\nlog = 'debug'"), Some(vec!["log"]));
+    }
 }
 
 #[test]

@@ -189,3 +189,34 @@ fn tcp_check_connects_from_loopback() {
     agent.api("PUT agent/services/db", r#"{"port":8390,"check":{"tcp":8390}}"#).expect(200);
     agent.wait_for_ports("db", &[8390]);
 }
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn instance_of_a_member_without_links_stops_passing_until_its_values_arrive() {
+    let mut site = Site::joined(3);
+    let id = site.agents[2].id.clone();
+    site.world.ok(&["ca", "roles", "--dir", &site.ca.dir, &id, "--add", "db"]);
+    let register = |site: &Site, port: u16| {
+        site.agents[2].api("PUT agent/services/db", &format!(r#"{{"port":{port}}}"#)).status
+    };
+    wait_with_context(
+        "the role arrives",
+        || (register(&site, 1) == 200).then_some(()),
+        String::new,
+    );
+    site.agents[0].wait_for_ports("db", &[1]);
+
+    // Probes pass, but the padded packets of a handshake do not.
+    site.lab.filter(2, "udp length > 1000 drop");
+    for agent in 0..2 {
+        site.stop(agent);
+        site.start(agent, agent, &[]);
+        site.agents[agent].wait_for_ports("db", &[1]);
+    }
+    assert_eq!(register(&site, 2), 200);
+    site.agents[0].wait_for_ports("db", &[]);
+    assert_eq!(site.agents[0].api("GET services/db?all=true", "").json()[0]["health"], "unknown");
+
+    site.lab.filter(2, "");
+    site.agents[0].wait_for_ports("db", &[2]);
+}

@@ -169,12 +169,15 @@ impl Lab {
                       }
                     }\n";
         nft(&self.hub(), lost).unwrap_or_else(|error| panic!("{error}"));
+        self.use_hub_as_name_server(host, "timeout:30 attempts:5");
+    }
+
+    /// Configures the resolver of the processes that start on `host` from now on.
+    pub(crate) fn use_hub_as_name_server(&self, host: usize, options: &str) {
         let dir = etc(&self.host(host));
         fs::create_dir_all(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-        let written = fs::write(
-            dir.join("resolv.conf"),
-            format!("nameserver {HUB}\noptions timeout:30 attempts:5\n"),
-        );
+        let written =
+            fs::write(dir.join("resolv.conf"), format!("nameserver {HUB}\noptions {options}\n"));
         written.unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     }
 

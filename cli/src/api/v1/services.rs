@@ -3,6 +3,7 @@
 use crate::{
     agent::registry::{Applied, Change, LocalService},
     api::{
+        catalog::select,
         model::{INDEX_HEADER, InstanceRow},
         state::{Agent, Shared},
     },
@@ -57,14 +58,9 @@ impl Lookup {
         let has_tags = |instance: &Instance| self.tag.iter().all(|tag| instance.tags.contains(tag));
         let wait = self.wait.map(|span| span.0);
         let (catalog, index) = shared.catalog.lookup(service, self.index, wait, connection).await?;
-        let is_wanted =
-            |instance: &&Instance| (self.all || instance.is_passing()) && has_tags(instance);
-        let rows: Vec<_> = match service {
-            Some(name) => {
-                catalog.instances(name).filter(is_wanted).map(InstanceRow::from).collect()
-            }
-            None => catalog.all().filter(is_wanted).map(InstanceRow::from).collect(),
-        };
+        let found = select(&catalog, service, has_tags).into_iter();
+        let rows: Vec<_> =
+            found.filter(|it| self.all || it.is_passing()).map(InstanceRow::from).collect();
         Ok(([(INDEX_HEADER, index)], Json(rows)))
     }
 }

@@ -10,13 +10,10 @@ mod timeline;
 mod traffic;
 
 use super::{catalog::Snapshots, queries};
-use crate::{
-    http::{
-        ApiError,
-        server::{self, Policy},
-        token::{Token, bearer},
-    },
-    output::error::bad_input,
+use crate::http::{
+    ApiError,
+    server::{self, Policy},
+    token::{Token, bearer},
 };
 use axum::{
     Router,
@@ -59,12 +56,6 @@ pub(crate) struct Web {
 impl Web {
     /// Binds `addr`, which must be on loopback, since the page is not encrypted.
     pub(crate) async fn bind(addr: SocketAddr) -> anyhow::Result<Self> {
-        if !addr.ip().is_loopback() {
-            return Err(bad_input(format!(
-                "--web {addr}: the page is not encrypted, so it must be on loopback. Specify only a port, and use `ssh -L` \
-                 for remote access"
-            )));
-        }
         let listener = server::bind(addr, "--web").await?;
         let addr = listener.local_addr()?;
         Ok(Self { listener, addr, token: Token::random() })

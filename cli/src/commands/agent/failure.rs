@@ -11,7 +11,10 @@ use ifrit_client::{
 use ifrit_core::ConfigError;
 use ifrit_node::{NodeError, pki::IdentityError};
 use ifrit_tokio::StartError;
-use std::io;
+use std::{
+    io,
+    mem::{Discriminant, discriminant},
+};
 
 pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyhow::Error {
     let dir = settings.dir().display();
@@ -57,11 +60,22 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
                 "{error}. The agent will start once disk space is available, or in a minute regardless"
             ));
         }
+        StartError::Record { source, .. } if is_full(source) => {
+            return Some(format!("{error}. The agent will start once disk space is available"));
+        }
         _ => return None,
     };
     Some(format!(
         "is this machine's clock wrong? {why}. The agent will wait until the clock is corrected"
     ))
+}
+
+/// Identifies the kind of an error, regardless of its details.
+pub(super) fn kind(
+    error: &StartError,
+) -> (Discriminant<StartError>, Option<Discriminant<EnrolError>>) {
+    let cause = if let StartError::Enrol(cause) = error { Some(discriminant(cause)) } else { None };
+    (discriminant(error), cause)
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -102,7 +116,6 @@ fn is_bad_input(error: &StartError) -> bool {
                 | EnrolError::OtherNetwork { .. }
                 | EnrolError::Proxy
                 | EnrolError::Refused(_)
-                | EnrolError::TokenFile { .. }
                 | EnrolError::WithdrawnInvite
         ),
         _ => false,

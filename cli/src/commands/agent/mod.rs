@@ -25,9 +25,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_client::store::{
-    CERTIFICATE_FILE, check_unused, load_identity, read_trusted, save_identity,
-};
+use ifrit_client::store::{check_unused, load_identity, read_trusted, save_identity};
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId, ShutdownError};
 use serde_json::json;
 use servers::Servers;
@@ -122,15 +120,11 @@ async fn run_agent(
     check_unused(settings.dir())
         .map_err(|error| failure::explain_start(error.into(), &settings))?;
     let mut servers = Servers::bind(&settings).await?;
-    let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
+    let is_enrolled = settings.is_enrolled();
     if let Some(from) = settings.identity.as_ref().filter(|_| !is_enrolled) {
-        // Only the identity is copied, so the member would otherwise found a network of its own.
-        if settings.ca.is_none() && settings.seed_addr.is_empty() {
-            return Err(bad_input("--identity requires --ca or --seed-addr"));
-        }
-        let copied =
-            load_identity(from).and_then(|identity| save_identity(&identity, settings.dir()));
-        copied.map_err(|error| bad_input(format!("--identity: {error}")))?;
+        let identity =
+            load_identity(from).map_err(|error| bad_input(format!("--identity: {error}")))?;
+        save_identity(&identity, settings.dir()).context("failed to copy --identity")?;
     }
     settings.read_invite(is_enrolled)?;
     let mut saved = Saved::load(settings.dir());
@@ -155,14 +149,7 @@ async fn run_agent(
         tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
     }
     let mut providers = std::mem::take(&mut saved.providers);
-    let registry =
-        match Registry::start(client.clone(), settings.dir(), saved, &settings.service).await {
-            Ok(registry) => registry,
-            Err(error) => {
-                client.stop().await.ok();
-                return Err(bad_input(error.to_string()));
-            }
-        };
+    let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
     if client.query(|node| node.view().root().is_open()).await? {
         tracing::warn!(
             "this is an open network, so any member can offer any service, with any tags"
@@ -191,6 +178,7 @@ async fn run_agent(
         registry: registry.clone(),
         logging,
         settings: updates,
+        wanted: settings.clone(),
     };
     let reloading = tokio::spawn(reload::reload_on_sighup(hangups, role_events, reload, live));
     let mut logging = pin!(log_events(events, &log, client.id()));
@@ -277,7 +265,7 @@ async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopRea
 
 /// Starts the member, retrying after transient errors such as an incorrect clock.
 async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client> {
-    let mut is_logged = false;
+    let mut logged = None;
     loop {
         let builder = saved
             .offers()
@@ -289,10 +277,11 @@ async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client
         let Some(reason) = failure::transient_message(&error) else {
             return Err(failure::explain_start(error, settings));
         };
-        if !is_logged {
+        // The message may contain a time, so only another kind of error is logged.
+        let kind = failure::kind(&error);
+        if logged.replace(kind) != Some(kind) {
             tracing::warn!("{reason}");
         }
-        is_logged = true;
         systemd::waiting(&reason);
         sleep(START_RETRY).await;
     }

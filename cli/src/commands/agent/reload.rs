@@ -13,8 +13,10 @@ pub(super) struct Live {
     pub(super) client: Client,
     pub(super) registry: Arc<Registry>,
     pub(super) logging: Logging,
-    /// Current settings, for code that reads them on demand.
+    /// The settings in effect, for code that reads them on demand.
     pub(super) settings: watch::Sender<AgentSettings>,
+    /// The latest valid settings, which may not all be in effect.
+    pub(super) wanted: AgentSettings,
 }
 
 /// Reloads the settings on every SIGHUP for the lifetime of the agent.
@@ -22,7 +24,7 @@ pub(super) async fn reload_on_sighup(
     mut hangups: Hangups,
     mut events: Events,
     mut reload: Reload<AgentSettings>,
-    live: Live,
+    mut live: Live,
 ) {
     loop {
         tokio::select! {
@@ -34,43 +36,61 @@ pub(super) async fn reload_on_sighup(
 }
 
 impl Live {
-    /// Retries the configured services if this member may have gained a role.
+    /// Retries the configured services if this member may have gained a role or an address.
     async fn on_event(&self, event: &Event) {
-        if matches!(event, Event::Lagged { .. })
-            || matches!(event, Event::Updated { member } if member.id == self.client.id())
+        let is_own = matches!(event, Event::Updated { member } if member.id == self.client.id());
+        if (is_own || matches!(event, Event::Lagged { .. }))
+            && let Err(error) = self.apply("service").await
         {
-            let settings = self.settings.borrow().clone();
-            if let Err(error) = self.apply("service", &settings).await {
-                tracing::error!("{error:#}");
-            }
+            tracing::error!("{error:#}");
         }
     }
 
-    async fn reload(&self, reload: &mut Reload<AgentSettings>) {
-        let Some((settings, changed)) = reload.read() else { return };
-        for key in changed {
-            if let Err(error) = self.apply(key, &settings).await {
-                tracing::error!("failed to apply setting {key}: {error:#}");
-            }
+    async fn reload(&mut self, reload: &mut Reload<AgentSettings>) {
+        let Some(update) = reload.read() else { return };
+        self.wanted.clone_from(&update.settings);
+
+        // Services depend on the addresses, and an earlier attempt may have applied only some of them.
+        let others = update.changed.iter().copied().filter(|key| *key != "service");
+        for key in others.chain(["service"]) {
+            reload.finish(&update, key, self.apply(key).await);
         }
-        self.settings.send_replace(settings);
     }
 
-    /// Applies a changed setting from [`Settings::LIVE`](crate::settings::Settings::LIVE). Some
-    /// keys need no action because they are read from [`Live::settings`] on demand.
-    async fn apply(&self, key: &str, settings: &AgentSettings) -> anyhow::Result<()> {
+    /// Applies one of [`Settings::LIVE`](crate::settings::Settings::LIVE), and then records it as in effect.
+    async fn apply(&self, key: &str) -> anyhow::Result<()> {
+        let wanted = self.wanted.clone();
         match key {
-            "log" => self.logging.set(&settings.log)?,
+            "log" => {
+                self.logging.set(&wanted.log)?;
+                self.settings.send_modify(|it| it.log = wanted.log);
+            }
             "seed_addr" => {
-                let seeds = settings.seed_addr.iter().map(|seed| seed.0.clone()).collect();
-                self.client.set_seeds(seeds).await?;
+                self.client
+                    .set_seeds(wanted.seed_addr.iter().map(|seed| seed.0.clone()).collect())
+                    .await?;
+                self.settings.send_modify(|it| it.seed_addr = wanted.seed_addr);
             }
-            "advertise" => self.client.set_addrs(settings.advertise.clone()).await?,
-            "name" | "tags" => self.client.set_tags(settings.name_and_tags()).await?,
+            "advertise" => {
+                self.client.set_addrs(wanted.advertise.clone()).await?;
+                self.settings.send_modify(|it| it.advertise = wanted.advertise);
+            }
+            "name" | "tags" => {
+                self.client.set_tags(wanted.name_and_tags()).await?;
+                self.settings.send_modify(|it| {
+                    it.name = wanted.name;
+                    it.tags = wanted.tags;
+                });
+            }
             "service" => {
-                self.registry.reload(&settings.service).await.map_err(anyhow::Error::msg)?
+                self.registry.reload(&wanted.service).await.map_err(anyhow::Error::msg)?;
+                self.settings.send_modify(|it| it.service = wanted.service);
             }
-            _ => {}
+            "leave_on_stop" => {
+                self.settings.send_modify(|it| it.leave_on_stop = wanted.leave_on_stop)
+            }
+            "drain_time" => self.settings.send_modify(|it| it.drain_time = wanted.drain_time),
+            _ => anyhow::bail!("it requires a restart"),
         }
         Ok(())
     }

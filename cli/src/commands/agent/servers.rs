@@ -30,8 +30,16 @@ use axum::Router;
 use ifrit_client::store::{check_trusted, create_private_dir};
 use ifrit_core::{MemberId, params::Params};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::task::JoinSet;
+
+/// Interval between attempts to create the control socket, for example on a full disk.
+const SOCKET_RETRY: Duration = Duration::from_secs(3);
 
 /// The running servers. Dropping this value stops them from accepting connections.
 pub(super) struct Servers {
@@ -41,7 +49,8 @@ pub(super) struct Servers {
     access: Access,
     feed: Option<Feed>,
     web: Option<Web>,
-    socket: Option<PrivateSocket>,
+    /// The control socket's file, once it exists. Its task only has a weak reference.
+    socket: Arc<OnceLock<PrivateSocket>>,
 }
 
 impl Servers {
@@ -56,15 +65,14 @@ impl Servers {
             running: Arc::default(),
             datacenter: settings.datacenter.0.as_str().into(),
         };
-        let mode = settings.control_socket_mode.map(|mode| mode.0);
         let mut servers = Self {
             tasks: JoinSet::new(),
             shared: shared.clone(),
             hosts: settings.allowed_host.iter().map(|name| name.0.clone()).collect(),
-            access: Access::new(settings.control_socket_group.as_deref(), mode)?,
+            access: settings.socket_access()?,
             feed: Some(feed),
             web: None,
-            socket: None,
+            socket: Arc::default(),
         };
         let read_token = || token(settings, settings.read_token_file.as_ref(), "read.token");
         if let Some(Endpoint(addr)) = settings.metrics {
@@ -144,15 +152,34 @@ impl Servers {
         }
         let path =
             settings.control_socket.clone().unwrap_or_else(|| control_socket_path(settings.dir()));
-        match bind_socket(path, self.access) {
-            Ok((listener, socket)) => {
-                self.socket = Some(socket);
-                self.spawn(listener, v1::router(self.shared.clone(), None), Policy::PERSISTENT);
-            }
-            Err(error) => tracing::warn!(
+        self.serve_control_socket(path);
+    }
+
+    /// Serves the API on the control socket, as soon as that can be created.
+    fn serve_control_socket(&mut self, path: PathBuf) {
+        let (access, file) = (self.access, Arc::downgrade(&self.socket));
+        let bind = move || {
+            let file = file.upgrade().context("the agent is stopping")?;
+            let (listener, socket) = bind_socket(path.clone(), access)?;
+            file.get_or_init(|| socket);
+            anyhow::Ok(listener)
+        };
+
+        let mut bound = bind().inspect_err(|error| {
+            tracing::warn!(
                 "tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path"
-            ),
-        }
+            );
+        });
+        let (router, hosts) = (v1::router(self.shared.clone(), None), self.hosts.clone());
+        self.tasks.spawn(async move {
+            loop {
+                if let Ok(listener) = bound {
+                    return serve(listener, router, Policy::PERSISTENT, hosts).await;
+                }
+                tokio::time::sleep(SOCKET_RETRY).await;
+                bound = bind().inspect(|_| tracing::info!("tools can now reach this agent"));
+            }
+        });
     }
 
     fn spawn(&mut self, listener: impl Listener, router: Router, policy: Policy) {

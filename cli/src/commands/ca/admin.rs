@@ -15,7 +15,9 @@ use crate::{
 };
 use anyhow::bail;
 use axum::{Json, Router, http::Method, routing::post};
-use ifrit_ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, invite_id, list_to_pem, wall};
+use ifrit_ca::{
+    Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Trust, invite_id, list_to_pem, wall,
+};
 use ifrit_client::store::CERTIFICATE_FILE;
 use ifrit_core::{certificate::Grant, crypto::PublicKey, params::ParamsChange};
 use serde::{Deserialize, Serialize};
@@ -24,7 +26,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{net::UnixListener, task::spawn_blocking};
+use tokio::{net::UnixListener, sync::watch, task::spawn_blocking};
 
 /// Timeout for acquiring the database, which another command may hold briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -115,6 +117,9 @@ pub(super) enum Response {
         list: String,
         /// The invite that admitted the member.
         invite: Option<InviteRow>,
+        /// For a trust rule: the workloads that may belong to it, but whose rule a restore has lost.
+        #[serde(default)]
+        without_rule: Vec<String>,
     },
     /// Certificates issued under the old root remain valid until `until_ms`.
     Rotated {
@@ -221,8 +226,14 @@ fn is_bad_input(error: &CaError) -> bool {
 }
 
 /// Serves admin requests while this process holds the database. Runs until dropped.
-pub(super) async fn serve(listener: UnixListener, ca: Arc<Ca>, address: String) {
+pub(super) async fn serve(
+    listener: UnixListener,
+    ca: Arc<Ca>,
+    address: String,
+    trust: watch::Receiver<Trust>,
+) {
     let handle = async move |JsonBody(request): JsonBody<Request>| {
+        check_rule_is_removed(&request, &trust.borrow())?;
         let response = spawn_blocking(move || execute(&ca, &address, &request)).await;
         Ok::<_, ApiError>(Json(response.map_err(anyhow::Error::from)??))
     };
@@ -233,6 +244,22 @@ pub(super) async fn serve(listener: UnixListener, ca: Arc<Ca>, address: String) 
         Vec::new(),
     )
     .await;
+}
+
+/// Fails if the request revokes the members of a rule that would admit their replacements.
+fn check_rule_is_removed(request: &Request, trust: &Trust) -> anyhow::Result<()> {
+    match request {
+        Request::RevokeInvite { id, .. } if rule_id(id).is_some_and(|id| trust.has_rule(id)) => {
+            Err(bad_input(format!(
+                "{id} still admits workloads: remove it from the file of --trust, send SIGHUP to the CA or wait 30 s, and repeat this command"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn rule_id(invite: &str) -> Option<&str> {
+    invite.trim().strip_prefix("rule:")
 }
 
 /// Executes an admin request. Blocks on disk I/O.
@@ -270,13 +297,26 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response
                 sequence: list.sequence(),
                 list: all_lists(ca)?,
                 invite: ca.invite_of(&id, wall())?,
+                without_rule: Vec::new(),
             })
         }),
         Request::RevokeInvite { id, reason } => {
             ca.revoke_invite(id, reason, wall()).and_then(|ids| {
                 let (members, sequence) =
                     (ids.iter().map(ToString::to_string).collect(), ca.revocations()?.sequence());
-                Ok(Response::Revoked { members, sequence, list: all_lists(ca)?, invite: None })
+                let without_rule = match rule_id(id) {
+                    Some(_) => {
+                        ca.workloads_without_rule(wall())?.iter().map(ToString::to_string).collect()
+                    }
+                    None => Vec::new(),
+                };
+                Ok(Response::Revoked {
+                    members,
+                    sequence,
+                    list: all_lists(ca)?,
+                    invite: None,
+                    without_rule,
+                })
             })
         }
         Request::Roles { member, add, remove } => ca.find(member).and_then(|id| {

@@ -14,12 +14,12 @@ use ifrit_client::{
     store::{ROOT_FILE, load_root},
 };
 use ifrit_core::{
-    NetworkId,
     certificate::Root,
     params::{NetworkParams, NetworkSpec, Params},
 };
 use serde_json::json;
 use std::{
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -158,17 +158,11 @@ fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
 }
 
 fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
-    // Check the lifetime first, so that an error leaves no network behind.
-    if let (Ok(params), Some(lifetime)) =
-        (NetworkParams::new(NetworkId([0; 32]), spec), args.cert_lifetime)
-        && lifetime < params.certificate_lifetime_min()
-    {
-        return Err(to_cli_error(CaError::ShortLifetime(params.certificate_lifetime_min())));
-    }
-    let ca = Ca::init(&args.dir, spec, wall()).map_err(to_cli_error)?;
-    args.cert_lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime))?;
-    args.grace.map_or(Ok(()), |grace| ca.set_grace(grace))?;
-    Ok(ca.root())
+    let configure = |ca: &Ca| {
+        args.cert_lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime))?;
+        args.grace.map_or(Ok(()), |grace| ca.set_grace(grace))
+    };
+    Ok(Ca::init_with(&args.dir, spec, wall(), configure).map_err(to_cli_error)?.root())
 }
 
 /// Creates an open network, which has a root certificate but no CA.
@@ -183,7 +177,9 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     let (root, pem) =
         enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-    std::fs::write(&file, pem).with_context(|| format!("failed to write {}", file.display()))?;
+    ifrit_client::store::write_atomic(&file, pem.as_bytes())
+        .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)))
+        .with_context(|| format!("failed to write {}", file.display()))?;
     Ok(root)
 }
 

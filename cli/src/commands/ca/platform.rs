@@ -3,7 +3,7 @@
 
 use crate::{
     http::{client, tls},
-    output::hex,
+    output::{error::bad_input, hex},
     settings::service::Target,
 };
 use anyhow::{Context, ensure};
@@ -56,21 +56,57 @@ struct Discovery {
     jwks_uri: String,
 }
 
+/// Where keys come from: an issuer as the rules name it, and its file in `keys`, if any.
+type Source = (String, Option<PathBuf>);
+
+impl TrustFile {
+    fn sources(&self) -> BTreeSet<Source> {
+        let source = |rule: &TrustRule| (rule.issuer.clone(), self.keys.get(&rule.issuer).cloned());
+        self.rule.iter().map(source).collect()
+    }
+
+    /// Fails if the cluster's URL is also trusted through another source. Each source's keys would then
+    /// satisfy the other's rules.
+    fn check_cluster(&self, url: &str) -> anyhow::Result<()> {
+        let has_rule = |issuer: &str| self.rule.iter().any(|rule| rule.issuer == issuer);
+        if url != KUBERNETES && has_rule(KUBERNETES) && has_rule(url) {
+            return Err(bad_input(format!(
+                "{url} has two sources of keys, because it is also the issuer of this cluster: \
+                 use only `{KUBERNETES}` or only the URL, and give each cluster its own --service-account-issuer"
+            )));
+        }
+        Ok(())
+    }
+}
+
 /// The trusted issuers. A failure keeps the previous rules or keys.
 #[derive(Default)]
 pub(super) struct Issuers {
     file: TrustFile,
-    /// The URL for which [`KUBERNETES`] stands.
-    cluster: Option<String>,
-    trust: Trust,
+    /// The issuer's URL and the JWK set that each source has last supplied.
+    keys: BTreeMap<Source, (String, Bytes)>,
 }
 
 impl Issuers {
-    pub(super) fn trust(&self) -> Trust {
-        self.trust.clone()
+    /// Returns the URL for which [`KUBERNETES`] stands.
+    fn cluster(&self) -> Option<&str> {
+        self.keys.iter().find(|((issuer, _), _)| issuer == KUBERNETES).map(|(_, (url, _))| &**url)
     }
 
-    /// Reads the rules, which take effect with [`Issuers::refresh`].
+    pub(super) fn trust(&self) -> anyhow::Result<Trust> {
+        let mut rules = self.file.rule.clone();
+        for rule in rules.iter_mut().filter(|rule| rule.issuer == KUBERNETES) {
+            rule.issuer = self.cluster().unwrap_or_default().into();
+        }
+
+        let mut trust = Trust::default();
+        trust.set_rules(rules)?;
+        for (url, keys) in self.keys.values() {
+            trust.set_keys(url, keys)?;
+        }
+        Ok(trust)
+    }
+
     pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
         let parse = || {
             let mut file: TrustFile = toml::from_slice(&read_trusted(path)?)?;
@@ -82,36 +118,39 @@ impl Issuers {
                     || file.keys.contains_key(issuer);
                 ensure!(is_valid, "{issuer} must be an https URL, `{KUBERNETES}`, or in [keys]");
             }
+            self.cluster().map_or(Ok(()), |url| file.check_cluster(url))?;
             Ok(file)
         };
         self.file =
             parse().with_context(|| format!("not applying the rules in {}", path.display()))?;
+
+        let sources = self.file.sources();
+        self.keys.retain(|source, _| sources.contains(source));
         Ok(())
     }
 
-    /// Fetches the keys of all issuers. Returns the first error.
-    pub(super) async fn refresh(&mut self) -> anyhow::Result<()> {
-        let issuers = BTreeSet::from_iter(self.file.rule.iter().map(|rule| &rule.issuer));
+    /// Fetches the keys of all issuers. Returns the errors.
+    pub(super) async fn refresh(&mut self) -> Vec<anyhow::Error> {
+        let sources = self.file.sources();
         let fetched =
-            join_all(issuers.iter().map(|it| fetch_keys(it, self.file.keys.get(*it)))).await;
-        let mut result = Ok(());
-        for (issuer, fetched) in issuers.into_iter().zip(fetched) {
-            let stored = fetched.and_then(|(url, keys)| {
-                self.trust.set_keys(&url, &keys).context("invalid JWK set")?;
-                if issuer == KUBERNETES {
-                    self.cluster = Some(url);
-                }
-                Ok(())
-            });
-            result =
-                result.and_then(|()| stored.context(format!("failed to get the keys of {issuer}")));
+            join_all(sources.iter().map(|(issuer, file)| fetch_keys(issuer, file.as_ref()))).await;
+
+        let mut errors = Vec::new();
+        for (source, fetched) in sources.into_iter().zip(fetched) {
+            let context = format!("failed to get the keys of {}", source.0);
+            errors.extend(fetched.and_then(|it| self.store(source, it)).context(context).err());
         }
-        let mut rules = self.file.rule.clone();
-        for rule in rules.iter_mut().filter(|rule| rule.issuer == KUBERNETES) {
-            rule.issuer = self.cluster.clone().unwrap_or_default();
+        errors
+    }
+
+    fn store(&mut self, source: Source, (url, keys): (String, Bytes)) -> anyhow::Result<()> {
+        Trust::default().set_keys(&url, &keys).context("invalid JWK set")?;
+        if source.0 == KUBERNETES {
+            self.file.check_cluster(&url)?;
         }
-        self.trust.set_rules(rules)?;
-        result
+
+        self.keys.insert(source, (url, keys));
+        Ok(())
     }
 }
 
@@ -124,8 +163,7 @@ async fn fetch_keys(issuer: &str, file: Option<&PathBuf>) -> anyhow::Result<(Str
         let found: Discovery = serde_json::from_slice(&call_cluster(DISCOVERY, None).await?)?;
         return Ok((found.issuer, call_cluster("/openid/v1/jwks", None).await?));
     }
-    let get =
-        async |url: String| send(&url, tls::ROOTS.clone(), Request::builder(), String::new()).await;
+    let get = async |url: String| send(&url, tls::roots(), Request::builder(), String::new()).await;
     let found = get(format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
     let found: Discovery = serde_json::from_slice(&found)?;
     ensure!(found.issuer == issuer, "it calls itself {:?}", found.issuer);
@@ -174,8 +212,10 @@ async fn send(
     let exchange = async {
         let target =
             Target::from_url(url).filter(|it| it.scheme == "https").context("not an https URL")?;
-        let request =
-            request.uri(target.path).header(header::HOST, target.authority.unwrap_or_default());
+        let request = request
+            .uri(target.path)
+            .header(header::HOST, target.authority.unwrap_or_default())
+            .header(header::USER_AGENT, "ifrit-ca");
         let stream = TcpStream::connect((&*target.host, target.port)).await?;
         let stream = tls::connect(stream, &target.host, Some(roots)).await?;
         let response = client::send(stream, request.body(body.into())?).await?;
@@ -195,4 +235,41 @@ fn account(file: &str) -> anyhow::Result<String> {
 
 fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     read_trusted(file).with_context(|| file.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const URL: &str = "https://kubernetes.default.svc.cluster.local";
+
+    fn rule(id: &str, issuer: &str) -> String {
+        format!("[[rule]]\nid = '{id}'\nissuer = '{issuer}'\naudience = 'a'\nclaims.'/sub' = 'b'\n")
+    }
+
+    #[test]
+    fn two_sources_for_one_issuer_are_rejected_in_either_order() -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let read = |issuers: &mut Issuers, text: &str| {
+            std::fs::write(dir.path().join("trust.toml"), text)?;
+            issuers.read(&dir.path().join("trust.toml"))
+        };
+        let discover = |issuers: &mut Issuers| {
+            issuers.store((KUBERNETES.into(), None), (URL.into(), r#"{"keys":[]}"#.into()))
+        };
+        let (own, other) = (rule("own", KUBERNETES), rule("other", URL));
+
+        let mut issuers = Issuers::default();
+        read(&mut issuers, &(own.clone() + &other))?;
+        assert!(discover(&mut issuers).is_err() && issuers.cluster().is_none());
+
+        read(&mut issuers, &own)?;
+        discover(&mut issuers)?;
+        assert!(read(&mut issuers, &(own + &other)).is_err());
+        assert!(!issuers.trust()?.has_rule("other"));
+
+        read(&mut issuers, &other)?;
+        assert!(issuers.keys.is_empty(), "the cluster's keys must not serve the other rule");
+        Ok(())
+    }
 }

@@ -1,6 +1,6 @@
 //! `ifrit ca revoke` and `ifrit ca revocations`.
 
-use super::admin::{Request, Response, call, unexpected};
+use super::admin::{Request, Response, call, rule_id, unexpected};
 use crate::{
     commands::revocations::{import, print},
     output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
@@ -33,7 +33,8 @@ pub(crate) struct RevokeArgs {
     /// The member's id, a prefix of it, or its attested name.
     #[arg(required_unless_present = "invite")]
     pub(crate) member: Option<String>,
-    /// Withdraw this invite, and revoke every member that it has admitted. `rule:ID` selects a trust rule, and
+    /// Withdraw this invite, and revoke every member that it has admitted. `rule:ID` selects the members of a trust rule,
+    /// which you must first remove from its file, and
     /// `unknown` the members whose invite or rule a restore has lost.
     #[arg(long, value_name = "ID", conflicts_with_all = ["member", "unknown", "uninvite"])]
     pub(crate) invite: Option<String>,
@@ -75,7 +76,8 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         Some(id) => Request::RevokeInvite { id, reason },
         None => Request::Revoke { member, reason, unknown },
     };
-    let Response::Revoked { members, list, sequence, mut invite } = call(&args.dir, &request)?
+    let Response::Revoked { members, list, sequence, mut invite, without_rule } =
+        call(&args.dir, &request)?
     else {
         return unexpected();
     };
@@ -107,11 +109,28 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
             args.dir.display()
         ),
     };
-    let admitted = invite.as_ref().map(|row| admitted_by(row, &args.dir)).unwrap_or_default();
+    let admitted = match &invite {
+        Some(row) => admitted_by(row, &args.dir),
+        None if args.invite.as_deref().and_then(rule_id).is_some() => rule_advice(&without_rule),
+        None => String::new(),
+    };
     out.print(
-        &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite }),
+        &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite, "without_rule": without_rule }),
         format!("Revoked {}.\n{admitted}{}", paint(BOLD, &who), paint(DIM, next)),
     )
+}
+
+fn rule_advice(without_rule: &[String]) -> String {
+    let mut advice =
+        "The rule admits workloads again if the file of --trust contains it.\n".to_owned();
+    if !without_rule.is_empty() {
+        let warning = format!(
+            "A restore has lost the rule of these workloads. Revoke those that belong to it, or all with --invite unknown:\n  {}\n",
+            without_rule.join("\n  ")
+        );
+        advice += &paint(WARN, warning);
+    }
+    advice
 }
 
 /// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a

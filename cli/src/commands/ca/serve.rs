@@ -10,7 +10,11 @@ use crate::{
         signals::{Hangups, Signals},
         systemd,
     },
-    output::{BOLD, DIM, Out, error::bad_input, hex, paint, stream},
+    output::{
+        BOLD, DIM, Out,
+        error::{bad_input, exit_code},
+        hex, paint, stream,
+    },
     settings::{
         self, Flags, Loaded, Reload, Settings,
         ca::CaSettings,
@@ -20,11 +24,13 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_ca as ca;
-use ifrit_ca::{ServeError, Server};
-use ifrit_node::CONTACTS_MAX;
+use ifrit_ca::{ServeError, Server, Trust};
 use serde_json::json;
 use std::time::Duration;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 /// Interval between reads of the trust rules and their issuers' keys.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -57,12 +63,6 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     }
     stream::detach().context("failed to start the log writer")?;
     let settings = loaded.start()?;
-    if settings.contacts > CONTACTS_MAX {
-        return Err(bad_input(format!(
-            "contacts must be at most {CONTACTS_MAX}, got {}",
-            settings.contacts
-        )));
-    }
     let lifetime = settings.cert_lifetime.map(|span| span.0);
     let logging = Logging::start(&settings.log, settings.log_format);
     let mut reload = Reload::new(args.settings.clone(), &settings);
@@ -73,6 +73,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         let (mut issuers, reloaded) = (Issuers::default(), Notify::new());
         let server = start(&settings, &mut issuers).await?;
         let ca = server.ca().clone();
+        let (trust, current_trust) = watch::channel(issuers.trust()?);
         lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime)).map_err(to_cli_error)?;
         settings.grace.map_or(Ok(()), |grace| ca.set_grace(grace.0))?;
         let (listener, _socket) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
@@ -82,16 +83,20 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
             while hangups.next().await {
                 reloaded.notify_one();
                 // Only `log` can be changed at runtime.
-                let change = async { reload.read().map_or(Ok(()), |(it, _)| logging.set(&it.log)) };
-                systemd::reloading(change).await?;
+                let change = async {
+                    let Some(update) = reload.read() else { return };
+                    for key in &update.changed {
+                        reload.finish(&update, key, logging.set(&update.settings.log));
+                    }
+                };
+                systemd::reloading(change).await;
             }
-            anyhow::Ok(())
         };
         tokio::select! {
             () = signals.next() => {}
-            () = admin::serve(listener, ca, server.address().to_owned()) => {}
-            () = follow_platform(&server, &settings, issuers, &reloaded) => {}
-            Err(error) = reloading => return Err(error),
+            () = admin::serve(listener, ca, server.address().to_owned(), current_trust) => {}
+            () = follow_platform(&server, &settings, issuers, &trust, &reloaded) => {}
+            () = reloading => {}
         }
         systemd::stopping();
         server.stop().await;
@@ -120,13 +125,17 @@ async fn follow_platform(
     server: &Server,
     settings: &CaSettings,
     mut issuers: Issuers,
+    current: &watch::Sender<Trust>,
     reloaded: &Notify,
 ) {
     let mut logged = Vec::new();
     loop {
         let mut results = Vec::from_iter(settings.trust.iter().map(|file| issuers.read(file)));
-        results.push(issuers.refresh().await);
-        server.set_trust(issuers.trust());
+        results.extend(issuers.refresh().await.into_iter().map(Err));
+        results.push(issuers.trust().map(|trust| {
+            server.set_trust(trust.clone());
+            current.send_replace(trust);
+        }));
         if let Some(name) = &settings.config_map {
             results.push(
                 publish(name, &server.ca().root())
@@ -160,14 +169,13 @@ async fn start(settings: &CaSettings, issuers: &mut Issuers) -> anyhow::Result<S
     }
     if let Some(file) = &settings.trust {
         issuers.read(file).map_err(|error| bad_input(format!("{error:#}")))?;
-        // The next refresh follows at once, and logs any failure.
-        _ = issuers.refresh().await;
+        // The next refresh follows at once, and logs the failures that may pass.
+        if let Some(error) = issuers.refresh().await.into_iter().find(|it| exit_code(it) == 2) {
+            return Err(error);
+        }
     }
-    builder.trust(issuers.trust()).start().await.map_err(|error| match error {
+    builder.trust(issuers.trust()?).start().await.map_err(|error| match error {
         ServeError::Ca(error) => to_cli_error(error),
-        ServeError::NoAddress(addr) => bad_input(format!(
-            "{addr} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA"
-        )),
         error => error.into(),
     })
 }
