@@ -10,11 +10,14 @@
 //! counts as a failure. One status line per minute shows the fault and the affected agent, the time
 //! until all agents saw all members live again, the number of completed rounds of load, and the
 //! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
+//!
+//! `--environment` instead injects faults of the [`environment`].
 
 mod cgroup;
 mod child;
 #[path = "../../../cli/tests/common/mod.rs"]
 mod common;
+mod environment;
 #[path = "../../../cli/tests/namespaces/hosts.rs"]
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
@@ -82,6 +85,9 @@ struct Args {
     /// Seed for choosing faults and the affected agents.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Inject faults of the environment instead: all, or those whose name contains this text.
+    #[arg(long, value_name = "FAULT", num_args = 0..=1, default_missing_value = "")]
+    environment: Option<String>,
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
@@ -180,6 +186,10 @@ fn main() -> ExitCode {
     if let Some(child) = args.child {
         return child.run();
     }
+    if let Some(filter) = &args.environment {
+        return environment::run(filter);
+    }
+
     let mut soak = Soak::begin(&args);
     let (began, mut faults) = (Instant::now(), Vec::new());
     while began.elapsed() < args.span {
