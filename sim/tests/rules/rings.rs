@@ -372,6 +372,14 @@ fn r3_parked_accusations_do_not_prolong_rebuttals() {
             world.run_for(s(1) / 4);
             totals.push(total(&world));
         }
-        assert!(totals[280] > 100 && totals[399] == totals[280], "seed {seed}: {totals:?}");
+
+        // Only valid accusations are rebutted, and one note may rebut two.
+        let pairs = correct.clone().flat_map(|member| (0..35).map(move |ring| (member, ring)));
+        let valid =
+            pairs.filter(|(member, ring)| attackers.contains(&world.along(*ring, *member, -1)));
+        assert!(
+            totals[280] >= valid.count() as u64 / 2 && totals[399] == totals[280],
+            "seed {seed}: {totals:?}"
+        );
     }
 }
