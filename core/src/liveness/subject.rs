@@ -71,6 +71,8 @@ pub(super) struct Subject {
     /// Time at which the next retest is due, and the unanswered probes of the last one (R30).
     retest_at: Option<Mono>,
     retest_probes: Vec<Probe>,
+    /// Whether the member was skippable at its last review while unlisted.
+    is_skippable: bool,
     /// Time since which the member has been silent without becoming skippable.
     silent_since: Option<Mono>,
 
@@ -96,6 +98,7 @@ impl Subject {
             check_at: None,
             retest_at: None,
             retest_probes: Vec::new(),
+            is_skippable: false,
             silent_since: None,
             returned: None,
             is_accused: false,
@@ -263,9 +266,14 @@ impl Subject {
         }
 
         if !self.is_listed() {
-            if members.is_skippable(ix) {
+            let was_skippable =
+                core::mem::replace(&mut self.is_skippable, members.is_skippable(ix));
+            if self.is_skippable {
                 // Healing makes it sign a note, so it needs no retests.
                 self.silent_since = None;
+            } else if was_skippable && self.next_test_step().is_none() {
+                // Its accusations have lost their support, as when a partition heals, so no note will come.
+                self.retest_at = Some(now);
             } else {
                 self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
             }
@@ -489,6 +497,7 @@ impl Subject {
         self.cancel_test();
         self.retest_at = None;
         self.retest_probes = Vec::new();
+        self.is_skippable = false;
         self.silent_since = None;
 
         shared.notify(Notification::Up { member, epoch: note.epoch() });
