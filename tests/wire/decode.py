@@ -21,7 +21,7 @@ FRAMES = {
     9: "clock-request", 10: "packed", 11: "list-versions", 12: "revocations", 13: "up-to-date", 14: "values-announce",
     15: "values-want", 16: "values", 17: "values-walk-request", 18: "values-walk-response",
     21: "message", 22: "message-part", 23: "message-accepted", 24: "message-refused", 25: "values-push",
-    26: "message-close",
+    26: "message-close", 27: "alarm",
 }
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping", 4: "packet"}
 LANES = {0: "urgent", 1: "records", 2: "sync", 3: "app"}
@@ -130,6 +130,7 @@ def probe(r, domain, key):
     member, nonce = r.take(8, "member"), r.take(16, "nonce")
     if domain == "probe":
         r.number(8, "run")
+        r.take(8, "observer")
         return r.take(r.left(), "padding")
     # The run in the example probe, which an answer signs but does not carry.
     run, statement = (1767225599985).to_bytes(8, "big"), r.data[r.at : r.at + 8]
@@ -245,7 +246,7 @@ def frame(r):
             r.take(8, "hash")
     elif kind == "revocations":
         r.bytes("list")
-    elif kind == "up-to-date":
+    elif kind in ("up-to-date", "alarm"):
         for _ in r.items():
             r.take(8, "member")
     elif kind in ("values-announce", "values-want"):
