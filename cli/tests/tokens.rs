@@ -155,17 +155,19 @@ fn valid_certificate_is_enough_to_restart() {
 
     let first = start();
     first.wait_for_log("failed to read the token");
-    write_token("a", 3600);
+    write_token("pod-1", 3600);
     first.wait_for_log("the token has expired");
-    write_token("a", 0);
+    write_token("pod-1", 0);
     let id = first.started().id;
 
     ca.stop();
-    write_token("a", 3600);
+    write_token("pod-1", 3600);
     assert_eq!(start().started().id, id);
     fs::remove_file(&file).unwrap();
-    assert_eq!(start().started().id, id);
+    let mut early = start().started();
+    assert_eq!(early.id, id);
 
-    write_token("b", 0);
+    write_token("pod-2", 0);
+    early.process.expect_failure(1, &["another workload"]);
     start().wait_for_log("cannot reach the CA");
 }

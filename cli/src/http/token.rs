@@ -1,6 +1,9 @@
 //! Bearer tokens.
 
-use crate::output::{error::bad_input, hex};
+use crate::output::{
+    error::{bad_input, unreadable},
+    hex,
+};
 use anyhow::Context;
 use axum::http::{HeaderMap, header::AUTHORIZATION};
 use ifrit_client::store;
@@ -23,25 +26,30 @@ impl Token {
 
     /// Reads the token in `path`. If the file is missing, creates it with a random token.
     pub(crate) fn load_or_create(path: &Path) -> anyhow::Result<Self> {
+        if let Some(token) = Self::load(path)? {
+            return Ok(token);
+        }
+
+        let token = Self::random();
+        store::write_atomic(path, format!("{}\n", token.0).as_bytes())
+            .with_context(|| format!("failed to create the token file {}", path.display()))?;
+        Ok(token)
+    }
+
+    /// Reads the token in `path`, if that exists.
+    pub(crate) fn load(path: &Path) -> anyhow::Result<Option<Self>> {
         let at = path.display();
         let text = match store::read_regular(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).trim().to_owned(),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                let token = Self::random();
-                store::write_atomic(path, format!("{}\n", token.0).as_bytes())
-                    .with_context(|| format!("failed to create the token file {at}"))?;
-                return Ok(token);
-            }
-            Err(error) => {
-                return Err(bad_input(format!("failed to read the token file {at}: {error}")));
-            }
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(unreadable(format_args!("the token file {at}"), &error)),
         };
         if text.len() < LENGTH_MIN || !text.bytes().all(|c| c.is_ascii_graphic()) {
             return Err(bad_input(format!(
                 "{at}: a token is one word of at least {LENGTH_MIN} ASCII characters; delete the file to generate one"
             )));
         }
-        Ok(Self(text))
+        Ok(Some(Self(text)))
     }
 
     pub(crate) fn text(&self) -> &str {

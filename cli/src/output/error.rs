@@ -1,6 +1,6 @@
 //! Errors and exit codes.
 
-use std::fmt;
+use std::{fmt, io};
 
 /// Invalid input, which a retry cannot fix. Maps to exit code 2; all other errors map to exit code 1.
 #[derive(Debug)]
@@ -17,6 +17,20 @@ impl std::error::Error for BadInput {}
 /// Creates a [`BadInput`] error. The message should state the problem and how to fix it.
 pub(crate) fn bad_input(message: impl Into<String>) -> anyhow::Error {
     BadInput(message.into()).into()
+}
+
+/// Describes a failure to read a file that the operator has named. It is bad input unless the system is at fault.
+pub(crate) fn unreadable(what: impl fmt::Display, error: &io::Error) -> anyhow::Error {
+    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+
+    let message = format!("failed to read {what}: {error}");
+    let is_misplaced =
+        matches!(error.kind(), IsADirectory | NotADirectory | NotFound | PermissionDenied);
+    if is_misplaced || error.raw_os_error().is_none() {
+        bad_input(message)
+    } else {
+        anyhow::Error::msg(message)
+    }
 }
 
 pub(crate) fn exit_code(error: &anyhow::Error) -> u8 {

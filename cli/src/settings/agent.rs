@@ -1,7 +1,7 @@
 //! Settings for `ifrit agent`.
 
 use super::{
-    directory::Access,
+    directory::{Access, check_socket_kind},
     flags::{Settings, defaults},
     service::ServiceSetting,
     tags::{self, Name, Tag},
@@ -10,14 +10,19 @@ use super::{
         ip_port,
     },
 };
-use crate::output::error::bad_input;
+use crate::{
+    http::token::Token,
+    output::error::{bad_input, unreadable},
+};
 use clap::{ArgAction, Args};
+use ifrit_client::driver::is_unrelated_file;
 use ifrit_client::store::{CERTIFICATE_FILE, read_trusted};
 use ifrit_core::ADDRS_MAX;
 use ifrit_node::{
     SERVICES_MAX, Tags,
     pki::{Invite, PlatformToken},
 };
+use ifrit_tokio::StartError;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -250,12 +255,116 @@ impl Settings for AgentSettings {
         self.dir.as_deref()
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> anyhow::Result<()> {
         self.validate_identity()?;
-        self.validate_services()?;
-        self.name_and_tags().encode().map_err(|error| format!("name and tags: {error}"))?;
-        self.socket_access().map_err(|error| error.to_string())?;
+        self.validate_api()?;
+        self.validate_new_files()?;
+        self.validate_ports().map_err(bad_input)?;
+        self.validate_addresses().and_then(|()| self.validate_services()).map_err(bad_input)?;
+        self.name_and_tags()
+            .encode()
+            .map_err(|error| bad_input(format!("name and tags: {error}")))?;
+        Ok(())
+    }
+}
 
+impl AgentSettings {
+    fn validate_identity(&self) -> anyhow::Result<()> {
+        self.token()?;
+        self.open_root()?;
+
+        // Only the identity is copied, so the member would otherwise found a network of its own.
+        let is_copied = self.identity.is_some() && !self.is_enrolled();
+        if is_copied && self.ca.is_none() && self.seed_addr.is_empty() {
+            return Err(bad_input("--identity requires --ca or --seed-addr"));
+        }
+        Ok(())
+    }
+
+    fn validate_api(&self) -> anyhow::Result<()> {
+        self.socket_access()?;
+        self.control_socket.as_deref().map_or(Ok(()), check_socket_kind)?;
+
+        let load = |file: &Option<PathBuf>, name: &str, is_used: bool| {
+            let file = file.clone().or_else(|| Some(self.dir.as_ref()?.join(name)));
+            file.filter(|_| is_used).map_or(Ok(None), |file| Token::load(&file))
+        };
+        let has_api = self.api.is_some();
+        let is_consul_public = self.consul_api.is_some_and(|api| !api.0.ip().is_loopback());
+        let read = load(&self.read_token_file, "read.token", has_api || is_consul_public)?;
+        let write = load(&self.write_token_file, "write.token", has_api)?;
+
+        let is_one_file = has_api
+            && self.read_token_file.is_some()
+            && self.read_token_file == self.write_token_file;
+        if is_one_file || read.zip(write).is_some_and(|(read, write)| read.matches(write.text())) {
+            return Err(bad_input(
+                "the read token equals the write token, so readers could write: change one",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks the files that the agent creates. Of their directories, it creates only its own.
+    fn validate_new_files(&self) -> anyhow::Result<()> {
+        let tokens = [&self.read_token_file, &self.write_token_file]
+            .into_iter()
+            .filter(|_| self.api.is_some());
+        for file in tokens.chain([&self.record]).flatten() {
+            let parent = file.parent().filter(|dir| !dir.as_os_str().is_empty());
+            if let Some(dir) = parent.filter(|dir| Some(*dir) != self.dir.as_deref()) {
+                dir.metadata().map_err(|error| {
+                    unreadable(format_args!("the directory of {}", file.display()), &error)
+                })?;
+            }
+        }
+
+        match &self.record {
+            Some(file) if is_unrelated_file(file) => {
+                Err(bad_input(StartError::RecordExists(file.clone()).to_string()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn validate_ports(&self) -> Result<(), String> {
+        let listeners = [
+            ("--api", self.api),
+            ("--consul-api", self.consul_api),
+            ("--dns", self.dns),
+            ("--metrics", self.metrics),
+            ("--web", self.web),
+        ];
+        let tcp: Vec<_> =
+            listeners.into_iter().filter_map(|(flag, it)| Some((flag, it?.0))).collect();
+        let udp: Vec<_> = self
+            .dns
+            .map(|dns| ("--dns", dns.0))
+            .into_iter()
+            .chain([("--listen", self.listen)])
+            .collect();
+
+        let overlap = |a: SocketAddr, b: SocketAddr| {
+            let is_wildcard =
+                a.is_ipv4() == b.is_ipv4() && (a.ip().is_unspecified() || b.ip().is_unspecified());
+            a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || is_wildcard)
+        };
+        for sockets in [tcp, udp] {
+            for (at, (flag, addr)) in sockets.iter().enumerate() {
+                if let Some((other, _)) =
+                    sockets[..at].iter().find(|(_, other)| overlap(*addr, *other))
+                {
+                    return Err(format!(
+                        "{other} and {flag} both use port {}: change one",
+                        addr.port()
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_addresses(&self) -> Result<(), String> {
         if self.advertise.len() > ADDRS_MAX {
             return Err(format!("--advertise: use at most {ADDRS_MAX} addresses"));
         }
@@ -272,19 +381,6 @@ impl Settings for AgentSettings {
         }
         Ok(())
     }
-}
-
-impl AgentSettings {
-    fn validate_identity(&self) -> Result<(), String> {
-        self.token().map_err(|error| error.to_string())?;
-
-        // Only the identity is copied, so the member would otherwise found a network of its own.
-        let is_copied = self.identity.is_some() && !self.is_enrolled();
-        if is_copied && self.ca.is_none() && self.seed_addr.is_empty() {
-            return Err("--identity requires --ca or --seed-addr".into());
-        }
-        Ok(())
-    }
 
     fn validate_services(&self) -> Result<(), String> {
         let mut names = BTreeSet::new();
@@ -298,6 +394,13 @@ impl AgentSettings {
             return Err(format!("service: an agent offers at most {SERVICES_MAX} instances"));
         }
         Ok(())
+    }
+
+    /// Returns the root certificate of the open network, if one is configured.
+    pub(crate) fn open_root(&self) -> anyhow::Result<Option<Vec<u8>>> {
+        let read =
+            |file: &PathBuf| read_trusted(file).map_err(|error| unreadable(file.display(), &error));
+        self.open.as_ref().map(read).transpose()
     }
 
     pub(crate) fn is_enrolled(&self) -> bool {
@@ -332,7 +435,7 @@ impl AgentSettings {
                 None
             }
             Err(error) => {
-                return Err(bad_input(format!("failed to read the invite from {file}: {error}")));
+                return Err(unreadable(format_args!("the invite from {file}"), &error));
             }
         };
         Ok(())

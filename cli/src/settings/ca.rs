@@ -4,6 +4,7 @@ use super::{
     flags::{Settings, defaults},
     values::{HostPort, LogFilter, LogFormat, Span, ip_port},
 };
+use crate::output::error::bad_input;
 use clap::Args;
 use ifrit_node::CONTACTS_MAX;
 use serde::{Deserialize, Serialize};
@@ -67,15 +68,18 @@ impl Settings for CaSettings {
         self.dir.as_deref()
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> anyhow::Result<()> {
         if self.contacts > CONTACTS_MAX {
-            return Err(format!("contacts must be at most {CONTACTS_MAX}, got {}", self.contacts));
+            return Err(bad_input(format!(
+                "contacts must be at most {CONTACTS_MAX}, got {}",
+                self.contacts
+            )));
         }
         if self.listen.ip().is_unspecified() && self.advertise.is_none() {
-            return Err(format!(
+            return Err(bad_input(format!(
                 "{} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA",
                 self.listen
-            ));
+            )));
         }
         Ok(())
     }

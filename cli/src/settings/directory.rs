@@ -92,14 +92,26 @@ pub(crate) fn control_socket_path(dir: &Path) -> PathBuf {
     if is_socket { dir.into() } else { dir.join("control.sock") }
 }
 
-/// Checks that binding a socket at `path`, which no lock protects, would destroy nothing.
+/// Checks that binding a socket at `path` would not replace another kind of file.
+pub(crate) fn check_socket_kind(path: &Path) -> anyhow::Result<()> {
+    if path.symlink_metadata().is_ok_and(|found| !found.file_type().is_socket()) {
+        return Err(bad_input(format!(
+            "control_socket: {} exists and is not a socket: choose another path",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Checks that no other process listens at `path`, which no lock protects.
 pub(crate) fn check_socket_path(path: &Path) -> anyhow::Result<()> {
-    let problem = match path.symlink_metadata() {
-        Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
-        Ok(_) if connect_socket(path).is_ok() => "is in use by another process",
-        _ => return Ok(()),
-    };
-    Err(bad_input(format!("control_socket: {} {problem}: choose another path", path.display())))
+    if connect_socket(path).is_ok() {
+        return Err(bad_input(format!(
+            "control_socket: {} is in use by another process: choose another path",
+            path.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Binds a socket at `path`. Any existing file is replaced.

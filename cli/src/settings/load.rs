@@ -33,7 +33,7 @@ impl<S: Settings> Loaded<S> {
             None => (S::default(), None, BTreeMap::new()),
         };
         settings.update_from_arg_matches(&flags.given)?;
-        settings.validate().map_err(bad_input)?;
+        settings.validate()?;
 
         let mut loaded = Self { settings, file: path, origins: BTreeMap::new(), overridden: lines };
         for arg in arguments::<S>() {

@@ -145,6 +145,10 @@ fn reload_applies_each_live_setting_change_once() {
     assert_eq!(changed("nmae = \"one\"\n"), None);
     assert_eq!(changed("service = ['db:1', 'db:2']"), None);
     assert_eq!(changed("token_file = 'token'"), None);
+    assert_eq!(changed("api = 8380\nmetrics = '0.0.0.0:8380'"), None);
+    assert_eq!(changed("record = '/missing/trace'"), None);
+    assert_eq!(changed(&format!("record = '{path}/ifrit.toml'")), None);
+    assert_eq!(changed("open = '/missing/root.pem'"), None);
 
     for _ in 0..2 {
         assert_eq!(changed("leave_on_stop = false\nlog = 'debug'"), Some(vec!["log"]));

@@ -211,6 +211,7 @@ impl HttpApi {
 
     fn execute(&self, now: Now, source: IpAddr, request: Request) -> Result<Response, Refusal> {
         let from = format_source(source);
+        self.ca.on_request(now);
         self.presence().on_request(now.mono);
         Ok(match request {
             Request::Enrol(applicant, addr) => {

@@ -38,7 +38,9 @@ impl Ca {
         now: Wall,
     ) -> Result<Contacts, CaError> {
         let started_at = *self.started_at.get_or_init(|| now);
-        ephemeral::forget_due(write, now)?;
+        if !self.step_guard().is_suspended() {
+            ephemeral::forget_due(write, now)?;
+        }
         let is_complete = self.settle(write, started_at, now)?;
         let mut table = write.open_table(CHECK_INS)?;
         table.retain(|_, row| {

@@ -4,10 +4,10 @@
 //! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
 //! hashes. Records are encoded as JSON so that fields can be added later.
 
-use super::{DATABASE_FILE, error::CaError, rows, storage::Storage};
+use super::{DATABASE_FILE, ephemeral::StepGuard, error::CaError, rows, storage::Storage};
 use ifrit_client::store::{self, ROOT_FILE, check_trusted};
 use ifrit_core::{
-    NetworkId, Wall,
+    NetworkId, Now, Wall,
     certificate::{Grant, Root},
     crypto::P256Signer,
     params::NetworkSpec,
@@ -23,7 +23,7 @@ use redb::{
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
     time::Duration,
 };
 
@@ -81,6 +81,10 @@ pub struct Ca {
     /// Time at which this process received its first request. Check-in deadlines are counted from
     /// this time at the earliest.
     pub(super) started_at: OnceLock<Wall>,
+    /// Time of the first request after the database was last opened again, or `None` until that request. A restore
+    /// may have replaced the file.
+    pub(super) reopened_at: Mutex<Option<Wall>>,
+    step_guard: Mutex<StepGuard>,
 }
 
 impl Ca {
@@ -172,6 +176,8 @@ impl Ca {
             storage: Mutex::new(Some(Arc::new(storage))),
             authority: RwLock::new(Arc::new(authority)),
             started_at: OnceLock::new(),
+            step_guard: Mutex::default(),
+            reopened_at: Mutex::new(Some(Wall(0))),
         }
     }
 
@@ -183,13 +189,14 @@ impl Ca {
             return Ok(storage.clone());
         }
 
-        // A commit that seemed to fail, or another process, may have changed the root meanwhile.
-        let storage = open(&self.dir)?;
-        let authority = read_authority(&self.dir, &storage.db)?;
-        *self.authority.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(authority);
+        // A commit that seemed to fail, another process or a restore may have changed the file meanwhile.
+        let reopened = Self::open(&self.dir)?;
+        let storage = reopened.storage()?;
+        *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
+        *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
 
         tracing::info!("opened the database again after an I/O error");
-        Ok(current.insert(Arc::new(storage)).clone())
+        Ok(current.insert(storage).clone())
     }
 
     /// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
@@ -207,6 +214,16 @@ impl Ca {
 
     pub(super) fn meta(&self, name: &str) -> Result<Option<Vec<u8>>, CaError> {
         read_meta(&self.storage()?.db, name)
+    }
+
+    pub(super) fn step_guard(&self) -> MutexGuard<'_, StepGuard> {
+        self.step_guard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Watches for steps of the wall clock.
+    pub(super) fn on_request(&self, now: Now) {
+        let skew = self.root().params.max_clock_skew();
+        self.step_guard().on_request(now, skew, (skew * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN));
     }
 
     /// Returns the network's root. After a rotation, the result includes the previous root.

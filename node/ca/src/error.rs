@@ -111,7 +111,9 @@ pub enum CaError {
     #[error("this key belongs to a revoked member: generate a new key")]
     RevokedKey,
     /// No invite with this ID exists.
-    #[error("invite {0} not found: list the invites with `ifrit ca invites`")]
+    #[error(
+        "invite {0} not found: list the invites with `ifrit ca invites`. A trust rule is removed from its file, and `ifrit ca revoke --invite rule:ID` revokes its members"
+    )]
     NoInvite(String),
 }
 

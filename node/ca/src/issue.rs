@@ -286,7 +286,9 @@ impl Ca {
             (invite, grant) =
                 (last.invite, std::cmp::max_by_key(last.grant, grant, |it| it.revision));
         }
-        let row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
+        let mut row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
+        // The certificate may be from version 0.2.0.
+        row.marks_added_roles = !row.grant.regranted.is_empty();
         self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;
         Ok((row, true))
     }

@@ -6,7 +6,10 @@
 //! The second half of a workload's id is its [tag](Workload::tag), so that a restored CA recognises the
 //! workload in a certificate or a revocation. The first half is random.
 
-use super::{error::Refusal, tokens::Workload};
+use super::{
+    error::Refusal,
+    tokens::{Withheld, Workload},
+};
 use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
 
 /// What the CA knows about a workload, and about the key that it presents.
@@ -58,6 +61,8 @@ pub(super) fn identity(
 
 /// Returns the rule's grant, plus the roles that the operator has added to this member under the same rule.
 /// The operator's withdrawals are applied when the certificate is issued.
+///
+/// A [contested](Workload::withheld) name is kept if the member has it already, so a new rule renames nobody.
 pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
     let mut grant = workload.grant.clone();
     // Among equal revisions, the last one counts.
@@ -68,6 +73,9 @@ pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
         grant.roles.extend(latest.regranted.keys().cloned());
         grant.regranted.clone_from(&latest.regranted);
         grant.revision = latest.revision;
+        if let Some(Withheld { name, is_contested: true, .. }) = &workload.withheld {
+            grant.name = latest.name.clone().filter(|kept| kept == name);
+        }
     }
     grant
 }
@@ -86,8 +94,13 @@ pub(super) enum NameClaim {
     MustBeFree,
 }
 
-pub(super) fn name_claim(history: &History, workload: &Workload, now: Wall) -> NameClaim {
-    let Grant { name, scope, .. } = &workload.grant;
+pub(super) fn name_claim(
+    history: &History,
+    workload: &Workload,
+    grant: &Grant,
+    now: Wall,
+) -> NameClaim {
+    let Grant { name, scope, .. } = grant;
     let has_name = |issued: &&Issued| issued.grant.name == *name && now < issued.not_after;
     let recorded = history.recorded.as_ref().filter(has_name);
     let presented = history.presented.as_ref().filter(has_name);
@@ -103,6 +116,9 @@ pub(super) fn name_claim(history: &History, workload: &Workload, now: Wall) -> N
     }
 }
 
+/// Stands for any text in a pattern. No name contains it.
+pub(super) const ANY: &str = "*";
+
 /// The names that one rule can grant in one namespace.
 #[derive(Clone, Debug)]
 pub(super) struct Names<'a> {
@@ -112,20 +128,23 @@ pub(super) struct Names<'a> {
     pub(super) parts: Vec<String>,
 }
 
-/// Returns the index of the owner of `name`: the pattern that spells out most of it, or else the first.
+/// Returns the patterns that have a claim to `name`: those that fit it, unless another that fits is narrower.
 ///
-/// Whoever creates a pod chooses its name. Without an owner, any trusted namespace could take a name
-/// that another is about to use.
-pub(super) fn name_owner(name: &str, patterns: &[Names<'_>]) -> Option<usize> {
-    let name = name.to_ascii_lowercase();
-    let fitting = patterns.iter().enumerate().filter(|(_, names)| fits(&name, &names.parts));
-    let spelled_out = |names: &Names<'_>| names.parts.iter().map(String::len).sum::<usize>();
+/// Whoever creates a pod chooses its name. Unless all these patterns are its namespace's, it could take a name
+/// that another namespace is about to use.
+pub(super) fn name_owners<'a, 'b>(name: &str, patterns: &'a [Names<'b>]) -> Vec<&'a Names<'b>> {
+    let fitting: Vec<_> = patterns.iter().filter(|names| fits(name, &names.parts)).collect();
+    let covers = |wide: &Names<'_>, narrow: &Names<'_>| fits(&narrow.parts.join(ANY), &wide.parts);
+    let is_wider = |names: &Names<'_>| {
+        fitting.iter().any(|other| covers(names, other) && !covers(other, names))
+    };
 
-    fitting.min_by_key(|(_, names)| std::cmp::Reverse(spelled_out(names))).map(|(at, _)| at)
+    fitting.iter().copied().filter(|names| !is_wider(names)).collect()
 }
 
 /// Returns `true` if `name` consists of `parts`, with any text between them.
 fn fits(name: &str, parts: &[String]) -> bool {
+    let name = name.to_ascii_lowercase();
     let parts: Vec<String> = parts.iter().map(|part| part.to_ascii_lowercase()).collect();
     let [first, inner @ .., last] = &parts[..] else { return parts == [name] };
 
@@ -209,6 +228,29 @@ mod tests {
     }
 
     #[test]
+    fn contested_name_stays_only_with_its_holder() {
+        let mut contested = workload();
+        contested.withheld = contested.grant.name.take().map(|name| Withheld {
+            name,
+            owner: "other".into(),
+            is_contested: true,
+        });
+
+        for (case, recorded, is_kept) in [
+            ("new", None, false),
+            ("holder", issued(|_| {}), true),
+            ("had another name", issued(|it| it.grant.name = Some("x".into())), false),
+            ("from another rule", issued(|it| it.grant.scope = Some(2)), false),
+        ] {
+            assert_eq!(
+                grant(&history(recorded, None, true), &contested).name.is_some(),
+                is_kept,
+                "{case}"
+            );
+        }
+    }
+
+    #[test]
     fn only_a_new_workload_replaces_and_only_a_valid_certificate_reclaims() {
         use NameClaim::*;
         let own = || issued(|_| {});
@@ -227,27 +269,33 @@ mod tests {
             ("rule has a new name", history(renamed(), renamed(), true), MustBeFree),
             ("from another rule", history(moved(), moved(), true), MustBeFree),
         ] {
-            assert_eq!(name_claim(&history, &workload(), NOW), expected, "{case}");
+            assert_eq!(
+                name_claim(&history, &workload(), &workload().grant, NOW),
+                expected,
+                "{case}"
+            );
         }
     }
 
     #[test]
-    fn name_belongs_to_the_most_specific_pattern() {
+    fn name_belongs_to_the_narrowest_patterns() {
         for (name, patterns, expected) in [
-            ("db-1", &["*", "*"][..], Some(0)),
-            ("db-1.prod", &["*", "*.prod"], Some(1)),
-            ("db-1.PROD", &["*", "*.prod"], Some(1)),
-            ("db-1.prod.dev", &["*.prod", "*.dev"], Some(1)),
-            ("db", &["d*", "db"], Some(1)),
-            ("a-x-b", &["*-y-*", "*-x-*"], Some(1)),
-            ("a", &["a*a", "b"], None),
+            ("db-1", &["*", "*"][..], &["*", "*"][..]),
+            ("db-1.prod", &["*", "*.prod"], &["*.prod"]),
+            ("db-1.PROD", &["*", "*.prod"], &["*.prod"]),
+            ("db-1.prod.dev", &["*.prod", "*.dev"], &["*.dev"]),
+            ("db", &["d*", "db"], &["db"]),
+            ("pg-1.prod", &["pg-*", "*.prod"], &["pg-*", "*.prod"]),
+            ("a-x-b", &["*-y-*", "*-x-*"], &["*-x-*"]),
+            ("a", &["a*a", "b"], &[]),
         ] {
             let names = |pattern: &&str| Names {
                 namespace: ("", ""),
                 parts: pattern.split('*').map(String::from).collect(),
             };
             let patterns: Vec<_> = patterns.iter().map(names).collect();
-            assert_eq!(name_owner(name, &patterns), expected, "{name}");
+            let owners = name_owners(name, &patterns).into_iter().map(|it| it.parts.join("*"));
+            assert_eq!(owners.collect::<Vec<_>>(), expected, "{name}");
         }
     }
 }

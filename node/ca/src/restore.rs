@@ -8,7 +8,7 @@ use super::{
 };
 use ifrit_core::Wall;
 use redb::{ReadableTable, WriteTransaction};
-use std::{fs, time::Duration};
+use std::{fs, sync::PoisonError, time::Duration};
 
 /// Time after a restore for which the number of members is reported as unknown, so that a newcomer
 /// does not found a second network. On average, at least two members check in every ten seconds.
@@ -69,8 +69,10 @@ impl Ca {
         serving_since: Wall,
         now: Wall,
     ) -> Result<bool, CaError> {
+        let reopened_at =
+            *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(now);
         let mut meta = write.open_table(META)?;
-        if now.since(serving_since) >= WAIT && meta.remove(RESTORED)?.is_some() {
+        if now.since(serving_since.max(reopened_at)) >= WAIT && meta.remove(RESTORED)?.is_some() {
             meta.insert(SETTLED_AT, &now.0.to_be_bytes()[..])?;
         }
         Ok(meta.get(RESTORED)?.is_none())

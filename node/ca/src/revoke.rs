@@ -5,6 +5,7 @@ use super::{
     error::CaError,
     issue::UNKNOWN_INVITE,
     rows::{CertificateRecord, RevocationRecord, Row},
+    workloads::rule_of,
 };
 use data_encoding::BASE64;
 use ifrit_core::{
@@ -84,16 +85,17 @@ impl Ca {
         })?;
 
         // Certificates outlive the record of their invite, and a rule has no record.
-        let is_known = !admitted.is_empty() || invite.starts_with("rule:");
+        let is_known = !admitted.is_empty() || invite.to_ascii_lowercase().starts_with("rule:");
         if !is_known || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
             withdrawn?;
         }
 
-        // A workload that was recovered after a restore shows its rule only by its scope.
-        let scopes: BTreeSet<u64> =
-            admitted.iter().filter_map(|(_, row)| row.grant.scope).collect();
-        admitted
-            .extend(records(&write, |row| row.grant.scope.is_some_and(|it| scopes.contains(&it)))?);
+        // The rule of a workload that was recovered from its certificate follows from its scope.
+        for (serial, row) in records(&write, |row| row.invite.as_deref() == Some(UNKNOWN_INVITE))? {
+            if rule_of(&write, &row.grant)?.is_some_and(|rule| rule.eq_ignore_ascii_case(invite)) {
+                admitted.push((serial, row));
+            }
+        }
 
         let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
         let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;
@@ -111,7 +113,8 @@ impl Ca {
         let mut unknown = BTreeSet::new();
         for (_, row) in records(&write, |row| row.grant.scope.is_some())? {
             let id = row.id()?;
-            let has_rule = row.invite.as_deref() != Some(UNKNOWN_INVITE);
+            let has_rule = row.invite.as_deref() != Some(UNKNOWN_INVITE)
+                || rule_of(&write, &row.grant)?.is_some();
             if has_rule || row.not_after()? < now || is_revoked(&write, &id)? {
                 unknown.remove(&id);
             } else {

@@ -1,6 +1,6 @@
 //! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
 
-use super::policy::{Names, name_owner};
+use super::policy::{ANY, Names, name_owners};
 use ifrit_client::enrol::protocol::workload_digest as digest;
 use ifrit_core::{
     Wall,
@@ -48,8 +48,8 @@ pub struct TrustRule {
     /// The roles to grant. A claim never yields `*` or `routes`.
     #[serde(default)]
     pub roles: Vec<String>,
-    /// The name to grant. A workload gets none if the rule of another namespace spells out more of the name,
-    /// or as much and comes first.
+    /// The name to grant. A workload gets none if the rule of another namespace can yield the same
+    /// name, unless this rule's names are a strict subset of that rule's.
     pub name: Option<String>,
     /// Whether the certificates are [short-lived](Grant::ephemeral), which is the default.
     pub ephemeral: Option<bool>,
@@ -121,8 +121,17 @@ pub(super) struct Workload {
     /// `rule:ID`, which stands in for an invite's id.
     pub(super) rule: String,
     pub(super) grant: Grant,
-    /// The name that the rule would grant, and the other namespace to which it belongs.
-    pub(super) withheld: Option<(String, String)>,
+    /// The name that the rule would grant, if another namespace has a claim to it.
+    pub(super) withheld: Option<Withheld>,
+}
+
+#[derive(Debug)]
+pub(super) struct Withheld {
+    pub(super) name: String,
+    /// The other namespace.
+    pub(super) owner: String,
+    /// Whether the workload's own namespace has a claim too.
+    pub(super) is_contested: bool,
 }
 
 impl Trust {
@@ -201,25 +210,32 @@ impl Trust {
 
         let mut grant = rule.grant(&claim)?;
         let namespace = claim(rule.namespace_claim())?;
-        let owner = grant.name.as_ref().and_then(|name| self.other_owner(name, rule, namespace));
+        let withheld = grant.name.as_ref().and_then(|name| self.withhold(name, rule, namespace));
+        grant.name.take_if(|_| withheld.is_some());
         Ok(Workload {
             tag: digest(&[&rule.issuer, workload]),
             issued,
             rule: format!("rule:{}", rule.id.to_ascii_lowercase()),
-            withheld: owner.and_then(|owner| Some((grant.name.take()?, owner))),
+            withheld,
             grant,
         })
     }
 
-    /// Returns the namespace to which `name` belongs, unless that is the workload's own.
-    fn other_owner(&self, name: &str, own_rule: &TrustRule, own: &str) -> Option<String> {
+    /// Returns why `name` is withheld from a workload of the namespace `own`, if it is.
+    fn withhold(&self, name: &str, own_rule: &TrustRule, own: &str) -> Option<Withheld> {
         let patterns = self.rules.iter().filter_map(|rule| {
             rule.names(if rule.id == own_rule.id { own } else { rule.fixed_namespace()? })
         });
         let patterns: Vec<Names<'_>> = patterns.collect();
 
-        let (issuer, namespace) = patterns[name_owner(name, &patterns)?].namespace;
-        (issuer != own_rule.issuer || namespace != own).then(|| format!("{namespace} of {issuer}"))
+        let owners = name_owners(name, &patterns);
+        let is_own = |names: &&Names<'_>| names.namespace == (&own_rule.issuer, own);
+        let (issuer, namespace) = owners.iter().find(|names| !is_own(names))?.namespace;
+        Some(Withheld {
+            name: name.into(),
+            owner: format!("{namespace} of {issuer}"),
+            is_contested: owners.iter().any(is_own),
+        })
     }
 
     /// Returns `true` if there is a rule with this id, in any case.
@@ -291,8 +307,6 @@ impl TrustRule {
 
     /// Returns the names that this rule can grant in `namespace`.
     fn names<'a>(&'a self, namespace: &'a str) -> Option<Names<'a>> {
-        // No name contains this character.
-        const ANY: &str = "*";
         let claim = |pointer: &str| match self.claims.get(pointer) {
             _ if pointer == self.namespace_claim() => Ok(namespace),
             required => Ok(required.map_or(ANY, String::as_str)),

@@ -9,7 +9,7 @@ use super::{
     policy::{self, History, Issued, NameClaim},
     revoke::{REVOKED_TAGS, records},
     rows::CertificateRecord,
-    tokens::Workload,
+    tokens::{Withheld, Workload},
 };
 use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
 use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX, pki::random};
@@ -19,6 +19,9 @@ use std::collections::BTreeSet;
 /// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates, or a workload
 /// could wait for other ring positions.
 const WORKLOADS: TableDefinition<'_, &[u8], Binding> = TableDefinition::new("workloads");
+
+/// Scope → the rule that has it. A certificate shows only its scope, and may outlive its record.
+const RULES: TableDefinition<'_, u64, &str> = TableDefinition::new("rules");
 
 type Binding = ([u8; 32], [u8; 65], u64);
 
@@ -46,6 +49,7 @@ impl Ca {
             None => self.new_id(&write, workload, now)?,
         };
         bind(&write, &id, key, workload.issued)?;
+        record_rule(&write, workload)?;
 
         let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
         if let Some(last) = &last
@@ -56,7 +60,7 @@ impl Ca {
         }
 
         let grant = policy::grant(&history, workload);
-        let claim = policy::name_claim(&history, workload, now);
+        let claim = policy::name_claim(&history, workload, &grant, now);
         match claim {
             NameClaim::Replaces(issued) => {
                 self.supersede(&write, &id, &grant, Some(issued), now)?
@@ -68,6 +72,7 @@ impl Ca {
             self.check_name(&write, &grant, id, now)?;
         }
 
+        let withheld = workload.withheld.as_ref().filter(|_| grant.name.is_none());
         let member = Subject { id, key, invite: Some(workload.rule.clone()), grant };
         let action = if last.is_some() { "renew" } else { "enrol" };
         let certificate = self.issue_in(&write, member, (action, from), now)?;
@@ -76,11 +81,11 @@ impl Ca {
         }
         write.commit().map_err(CaError::from)?;
 
-        if let Some((name, owner)) = &workload.withheld {
+        if let Some(Withheld { name, owner, .. }) = withheld {
             tracing::warn!(
                 member = %id,
-                "not granting the name {name} under {}, because it belongs to the namespace {owner}: \
-                 put the namespace into the rule's `name`",
+                "not granting the name {name} under {}, because the namespace {owner} can have it too: \
+                 end each rule's `name` with its namespace",
                 workload.rule
             );
         }
@@ -177,6 +182,19 @@ pub(super) fn bind(
         write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, at.max(issued.0)))?;
     }
     Ok(is_same)
+}
+
+fn record_rule(write: &WriteTransaction, workload: &Workload) -> Result<(), CaError> {
+    if let Some(scope) = workload.grant.scope {
+        write.open_table(RULES)?.insert(scope, &*workload.rule)?;
+    }
+    Ok(())
+}
+
+/// Returns the rule that has issued a grant, if any workload of its scope is known to have enrolled.
+pub(super) fn rule_of(write: &WriteTransaction, grant: &Grant) -> Result<Option<String>, CaError> {
+    let Some(scope) = grant.scope else { return Ok(None) };
+    Ok(write.open_table(RULES)?.get(scope)?.map(|rule| rule.value().into()))
 }
 
 fn binding(write: &WriteTransaction, tag: &[u8]) -> Result<Option<Binding>, CaError> {

@@ -18,20 +18,27 @@ use crate::{
         model::EventRow,
         state::{LeaveRequest, Running},
     },
-    output::{BOLD, Out, error::bad_input, paint, stream},
+    output::{
+        BOLD, Out,
+        error::{bad_input, unreadable},
+        paint, stream,
+    },
     settings::{
         self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca,
     },
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_client::store::{check_unused, load_identity, read_trusted, save_identity};
+use ifrit_client::enrol::has_token_of;
+use ifrit_client::store::{check_unused, load_identity, save_identity};
+use ifrit_node::pki::{IdentityError, PlatformToken};
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId, ShutdownError};
 use serde_json::json;
 use servers::Servers;
 use std::{pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
@@ -65,6 +72,8 @@ pub(crate) struct AgentArgs {
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before retrying startup after a transient error.
 const START_RETRY: Duration = Duration::from_secs(3);
+/// Interval between reads of the token.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for delivering the result of a leave request to the client.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -122,8 +131,10 @@ async fn run_agent(
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.is_enrolled();
     if let Some(from) = settings.identity.as_ref().filter(|_| !is_enrolled) {
-        let identity =
-            load_identity(from).map_err(|error| bad_input(format!("--identity: {error}")))?;
+        let identity = load_identity(from).map_err(|error| match &error {
+            IdentityError::Io { source, .. } => unreadable("--identity", source),
+            _ => bad_input(format!("--identity: {error}")),
+        })?;
         save_identity(&identity, settings.dir()).context("failed to copy --identity")?;
     }
     settings.read_invite(is_enrolled)?;
@@ -148,6 +159,7 @@ async fn run_agent(
     if grant.scope.is_some() && settings.token_file.is_none() {
         tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
     }
+    let token = settings.token()?.filter(|_| grant.scope.is_some());
     let mut providers = std::mem::take(&mut saved.providers);
     let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
     if client.query(|node| node.view().root().is_open()).await? {
@@ -191,6 +203,7 @@ async fn run_agent(
         Some(request) = leaves.recv() => StopReason::Leave(request),
         end = &mut logging => end,
         () = supervisor.killed() => StopReason::SupervisorKilled,
+        () = foreign_token(token, client.id()) => StopReason::ForeignToken,
     };
     systemd::stopping();
     reloading.abort();
@@ -229,8 +242,14 @@ async fn run_agent(
         StopReason::Revoked => {
             client.stop().await.ok();
             Err(bad_input(
-                "the CA has revoked this member: to rejoin, use a new directory and a new invite",
+                "the CA has revoked this member: to rejoin, use a new directory, with a new invite or as a new workload",
             ))
+        }
+        StopReason::ForeignToken => {
+            client.stop().await.ok();
+            bail!(
+                "the token names another workload than this member's: start the agent again to enrol anew"
+            )
         }
         StopReason::SupervisorKilled => {
             client.abort().await.ok();
@@ -248,8 +267,22 @@ enum StopReason {
     Restart,
     Leave(LeaveRequest),
     Revoked,
+    ForeignToken,
     SupervisorKilled,
     Died,
+}
+
+/// Completes once the token names another workload. It may have been missing or outdated at the start.
+async fn foreign_token(token: Option<PlatformToken>, me: MemberId) {
+    let Some(token) = token else { return std::future::pending().await };
+    loop {
+        sleep(TOKEN_INTERVAL).await;
+
+        let token = token.clone();
+        if let Ok(Some(false)) = spawn_blocking(move || has_token_of(&token, &me)).await {
+            return;
+        }
+    }
 }
 
 /// Feeds the API's event log until the CA revokes this member (R14) or its event loop exits.
@@ -301,10 +334,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     if let Some(token) = settings.token()? {
         builder = builder.token(token);
     }
-    if let Some(file) = &settings.open {
-        let root = read_trusted(file);
-        let root =
-            root.map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))?;
+    if let Some((file, root)) = settings.open.as_ref().zip(settings.open_root()?) {
         tracing::warn!(
             "this is an open network: anyone with {} can add members, so it has no Byzantine fault tolerance",
             file.display()

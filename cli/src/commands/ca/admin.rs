@@ -144,6 +144,12 @@ pub(super) fn socket_path(dir: &Path) -> PathBuf {
 pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
+        // The service comes first: only it knows the trust rules, and it releases the database after an I/O error.
+        if let Ok(stream) = connect_socket(&socket_path(dir)) {
+            let request = (Method::POST, PATH, serde_json::to_vec(request)?);
+            return LocalResponse::fetch("the CA", stream, request, EXCHANGE_TIMEOUT)?.json();
+        }
+
         match Ca::open(dir) {
             Ok(ca) => {
                 let address = ca.address().map_err(to_cli_error)?;
@@ -155,21 +161,14 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
                 }
                 return execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
             }
-            Err(CaError::Busy(_)) => {}
-            Err(error) => return Err(to_cli_error(error)),
-        }
-        match connect_socket(&socket_path(dir)) {
-            Ok(stream) => {
-                let request = (Method::POST, PATH, serde_json::to_vec(request)?);
-                return LocalResponse::fetch("the CA", stream, request, EXCHANGE_TIMEOUT)?.json();
-            }
-            Err(_) if Instant::now() < deadline => pause(),
-            Err(_) => {
+            Err(CaError::Busy(_)) if Instant::now() < deadline => pause(),
+            Err(CaError::Busy(_)) => {
                 bail!(
                     "the CA in {} is in use by another process: retry, or stop that process",
                     dir.display()
                 )
             }
+            Err(error) => return Err(to_cli_error(error)),
         }
     }
 }
@@ -259,7 +258,8 @@ fn check_rule_is_removed(request: &Request, trust: &Trust) -> anyhow::Result<()>
 }
 
 pub(super) fn rule_id(invite: &str) -> Option<&str> {
-    invite.trim().strip_prefix("rule:")
+    let (kind, id) = invite.trim().split_once(':')?;
+    kind.eq_ignore_ascii_case("rule").then_some(id)
 }
 
 /// Executes an admin request. Blocks on disk I/O.

@@ -3,7 +3,10 @@
 
 use crate::{
     http::{client, tls},
-    output::{error::bad_input, hex},
+    output::{
+        error::{bad_input, unreadable},
+        hex,
+    },
     settings::service::Target,
 };
 use anyhow::{Context, ensure};
@@ -108,8 +111,10 @@ impl Issuers {
     }
 
     pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
+        let text = read_trusted(path)
+            .map_err(|error| unreadable(format_args!("the rules in {}", path.display()), &error))?;
         let parse = || {
-            let mut file: TrustFile = toml::from_slice(&read_trusted(path)?)?;
+            let mut file: TrustFile = toml::from_slice(&text)?;
             file.keys.values_mut().for_each(|keys| *keys = path.with_file_name(".").join(&*keys));
             Trust::default().set_rules(file.rule.clone())?;
             for TrustRule { issuer, .. } in &file.rule {
@@ -121,8 +126,15 @@ impl Issuers {
             self.cluster().map_or(Ok(()), |url| file.check_cluster(url))?;
             Ok(file)
         };
-        self.file =
-            parse().with_context(|| format!("not applying the rules in {}", path.display()))?;
+        let file = parse().map_err(|error| {
+            bad_input(format!("not applying the rules in {}: {error:#}", path.display()))
+        })?;
+
+        if file.rule != self.file.rule {
+            let ids: Vec<_> = file.rule.iter().map(|rule| &*rule.id).collect();
+            tracing::info!("the trust rules are now {ids:?}");
+        }
+        self.file = file;
 
         let sources = self.file.sources();
         self.keys.retain(|source, _| sources.contains(source));

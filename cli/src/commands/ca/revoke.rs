@@ -1,9 +1,10 @@
 //! `ifrit ca revoke` and `ifrit ca revocations`.
 
-use super::admin::{Request, Response, call, rule_id, unexpected};
+use super::admin::{Request, Response, call, rule_id, socket_path, unexpected};
 use crate::{
     commands::revocations::{import, print},
     output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
+    settings::directory::connect_socket,
 };
 use anyhow::Context;
 use clap::Args;
@@ -111,7 +112,9 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     };
     let admitted = match &invite {
         Some(row) => admitted_by(row, &args.dir),
-        None if args.invite.as_deref().and_then(rule_id).is_some() => rule_advice(&without_rule),
+        None if args.invite.as_deref().and_then(rule_id).is_some() => {
+            rule_advice(&args.dir, members.is_empty(), &without_rule)
+        }
         None => String::new(),
     };
     out.print(
@@ -120,17 +123,22 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     )
 }
 
-fn rule_advice(without_rule: &[String]) -> String {
-    let mut advice =
-        "The rule admits workloads again if the file of --trust contains it.\n".to_owned();
+/// Returns the ways in which a rule's revocation may be incomplete.
+fn rule_advice(dir: &Path, has_no_members: bool, without_rule: &[String]) -> String {
+    let mut advice = String::new();
+    if connect_socket(&socket_path(dir)).is_err() {
+        advice += "The CA is not running, so its rules were not checked. Remove this one from the file of --trust before you start it.\n";
+    }
+    if has_no_members {
+        advice += "No current member has this rule. Check its id against ADMITTED BY in `ifrit ca list`.\n";
+    }
     if !without_rule.is_empty() {
-        let warning = format!(
+        advice += &format!(
             "A restore has lost the rule of these workloads. Revoke those that belong to it, or all with --invite unknown:\n  {}\n",
             without_rule.join("\n  ")
         );
-        advice += &paint(WARN, warning);
     }
-    advice
+    paint(WARN, advice)
 }
 
 /// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a

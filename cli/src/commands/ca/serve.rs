@@ -10,11 +10,7 @@ use crate::{
         signals::{Hangups, Signals},
         systemd,
     },
-    output::{
-        BOLD, DIM, Out,
-        error::{bad_input, exit_code},
-        hex, paint, stream,
-    },
+    output::{BOLD, DIM, Out, error::exit_code, hex, paint, stream},
     settings::{
         self, Flags, Loaded, Reload, Settings,
         ca::CaSettings,
@@ -24,7 +20,8 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_ca as ca;
-use ifrit_ca::{ServeError, Server, Trust};
+use ifrit_ca::{CaError, ServeError, Server, Trust};
+use ifrit_client::store::{ROOT_FILE, load_root};
 use serde_json::json;
 use std::time::Duration;
 use tokio::{
@@ -52,6 +49,9 @@ pub(crate) struct ServeArgs {
     /// Print a config file containing all settings and exit.
     #[arg(long)]
     pub(crate) write_config: bool,
+    /// Validate the settings and the file of --trust, and exit.
+    #[arg(long, conflicts_with = "write_config")]
+    pub(crate) check: bool,
     #[command(flatten)]
     pub(crate) settings: Flags<CaSettings>,
 }
@@ -61,8 +61,14 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     if args.write_config {
         return out.text(settings::write(&loaded).trim_end());
     }
-    stream::detach().context("failed to start the log writer")?;
+
     let settings = loaded.start()?;
+    let mut issuers = check(&settings)?;
+    if args.check {
+        return out.print(&json!({ "valid": true }), "The settings are valid.");
+    }
+
+    stream::detach().context("failed to start the log writer")?;
     let lifetime = settings.cert_lifetime.map(|span| span.0);
     let logging = Logging::start(&settings.log, settings.log_format);
     let mut reload = Reload::new(args.settings.clone(), &settings);
@@ -70,7 +76,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
-        let (mut issuers, reloaded) = (Issuers::default(), Notify::new());
+        let reloaded = Notify::new();
         let server = start(&settings, &mut issuers).await?;
         let ca = server.ca().clone();
         let (trust, current_trust) = watch::channel(issuers.trust()?);
@@ -102,6 +108,21 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         server.stop().await;
         Ok(())
     })
+}
+
+/// Validates what the settings refer to. Returns the trust rules.
+fn check(settings: &CaSettings) -> anyhow::Result<Issuers> {
+    // The database may be in use, and the start reports a missing CA.
+    let root = load_root(&settings.dir().join(ROOT_FILE)).ok();
+    if let Some((root, lifetime)) = root.zip(settings.cert_lifetime)
+        && lifetime.0 < root.params.certificate_lifetime_min()
+    {
+        return Err(to_cli_error(CaError::ShortLifetime(root.params.certificate_lifetime_min())));
+    }
+
+    let mut issuers = Issuers::default();
+    settings.trust.iter().try_for_each(|file| issuers.read(file))?;
+    Ok(issuers)
 }
 
 fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Result<()> {
@@ -167,12 +188,10 @@ async fn start(settings: &CaSettings, issuers: &mut Issuers) -> anyhow::Result<S
     if let Some(address) = &settings.advertise {
         builder = builder.advertise(&address.0);
     }
-    if let Some(file) = &settings.trust {
-        issuers.read(file).map_err(|error| bad_input(format!("{error:#}")))?;
-        // The next refresh follows at once, and logs the failures that may pass.
-        if let Some(error) = issuers.refresh().await.into_iter().find(|it| exit_code(it) == 2) {
-            return Err(error);
-        }
+
+    // The next refresh follows at once, and logs the failures that may pass.
+    if let Some(error) = issuers.refresh().await.into_iter().find(|it| exit_code(it) == 2) {
+        return Err(error);
     }
     builder.trust(issuers.trust()?).start().await.map_err(|error| match error {
         ServeError::Ca(error) => to_cli_error(error),

@@ -54,8 +54,8 @@ struct Targets {
     /// Most recently detected address.
     detected: Option<IpAddr>,
     choice: Choice,
-    /// The data directory, and the proven address that is saved in it.
-    saved: Option<(PathBuf, Option<IpAddr>)>,
+    /// The data directory, and the proven addresses that are saved in it.
+    saved: Option<(PathBuf, Vec<IpAddr>)>,
 }
 
 impl AutoAddress {
@@ -80,29 +80,28 @@ impl AutoAddress {
         })))
     }
 
-    /// Starts from the address that the previous run has proven. Blocks on disk I/O.
+    /// Starts from the addresses that earlier runs have proven. Blocks on disk I/O.
     pub(super) fn resume(&self, dir: PathBuf) {
-        let proven = store::proven_address(&dir);
+        let proven = store::proven_addresses(&dir);
         let mut targets = self.targets();
-        if let Some(ip) = proven.filter(|ip| ip.is_ipv4() || targets.is_ipv6) {
-            targets.choice.on_evidence(ip, true);
+        for ip in &proven {
+            if ip.is_ipv4() || targets.is_ipv6 {
+                targets.choice.on_evidence(*ip, true);
+            }
         }
         targets.saved = Some((dir, proven));
     }
 
-    /// Saves a newly proven address. The next check repeats a failed attempt.
+    /// Saves the proven addresses if they have changed. The next check repeats a failed attempt.
     async fn save<R: Runtime>(&self, runtime: &R) {
         let Targets { choice, saved, .. } = self.targets().clone();
-        let Some((ip, (dir, _))) =
-            choice.working().zip(saved).filter(|(ip, (_, saved))| Some(*ip) != *saved)
-        else {
-            return;
-        };
+        let proven = choice.proven().to_vec();
+        let Some((dir, _)) = saved.filter(|(_, saved)| *saved != proven) else { return };
 
-        let save = move || store::save_proven_address(&dir, ip).map(|()| (dir, Some(ip)));
+        let save = move || store::save_proven_addresses(&dir, &proven).map(|()| (dir, proven));
         match runtime.spawn_blocking(save).await {
             Some(Ok(saved)) => self.targets().saved = Some(saved),
-            Some(Err(error)) => tracing::debug!(%error, "failed to save the proven address"),
+            Some(Err(error)) => tracing::debug!(%error, "failed to save the proven addresses"),
             None => {}
         }
     }
@@ -186,17 +185,18 @@ impl Targets {
 
     /// Resolves the targets to socket addresses. Blocks on DNS lookups.
     fn resolve(&self, skip_dns: bool) -> Resolved {
-        let mut resolved = Resolved { addrs: Vec::new(), is_complete: true };
+        let mut resolved = Resolved { addrs: Vec::new(), is_blind: false };
         for name in self.ca.iter().chain(&self.seeds) {
             let mut addrs = Vec::new();
             if !skip_dns || name.parse::<SocketAddr>().is_ok() {
                 addrs.extend(name.to_socket_addrs().into_iter().flatten());
             }
             addrs.sort_by_key(SocketAddr::is_ipv4);
-            resolved.is_complete &= !addrs.is_empty();
             resolved.addrs.extend(addrs);
         }
 
+        resolved.is_blind =
+            resolved.addrs.is_empty() && (self.ca.is_some() || !self.seeds.is_empty());
         resolved.addrs.extend(REMOTE_ADDRS);
         resolved.addrs.retain(|target| target.is_ipv4() || self.is_ipv6);
         resolved
@@ -213,8 +213,8 @@ impl Targets {
 #[derive(Debug)]
 struct Resolved {
     addrs: Vec<SocketAddr>,
-    /// Whether every name has resolved.
-    is_complete: bool,
+    /// Whether there is a CA or a seed, but none has resolved. The default route then yields a blind guess.
+    is_blind: bool,
 }
 
 /// Periodically checks the host's address while the member runs, and advertises it when it changes.
@@ -241,16 +241,16 @@ async fn check<R: Runtime>(
     }
 
     let current = client.query(|node| own_addrs(&node.view()).first().map(SocketAddr::ip)).await?;
-    if let Some(ip) = current.filter(|ip| !ip.is_loopback())
+    // One peer may reach a blind guess although the others cannot, so that proves nothing.
+    let is_blind = resolved.as_ref().is_none_or(|resolved| resolved.is_blind);
+    if let Some(ip) = current.filter(|ip| !ip.is_loopback() && !is_blind)
         && let Some(is_reachable) = client.query(move |node| node.is_reachable_at(ip)).await?
     {
         address.targets().choice.on_evidence(ip, is_reachable);
     }
 
-    // A name that did not resolve may be why the guess does not work.
     let targets = address.targets().clone();
-    let is_working = current.is_some() && current == targets.choice.working();
-    if resolved.as_ref().is_none_or(|resolved| !resolved.is_complete && !is_working) {
+    if is_blind {
         *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
     }
 

@@ -12,7 +12,7 @@ use std::{
 
 /// A member is cut off if it has lost at least this many peers for each one that it still sees.
 const CUT_OFF_RATIO: usize = 4;
-/// Minimum number of lost peers to be cut off. The loss of a single peer is most likely its crash.
+/// Minimum number of lost or expired peers that point to a wider fault. A single one is most likely its own.
 const CUT_OFF_MIN: usize = 2;
 /// Time after which a lost peer is taken to be dead, provided that some other peer is live. It ends
 /// the condition in a network that has really shrunk.
@@ -305,6 +305,10 @@ impl Indexer {
     }
 
     fn count_expiry(&mut self, id: MemberId, now: Mono) {
+        // The peers have changed since an earlier expiry, so that one was not part of this event.
+        let is_mass_expiry = self.catalog.is_mass_expiry;
+        self.expiries.take_if(|expiries| !is_mass_expiry && !expiries.cohort.contains(&id));
+
         let expiries = self.expiries.get_or_insert_with(|| Expiries {
             cohort: self.live.clone(),
             expired: BTreeSet::new(),
@@ -375,7 +379,12 @@ impl Indexer {
         }
         self.catalog.local_ip = local.ip;
 
-        self.expiries.take_if(|expiries| expiries.until <= now.mono || expiries.expired.is_empty());
+        // An event that has ended is forgotten, or a later scale-in would revive it.
+        let (was_mass_expiry, live) = (self.catalog.is_mass_expiry, self.live.len());
+        self.expiries.take_if(|expiries| {
+            let has_recovered = was_mass_expiry && !expiries.is_majority(live);
+            has_recovered || expiries.until <= now.mono || expiries.expired.is_empty()
+        });
         let mass_expiry = self.expiries.as_ref().filter(|it| it.is_majority(self.live.len()));
         self.catalog.is_mass_expiry = mass_expiry.is_some();
 
@@ -632,6 +641,16 @@ mod tests {
             ("one peer with many identities", identities, false),
             ("they return", vec![(0..10, Expired), (0..5, Live)], false),
             ("they are replaced", vec![(0..10, Expired), (20..25, Live)], false),
+            (
+                "replaced, then scale-in",
+                vec![(0..6, Expired), (20..26, Live), (20..26, Absent)],
+                false,
+            ),
+            (
+                "after an expiry and a deploy",
+                vec![(0..1, Expired), (20..30, Live), (1..10, Absent), (20..30, Expired)],
+                true,
+            ),
             ("again", vec![(0..10, Expired), (0..10, Live), (4..10, Expired)], true),
         ] {
             let mut indexer = Indexer::new(id(99), NOW);

@@ -117,7 +117,7 @@ impl Services<'_> {
     ///
     /// This scans all members on the event loop. To choose an instance per request, read the
     /// latest snapshot of a [watch](Services::watch) instead, which also keeps the last passing instances
-    /// while this member is [cut off](Completeness::CutOff).
+    /// while this member is [cut off](Completeness::CutOff), and notices a [mass expiry](Catalog::is_mass_expiry).
     ///
     /// # Errors
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.

@@ -38,6 +38,7 @@ mod workers;
 pub use self::{
     datagrams::{Datagrams, ReadBuffer},
     runtime::{Isolation, Runtime, Socket, Task},
+    trace::is_unrelated_file,
     udp::Udp,
 };
 use crate::{driver::inbox::ShutdownOutcome, enrol};

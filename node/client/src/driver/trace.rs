@@ -144,6 +144,12 @@ fn rotate(path: &Path, limit: u64) -> io::Result<()> {
     (0..kept).rev().try_for_each(|n| fs::rename(numbered(n), numbered(n + 1)))
 }
 
+/// Returns whether `path` holds something other than a trace. A member refuses to record to such a
+/// file, so that it never overwrites one. This function blocks.
+pub fn is_unrelated_file(path: &Path) -> bool {
+    trace_len(path).is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
+}
+
 /// Returns the size of a trace, or `None` if the file is missing or empty. Fails with
 /// `AlreadyExists` if it has other content.
 fn trace_len(path: &Path) -> io::Result<Option<u64>> {

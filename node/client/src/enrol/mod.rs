@@ -23,7 +23,7 @@ pub use self::{
     error::EnrolError,
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
     requests::Enrolment,
-    stored::{obtain_identity, obtain_identity_with_token},
+    stored::{has_token_of, obtain_identity, obtain_identity_with_token},
 };
 pub use ifrit_node::CheckInOutcome;
 

@@ -177,6 +177,14 @@ pub fn obtain_identity_with_token(
     Ok(identity)
 }
 
+/// Returns whether the token that is in the file now names the workload of `member`, or `None` if it is unreadable.
+///
+/// A member that has started without a readable token may have another workload's identity. It must then be
+/// restarted, which enrols it anew.
+pub fn has_token_of(token: &PlatformToken, member: &MemberId) -> Option<bool> {
+    is_token_of(&read_token(token).ok()?, member)
+}
+
 /// Returns whether a token names the workload of `member`, or `None` if it is malformed.
 ///
 /// The id commits to the claim that identifies the workload. Only the CA knows which claim that is, so this

@@ -447,19 +447,23 @@ pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
-/// Saves the detected address at which the member in `dir` has been reached, for [`proven_address`].
+/// Saves the detected addresses at which the member in `dir` has been reached, for [`proven_addresses`].
 #[cfg(feature = "driver")]
-pub(crate) fn save_proven_address(dir: &Path, ip: std::net::IpAddr) -> Result<(), StoreError> {
-    StateFile::new(dir, Kind::Address).write(ip.to_string().as_bytes())
+pub(crate) fn save_proven_addresses(
+    dir: &Path,
+    ips: &[std::net::IpAddr],
+) -> Result<(), StoreError> {
+    let lines: String = ips.iter().map(|ip| format!("{ip}\n")).collect();
+    StateFile::new(dir, Kind::Address).write(lines.as_bytes())
 }
 
-/// Returns the address at which the member in `dir` was last reached. It is only a hint, so errors are ignored.
+/// Returns the addresses at which the member in `dir` has been reached. They are only hints, so errors are ignored.
 #[cfg(feature = "driver")]
-pub(crate) fn proven_address(dir: &Path) -> Option<std::net::IpAddr> {
-    let Ok(StateRead::Current(text)) = StateFile::new(dir, Kind::Address).read() else {
-        return None;
+pub(crate) fn proven_addresses(dir: &Path) -> Vec<std::net::IpAddr> {
+    let Ok(StateRead::Current(lines)) = StateFile::new(dir, Kind::Address).read() else {
+        return Vec::new();
     };
-    str::from_utf8(&text).ok()?.parse().ok()
+    String::from_utf8_lossy(&lines).lines().filter_map(|line| line.parse().ok()).collect()
 }
 
 /// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not

@@ -317,7 +317,7 @@ fn workload_gets_no_name_of_another_namespace() -> TestResult {
     let account = |namespace| format!("system:serviceaccount:{namespace}:app");
 
     for (templates, pods, expected) in [
-        ([POD, POD], ["db-1", "db-1"], [Some("db-1"), None]),
+        ([POD, POD], ["db-1", "db-1"], [None, None]),
         ([QUALIFIED, QUALIFIED], ["db-1", "db-1"], [Some("db-1.a"), Some("db-1.b")]),
         ([POD, QUALIFIED], ["db-1.b", "db-1"], [None, Some("db-1.b")]),
     ] {
@@ -433,5 +433,16 @@ fn workload_that_changed_its_rule_since_the_backup_does_not_supersede_itself() -
     let moved = site.enrol(&site.token_with("a", "/sub", "db"), &key)?;
     restored.renew(&site.token_with("a", "/sub", "db"), &key, Some(&moved))?;
     assert!(!restored.service.ca().revocations()?.contains(&moved.id));
+    Ok(())
+}
+
+#[test]
+fn rule_is_revoked_after_a_step_of_the_clock() -> TestResult {
+    let mut site = Site::new();
+    let id = site.enrol(&site.token("a"), &generate_key())?.id;
+
+    site.now.wall = NOW.wall + Duration::from_secs(3 * 3600);
+    site.enrol(&site.token_with("b", "/sub", "db"), &generate_key())?;
+    assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
     Ok(())
 }

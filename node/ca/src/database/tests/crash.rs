@@ -166,3 +166,20 @@ fn interrupted_init_can_be_repeated() {
     drop(Ca::init(dir.path(), &spec, NOW).expect("CA is created"));
     assert!(Ca::open(dir.path()).is_ok() && !leftover.exists());
 }
+
+#[test]
+fn backup_that_replaces_a_failed_database_is_noticed() {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    let (path, copy) = (dir.path().join(DATABASE_FILE), dir.path().join("copy"));
+    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created");
+    ca.started_at.get_or_init(|| NOW);
+
+    *ca.storage.lock().expect("lock is not poisoned") = None;
+    fs::copy(&path, &copy).and_then(|_| fs::rename(&copy, &path)).expect("file is replaced");
+
+    let is_settled = |minutes: u32| {
+        let write = ca.begin().expect("the database is opened again");
+        ca.check_settled(&write, NOW + Duration::from_secs(60) * minutes).is_ok()
+    };
+    assert_eq!([is_settled(10), is_settled(11)], [false, true]);
+}

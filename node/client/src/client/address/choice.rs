@@ -36,8 +36,8 @@ impl Choice {
         self.proven.drain(..self.proven.len().saturating_sub(PROVEN_MAX));
     }
 
-    pub(super) fn working(&self) -> Option<IpAddr> {
-        self.working
+    pub(super) fn proven(&self) -> &[IpAddr] {
+        &self.proven
     }
 
     /// Returns the address to advertise, given the source address towards the CA or a seed.
