@@ -249,8 +249,12 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     let ca = Ca::init(&world, "ca").serve(&world);
     let grant = ["--name", "a-1", "--role", "db", "--role", "admin"];
     let a = ca.admit_with(&world, "a", &grant, &["--name", "declared"]);
-    let b =
-        ca.admit_with(&world, "b", &[], &["--app", &format!("http://127.0.0.1:{port}/inbox?k=1")]);
+    let b = ca.admit_with(
+        &world,
+        "b",
+        &[],
+        &["--app", &format!("http://127.0.0.1:{port}/inbox?key=hunter2")],
+    );
     a.wait_for_live(&world, 2);
     b.wait_for_live(&world, 2);
     let error = b.api("POST members/a-1/request", "hello").expect_error(502, "--app");
@@ -263,14 +267,14 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
         a.api("POST broadcast", body).expect(200);
     }
     b.wait_for_log("failed to deliver");
-    assert!(!b.process.output().concat().contains("k=1"), "the query is a secret");
+    assert!(!b.process.output().concat().contains("hunter2"), "the query is a secret");
     let app = App::start_at(port);
     wait_for("both broadcasts arrive", || (app.received().len() == 2).then_some(()));
     let response = a.api(&to_b, "hello").expect(200);
     assert_eq!((&*response.body, response.header("ifrit-from")), ("hello", Some(&*b.id)));
     let expected = [("broadcast", "one"), ("broadcast", "two"), ("request", "hello")];
     for ((head, body), (kind, expected)) in app.received().iter().zip(expected) {
-        assert!(head.starts_with("post /inbox?k=1 ") && body == expected, "{head}{body}");
+        assert!(head.starts_with("post /inbox?key=hunter2 ") && body == expected, "{head}{body}");
         for header in [
             format!("kind: {kind}"),
             format!("from: {}", a.id),
