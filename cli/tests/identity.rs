@@ -83,7 +83,7 @@ fn r16_last_member_to_leave_waits_for_the_others_without_the_ca() {
     ca.stop();
     let restart = |n: usize| world.agent(names[n], &["--listen", &agents[n].addr]).started();
     let last = restart(2);
-    last.wait_for_log("not joined yet");
+    last.wait_for_log("event=ca-unreachable");
     assert!(!is_ready(&world, &last));
     for agent in [restart(1), restart(0), last].each_ref() {
         agent.wait_for_live(&world, 3);

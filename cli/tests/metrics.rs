@@ -286,3 +286,19 @@ fn idle_cluster_logs_nothing_at_info_level() {
         || format!("{:#?}", logs()),
     );
 }
+
+#[test]
+fn ca_serves_its_health_and_counts_requests() {
+    let (world, port) = (World::new(), free_port());
+    let mut ca = Ca::init(&world, "ca");
+    ca.start(&world, &["--metrics", &port.to_string()]);
+    let _agent = ca.admit(&world, "node", &[]);
+
+    assert_eq!(get(port, "/healthz").unwrap().status, 200);
+    let metrics = scrape(port);
+    assert_eq!(value_of(&metrics, "ifrit_ca_healthy"), 1.0);
+    assert_eq!(
+        value_of(&metrics, r#"ifrit_ca_requests_total{path="/v1/enrol",status="200"}"#),
+        1.0
+    );
+}

@@ -93,6 +93,8 @@ fn assert_explains_crash(agent: &Agent, world: &World, id: &str) {
         "{explanation:#}"
     );
     let text = world.ok(&["explain", "--dir", agent.dir(), id]);
+    assert!(text.contains("has been down for") && text.contains("not rebutted"), "{text}");
+    let text = world.ok(&["explain", "--verbose", "--dir", agent.dir(), id]);
     assert!(text.contains("accusations in this epoch") && text.contains("on ring"), "{text}");
 }
 

@@ -127,6 +127,23 @@ fn page_is_self_contained_and_not_cached() {
 }
 
 #[test]
+fn refresh_keeps_the_open_sections() {
+    let world = World::new();
+    let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
+    let folded = format!("/?token={}", token(&url(&world, &agent)));
+    let get = |path: &str| request(port, "GET", path, &[]).unwrap().body.replace("&amp;", "&");
+
+    let page = get(&folded);
+    let unfolded = format!("{folded}&rings");
+    assert!(
+        !page.contains("class=\"ring\"") && page.contains(&format!("href=\"{unfolded}#rings\""))
+    );
+
+    let page = get(&unfolded);
+    assert!(page.contains("class=\"ring\"") && page.contains(&format!("url={unfolded}\"")));
+}
+
+#[test]
 fn page_is_disabled_by_default_and_loopback_only() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
@@ -197,7 +214,7 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
         "canary",
     ];
     let parts: Vec<_> = parts.into_iter().chain(ids).collect();
-    let page = || request(port, "GET", "/", &[&bearer(&url)]).unwrap().body;
+    let page = || request(port, "GET", "/?events&rings", &[&bearer(&url)]).unwrap().body;
     // Retry, because on a busy machine some content may be missing briefly.
     let page = wait_with_context(
         "the page has all expected content",

@@ -157,6 +157,10 @@ pub(crate) const RETURN_ANSWERS: u8 = 5;
 /// route, about 100 B/s in all.
 pub(crate) const RETEST_DELAY: Duration = Duration::from_secs(5);
 
+/// Interval between the direct probes of a listed member that only a relay reaches (R37). A host that only
+/// connects outwards gets them from every other member, so they are rare: 3.4 kB/s among 1,000.
+pub(crate) const DIRECT_RETEST_DELAY: Duration = Duration::from_secs(60);
+
 /// Number of ping periods between an observer's audits (R35). They then add a ninth to its idle traffic.
 pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
 /// Factor by which a transport without packets audits less often (R35). Each audit costs it a handshake.

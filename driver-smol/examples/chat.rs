@@ -6,6 +6,7 @@ use smol::stream::StreamExt;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
+#[expect(clippy::large_enum_variant, reason = "only one exists at a time")]
 enum Input {
     Line(Option<std::io::Result<String>>),
     Broadcast(Option<Broadcast>),

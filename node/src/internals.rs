@@ -13,5 +13,6 @@ pub use crate::{
         addr::{canonical, dialable, host_of},
         service::{ROUTES_ROLE, own_addrs},
         tags::is_unprintable,
+        text::{format_duration, some_of},
     },
 };

@@ -69,10 +69,12 @@ pub use self::{
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},
+        problem::{OpenProblem, Problem, Problems},
         service::{
             Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, SERVICES_MAX,
             ServiceDefinition, ServiceReader,
         },
+        summary::Summary,
         tags::{TagError, Tags},
     },
 };

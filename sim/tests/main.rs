@@ -4,6 +4,7 @@
 mod app;
 mod broadcast;
 mod current;
+mod diagnosis;
 mod enumeration;
 mod full;
 mod gossip;

@@ -16,7 +16,10 @@ use ifrit_node::{
 };
 use ifrit_tokio::{Broadcast, Bytes, Context, Failure, Grant, Handlers, MemberId, WeakClient};
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 use tokio::{
@@ -31,7 +34,11 @@ type Headers = Vec<(&'static str, String)>;
 
 /// Returns handlers that forward to the application at `url`.
 pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
-    let app = Arc::new(App { url: url.clone(), log: Mutex::default() });
+    let app = Arc::new(App {
+        url: url.clone(),
+        log: Mutex::default(),
+        has_warned: AtomicBool::new(false),
+    });
     let shared = app.clone();
     Handlers::new()
         .on_request(move |context, body| shared.clone().request(context, body))
@@ -41,6 +48,8 @@ pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
 struct App {
     url: HttpUrl,
     log: Mutex<LogThrottle>,
+    /// Whether the last line in the log is about a failure.
+    has_warned: AtomicBool,
 }
 
 impl App {
@@ -136,12 +145,18 @@ impl App {
             request = request.header(HeaderName::from_static(name), value);
         }
         let (head, body) = client::send(stream, request.body(Full::new(body))?).await?.into_parts();
-        Ok((head.status, client::read(body, REQUEST_MAX).await?))
+        let body = client::read(body, REQUEST_MAX).await?;
+
+        if head.status.is_success() && self.has_warned.swap(false, Ordering::Relaxed) {
+            tracing::warn!("the application at {} accepts deliveries again", self.url);
+        }
+        Ok((head.status, body))
     }
 
     fn warn(&self, kind: &str, error: &anyhow::Error) {
         let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(suppressed) = log.check(Instant::now()) {
+            self.has_warned.store(true, Ordering::Relaxed);
             tracing::warn!(suppressed, "failed to deliver a {kind} to {}: {error:#}", self.url);
         }
     }

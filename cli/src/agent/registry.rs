@@ -27,7 +27,10 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 use tokio::{
@@ -142,9 +145,15 @@ pub(crate) struct Registry {
     state: Mutex<State>,
     /// The contents of the file. The lock orders its writes.
     saved: Mutex<Saved>,
+    /// Whether the last write of that file has failed.
+    is_unsaved: AtomicBool,
     /// Wakes [`Registry::maintain`].
     changed: Notify,
+    /// The number of check results so far, by service and result.
+    checks: std::sync::Mutex<CheckCounts>,
 }
+
+type CheckCounts = BTreeMap<(String, &'static str), u64>;
 
 impl Registry {
     /// Resumes the saved instances, and then applies the settings as in a reload. A service that fails is logged: its
@@ -158,7 +167,16 @@ impl Registry {
         let (dir, instances, changed) = (dir.to_owned(), saved.instances.clone(), Notify::new());
         let state =
             Mutex::new(State { maintenance: saved.maintenance.clone(), ..State::default() });
-        let registry = Arc::new(Self { client, dir, state, saved: Mutex::new(saved), changed });
+        let saved = Mutex::new(saved);
+        let registry = Arc::new(Self {
+            client,
+            dir,
+            state,
+            saved,
+            is_unsaved: AtomicBool::new(false),
+            changed,
+            checks: Default::default(),
+        });
         for own in instances {
             let name = own.name.clone();
             if let Err(error) = registry.insert(&mut *registry.state.lock().await, own).await {
@@ -256,6 +274,21 @@ impl Registry {
         state.entries.iter().map(row).collect()
     }
 
+    pub(crate) fn check_counts(&self) -> CheckCounts {
+        self.checks().clone()
+    }
+
+    fn checks(&self) -> std::sync::MutexGuard<'_, CheckCounts> {
+        self.checks.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    fn count_check(&self, service: &str, is_passing: bool) {
+        let mut checks = self.checks();
+        for (result, is_match) in [("passed", is_passing), ("failed", !is_passing)] {
+            *checks.entry((service.to_owned(), result)).or_default() += u64::from(is_match);
+        }
+    }
+
     /// Applies and saves a change. `id` is a name, or to deregister also `NAME:PORT`. Not cancel safe.
     pub(crate) async fn apply(
         self: Arc<Self>,
@@ -327,6 +360,7 @@ impl Registry {
         own.valid_until = Some(SystemTime::now() + ttl);
         *task = is_passing.then(|| self.spawn(Plan::Ttl(ttl), own));
         let has_changed = own.is_passing() != Some(is_passing);
+        self.count_check(&own.name, is_passing);
         self.record(&mut state, at, Outcome { is_passing, output }).await?;
         drop(state);
         // A crash must not undo a failure. A later deadline alone can wait.
@@ -409,6 +443,10 @@ impl Registry {
 
     async fn remove(&self, state: &mut State, at: usize) -> Result<Duration, ApiError> {
         let Own { name, registration, .. } = state.entries.remove(at).own;
+        if state.position(|own| own.name == name).is_none() {
+            self.checks().retain(|(service, _), _| *service != name);
+        }
+
         Ok(self.client.services().deregister(name, registration.port).await?.delay)
     }
 
@@ -448,6 +486,8 @@ impl Registry {
             entry.task.as_ref().is_some_and(|task| task.0.id() == tokio::task::id())
         };
         let Some(at) = state.entries.iter().position(is_own) else { return };
+        self.count_check(&state.entries[at].own.name, outcome.is_passing);
+
         outcome.is_passing |= !is_conclusive && state.entries[at].own.is_passing() == Some(true);
         if let Err(error) = self.record(&mut state, at, outcome).await
             && error.status != StatusCode::SERVICE_UNAVAILABLE
@@ -466,12 +506,12 @@ impl Registry {
             // A failure keeps the previous outcome, so that the next check publishes again.
             self.publish(&own, state.health(&own)).await?;
             self.changed.notify_one();
-            if let Some(suppressed) = state.entries[at].log.check(Instant::now().into_std()) {
-                let ((service, port), output) = (own.key(), outcome.output);
-                match outcome.is_passing {
-                    true => tracing::info!(service, port, ?output, suppressed, "check passed"),
-                    false => tracing::warn!(service, port, ?output, suppressed, "check failed"),
-                }
+
+            // Every change is logged, so that the last line is true. Only local settings decide their rate.
+            let ((service, port), output) = (own.key(), outcome.output);
+            match outcome.is_passing {
+                true => tracing::info!(service, port, ?output, "check passed"),
+                false => tracing::warn!(service, port, ?output, "check failed"),
             }
         }
         state.entries[at].own = own;
@@ -540,6 +580,7 @@ impl Registry {
         };
         drop(state);
         if new == *saved {
+            self.on_saved();
             return true;
         }
         let (dir, contents) = (self.dir.clone(), new.clone());
@@ -547,14 +588,24 @@ impl Registry {
             .await
             .unwrap_or_else(|error| Err(error.into()));
         match &result {
-            Ok(()) => *saved = new,
+            Ok(()) => {
+                *saved = new;
+                self.on_saved();
+            }
             Err(error) => {
+                self.is_unsaved.store(true, Ordering::Relaxed);
                 tracing::warn!("failed to save the services in {}: {error}", self.dir.display());
                 // This makes `maintain` try again.
                 self.changed.notify_one();
             }
         }
         result.is_ok()
+    }
+
+    fn on_saved(&self) {
+        if self.is_unsaved.swap(false, Ordering::Relaxed) {
+            tracing::warn!("the services are saved after earlier failures");
+        }
     }
 }
 

@@ -1,8 +1,19 @@
 //! The snapshot that answers all service lookups, and the rule for when it may.
 
+use super::{
+    event_log::EventLog,
+    model::{CatalogProblem, EventRow},
+};
 use crate::http::{ApiError, server::Connection};
 use ifrit_tokio::{Catalog, Completeness, Instance, MemberId, ServiceWatch};
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -31,7 +42,36 @@ pub(crate) fn select<'a>(
 
 /// A handle to the latest catalog.
 #[derive(Clone)]
-pub(crate) struct Snapshots(watch::Receiver<Catalog>);
+pub(crate) struct Snapshots {
+    latest: watch::Receiver<Catalog>,
+    /// The number of lookups, by [`Interface`] and [`Answer`].
+    lookups: Arc<[[AtomicU64; Answer::ALL.len()]; Interface::ALL.len()]>,
+}
+
+/// The way in which a lookup has arrived.
+#[derive(Clone, Copy)]
+pub(crate) enum Interface {
+    /// The agent's own API or Consul's.
+    Http,
+    Dns,
+}
+
+impl Interface {
+    const ALL: [(Self, &str); 2] = [(Self::Http, "http"), (Self::Dns, "dns")];
+}
+
+/// The result of a lookup.
+#[derive(Clone, Copy)]
+pub(crate) enum Answer {
+    Found,
+    Empty,
+    Unavailable,
+}
+
+impl Answer {
+    const ALL: [(Self, &str); 3] =
+        [(Self::Found, "found"), (Self::Empty, "empty"), (Self::Unavailable, "unavailable")];
+}
 
 /// The sending end of [`Snapshots`].
 pub(crate) struct Feed(watch::Sender<Catalog>);
@@ -44,8 +84,10 @@ impl Feed {
         mut watch: ServiceWatch,
         mut providers: BTreeSet<MemberId>,
         patience: Duration,
+        events: EventLog,
     ) {
         let mut deadline = None;
+        let mut served = None;
         while let Some(mut catalog) = watch.next().await {
             while !providers.is_empty() && catalog.completeness() != Completeness::Incomplete {
                 catalog.all().for_each(|instance| _ = providers.remove(&instance.member));
@@ -58,27 +100,50 @@ impl Feed {
                     _ => providers.clear(),
                 }
             }
-            let (completeness, is_mass_expiry) = (catalog.completeness(), catalog.is_mass_expiry());
-            let previous = self.0.send_replace(catalog);
-            match (previous.is_mass_expiry(), is_mass_expiry) {
-                (false, true) => tracing::warn!(
-                    "most peers have expired, so lookups fail: check the CA and the token issuer"
-                ),
-                (true, false) => tracing::info!("lookups no longer fail because of expired peers"),
-                _ => {}
-            }
-            match (previous.completeness(), completeness) {
-                (Completeness::CutOff, Completeness::CutOff) => {}
-                (_, Completeness::CutOff) => {
-                    tracing::warn!(
-                        "{completeness}: lookups without a passing instance list those that last passed"
-                    );
-                }
-                (Completeness::CutOff, _) => tracing::info!("this member is no longer cut off"),
-                _ => {}
+
+            let previous = self.0.send_replace(catalog.clone());
+            report_problems(&previous, &catalog, &events);
+
+            // An incomplete catalog is not served, so its changes are not news.
+            if catalog.completeness() != Completeness::Incomplete
+                && let Some(served) = served.replace(catalog.clone())
+            {
+                report_instances(&served, &catalog, &events);
             }
         }
         self.0.send_replace(Catalog::default());
+    }
+}
+
+/// Logs and publishes the start and the end of each [`CatalogProblem`].
+fn report_problems(old: &Catalog, new: &Catalog, events: &EventLog) {
+    for problem in CatalogProblem::ALL {
+        let is_open = problem.is_open(new);
+        if is_open != problem.is_open(old) {
+            let row = problem.event(is_open);
+            let message = row.message.as_deref().unwrap_or_default();
+            tracing::warn!(event = %row.event, problem = row.problem.as_ref().map(display), "{message}");
+            events.push(row);
+        }
+    }
+}
+
+/// Publishes an event for each instance that differs. Reads only the services that have changed.
+fn report_instances(old: &Catalog, new: &Catalog, events: &EventLog) {
+    let services: BTreeSet<&str> = old.names().chain(new.names()).collect();
+    let changed = services.into_iter().filter(|name| old.version_of(name) != new.version_of(name));
+
+    for service in changed {
+        let mut before: BTreeMap<_, _> =
+            old.instances(service).map(|instance| (instance.member, instance)).collect();
+        for instance in new.instances(service) {
+            if before.remove(&instance.member) != Some(instance) {
+                events.push(EventRow::service_changed(instance, false));
+            }
+        }
+        for instance in before.into_values() {
+            events.push(EventRow::service_changed(instance, true));
+        }
     }
 }
 
@@ -86,16 +151,35 @@ impl Snapshots {
     /// Creates a handle whose catalog is incomplete until the feed runs.
     pub(crate) fn new() -> (Feed, Self) {
         let (sender, receiver) = watch::channel(Catalog::default());
-        (Feed(sender), Self(receiver))
+        (Feed(sender), Self { latest: receiver, lookups: Arc::default() })
     }
 
     /// Returns the latest catalog, however complete.
     pub(crate) fn latest(&self) -> Catalog {
-        self.0.borrow().clone()
+        self.latest.borrow().clone()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Catalog> {
-        self.0.clone()
+        self.latest.clone()
+    }
+
+    pub(crate) fn count_lookup(&self, interface: Interface, answer: Answer) {
+        self.lookups[interface as usize][answer as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of lookups so far, by interface and result.
+    pub(crate) fn lookup_counts(&self) -> BTreeMap<(String, &'static str), u64> {
+        let mut counts = BTreeMap::new();
+        for (interface, interface_name) in Interface::ALL {
+            for (answer, answer_name) in Answer::ALL {
+                let count = &self.lookups[interface as usize][answer as usize];
+                counts.insert(
+                    (interface_name.to_owned(), answer_name),
+                    count.load(Ordering::Relaxed),
+                );
+            }
+        }
+        counts
     }
 
     /// Returns the catalog for a lookup of `service`, or of all services, and the index of the
@@ -126,11 +210,19 @@ impl Snapshots {
         let catalog = self.latest();
         // Clients keep their routes after an error, but drop them after an empty list.
         if catalog.completeness() == Completeness::Incomplete {
+            self.count_lookup(Interface::Http, Answer::Unavailable);
             return Err(ApiError::unavailable(format!(
                 "{}, so instances may be missing: retry, and keep using the last result",
                 catalog.completeness()
             )));
         }
+
+        let is_found = match service {
+            Some(name) => catalog.passing(name).next().is_some(),
+            None => catalog.all().any(Instance::is_passing),
+        };
+        self.count_lookup(Interface::Http, if is_found { Answer::Found } else { Answer::Empty });
+
         let index = index(&catalog);
         Ok((catalog, index))
     }

@@ -46,9 +46,10 @@ impl Api<'_> {
 
     fn connect(self) -> anyhow::Result<UnixStream> {
         let (dir, at) = (self.0, self.0.display());
-        if !dir.exists() {
+        // Only root can see the directory of the packaged agent, which the error below explains.
+        if dir.try_exists().is_ok_and(|exists| !exists) {
             return Err(bad_input(format!(
-                "there is no directory {at}: give the directory of a running agent, or its control socket"
+                "there is no directory {at}: use --dir to give the directory of a running agent, or its control socket"
             )));
         }
         check_no_ca(dir)?;

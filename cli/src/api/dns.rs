@@ -7,7 +7,7 @@
 //!
 //! As in Consul, the data centre may precede the domain. Nothing may be cached, including negative answers (RFC 2308).
 
-use super::catalog::Snapshots;
+use super::catalog::{Answer, Interface, Snapshots};
 use crate::{
     http::server::{accept_loop, bind, cannot_listen},
     output::hex,
@@ -227,6 +227,15 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
     let rcode = found.as_ref().err().copied().unwrap_or(Rcode::NOERROR);
     let is_authoritative = [Rcode::NOERROR, Rcode::NXDOMAIN].contains(&rcode);
     let Found { answers, targets } = found.unwrap_or_default();
+    if is_authoritative || rcode == Rcode::SERVFAIL {
+        let answer = match (is_authoritative, answers.is_empty()) {
+            (false, _) => Answer::Unavailable,
+            (true, true) => Answer::Empty,
+            (true, false) => Answer::Found,
+        };
+        zones.catalog.count_lookup(Interface::Dns, answer);
+    }
+
     let offered =
         opt.as_ref().map_or(UDP_PLAIN, |opt| opt.udp_payload_size().clamp(UDP_PLAIN, UDP_MAX));
     let limit = usize::from(if is_tcp { u16::MAX } else { offered });

@@ -1,6 +1,10 @@
 //! `/metrics` for Prometheus; `/healthz` and `/readyz` for Kubernetes.
 
-use super::{queries::is_hidden, state::Shared};
+use super::{
+    model::CatalogProblem,
+    queries::is_hidden,
+    state::{Running, Shared},
+};
 use axum::{
     Router,
     extract::State,
@@ -9,19 +13,22 @@ use axum::{
     routing::get,
 };
 use ifrit_client::{
-    MetricsSample,
+    MetricsSample, ServiceStats,
     prometheus_client::{encoding, registry::Registry},
 };
 use ifrit_node::Node;
-use ifrit_tokio::{Client, Completeness, Readiness, Stopped};
-use std::{fmt, time::Duration};
+use ifrit_tokio::{Catalog, Completeness, Health, Readiness, Stopped};
+use std::{collections::BTreeMap, fmt, time::Duration};
 use tokio::time::timeout;
 
 /// Timeout after which an unresponsive member is considered hung and should be restarted.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Maximum number of services in the metrics. In an open network, any member can invent services.
+const SERVICES_MAX: usize = 1000;
+
 /// `Content-Type` of the `/metrics` response.
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub(crate) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Returns the endpoints. Until lookups work, the agent is healthy but not ready.
 pub(crate) fn router(shared: Shared) -> Router {
@@ -39,28 +46,48 @@ pub(crate) fn router(shared: Shared) -> Router {
 }
 
 /// Takes a snapshot of the member's metrics and those of the process.
-pub(crate) async fn sample(
-    client: &Client,
-    hide_after: Duration,
-) -> Result<MetricsSample, Stopped> {
-    let now = client.now().mono;
+pub(crate) async fn sample(agent: &Running) -> Result<MetricsSample, Stopped> {
+    let (now, hide_after) = (agent.client.now().mono, agent.hide_after);
     let take = move |node: &Node| {
-        let (mut sample, view) = (MetricsSample::of(node, now), node.view());
-        for member in view.members().filter(|it| is_hidden(it, &view, now, hide_after)) {
+        let view = node.view();
+        let mut sample = MetricsSample::of(node, now);
+
+        for member in view.members().filter(|member| is_hidden(member, &view, now, hide_after)) {
             sample.states[member.state as usize] -= 1;
         }
         sample
     };
-    let mut sample = client.query(take).await?;
+    let mut sample = agent.client.query(take).await?;
+
+    let catalog = agent.catalog.latest();
+    let problems = CatalogProblem::open_in(&catalog);
+    sample.problems.extend(problems.map(|problem| (problem.as_str(), String::new())));
+    sample.services = ServiceStats {
+        instances: count_instances(&catalog),
+        checks: agent.registry.check_counts(),
+        lookups: agent.catalog.lookup_counts(),
+    };
     sample.dropped_log_lines = crate::output::stream::dropped_log_lines();
     Ok(sample)
+}
+
+fn count_instances(catalog: &Catalog) -> BTreeMap<(String, &'static str), u64> {
+    let mut counts = BTreeMap::new();
+    for service in catalog.names().take(SERVICES_MAX) {
+        // An alert can compare zero, but not a missing series.
+        counts.insert((service.to_owned(), Health::Passing.as_str()), 0);
+        for instance in catalog.instances(service) {
+            *counts.entry((service.to_owned(), instance.health.as_str())).or_default() += 1;
+        }
+    }
+    counts
 }
 
 async fn metrics(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
     };
-    match timeout(RESPONSE_TIMEOUT, sample(&agent.client, agent.hide_after)).await {
+    match timeout(RESPONSE_TIMEOUT, sample(agent)).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
             Ok(body) => ([(CONTENT_TYPE, OPEN_METRICS)], body).into_response(),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
@@ -105,6 +132,6 @@ fn unavailable() -> Response {
     text(StatusCode::SERVICE_UNAVAILABLE, "the member has stopped or is not responding")
 }
 
-fn text(status: StatusCode, line: impl fmt::Display) -> Response {
+pub(crate) fn text(status: StatusCode, line: impl fmt::Display) -> Response {
     (status, format!("{line}\n")).into_response()
 }

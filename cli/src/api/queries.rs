@@ -3,7 +3,8 @@
 use super::state::Running;
 use crate::{
     api::model::{
-        AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms,
+        AboutRow, CatalogProblem, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow,
+        ProblemRow, RevocationsRow, to_ms,
     },
     http::{ApiError, ErrorBody},
     settings::{Settings, agent::AgentSettings, as_toml},
@@ -15,7 +16,7 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use ifrit_node::{Member, Node};
-use ifrit_tokio::{CODE_NO_HANDLER, Client, ClientError, MemberReport, RequestError};
+use ifrit_tokio::{CODE_NO_HANDLER, Catalog, Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.
@@ -44,16 +45,7 @@ pub(super) async fn members(
     let now = client.now().mono;
     let rows = move |node: &Node| {
         let view = node.view();
-        // Both are sorted by id.
-        let mut watched = view.monitored().peekable();
-        let row = |member: MemberView| {
-            while watched.next_if(|watched| watched.id < member.id).is_some() {}
-            let trip = watched
-                .next_if(|watched| watched.id == member.id)
-                .map(|watched| watched.round_trip);
-            let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
-            MemberRow { rtt_ms: trip, ..MemberRow::new(&member, &view, now) }
-        };
+        let row = |member: MemberView| MemberRow::new(&member, &view, now);
         let members = view.members().chain(revoked(&view));
         members.filter(|member| !is_hidden(member, &view, now, hide_after)).map(row).collect()
     };
@@ -66,7 +58,8 @@ pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow,
     let row = move |node: &Node| {
         let view = node.view();
         if view.state_of(&id) == Some(State::Revoked) {
-            let why = why.unwrap_or(MemberReport { now: None, history: Vec::new() });
+            let summary = node.summary(id);
+            let why = why.unwrap_or(MemberReport { now: None, summary, history: Vec::new() });
             return Some(ExplainRow::new(id, &why, &view, now).revoked());
         }
         why.map(|why| ExplainRow::new(id, &why, &view, now))
@@ -127,7 +120,18 @@ pub(super) async fn revocations(
     Ok(RevocationsRow::new(list.sequence(), list.entries()))
 }
 
-pub(super) async fn about(client: &Client, settings: &AgentSettings) -> Result<AboutRow, ApiError> {
+/// Returns the open problems of the member and of the catalog.
+pub(super) async fn problems(
+    client: &Client,
+    catalog: &Catalog,
+) -> Result<Vec<ProblemRow>, ApiError> {
+    let of_member = client.problems().await?;
+    let of_catalog = CatalogProblem::open_in(catalog).map(CatalogProblem::row);
+    Ok(of_member.iter().map(ProblemRow::from).chain(of_catalog).collect())
+}
+
+pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<AboutRow, ApiError> {
+    let client = &agent.client;
     let now = client.now();
     let network = client.query(|node| node.view().root().params).await?;
     Ok(AboutRow {
@@ -146,6 +150,7 @@ pub(super) async fn about(client: &Client, settings: &AgentSettings) -> Result<A
         rings: network.rings,
         patience_ms: network.patience_ms,
         warnings: client.warnings().iter().map(ToString::to_string).collect(),
+        problems: problems(client, &agent.catalog.latest()).await?,
         settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
     })
 }

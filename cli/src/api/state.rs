@@ -29,6 +29,7 @@ pub(crate) struct Running {
     /// The name in the member's certificate, or else its id.
     pub(crate) node_name: String,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) catalog: Snapshots,
     pub(crate) events: EventLog,
     pub(crate) settings: watch::Receiver<AgentSettings>,
     pub(crate) leave: mpsc::Sender<LeaveRequest>,

@@ -4,11 +4,15 @@ use crate::api::client::Api;
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 
+/// The directories of the packaged systemd units, which the tools use by default.
+pub(crate) const AGENT_DIR: &str = "/var/lib/ifrit";
+pub(crate) const CA_DIR: &str = "/var/lib/ifrit-ca";
+
 /// Selects the running agent to query.
 #[derive(Debug, Args)]
 pub(crate) struct RunningAgent {
     /// The directory of the running agent, or its control socket.
-    #[arg(long, env = "IFRIT_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_DIR", hide_env_values = true, default_value = AGENT_DIR)]
     dir: PathBuf,
 }
 

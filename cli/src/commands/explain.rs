@@ -6,7 +6,7 @@ use crate::{
         client::member_path,
         model::{
             AccusationRow, ExplainRow, MonitorRow, PastRow,
-            text::{event_summary, name, ring_list, roles, short, style_of, tags},
+            text::{label, protocol_fields, ring_list, roles, sentence, short, style_of, tags},
         },
     },
     output::{BAD, BOLD, DIM, Out, error::exit_code, format_ms, paint, warn},
@@ -14,16 +14,23 @@ use crate::{
 use clap::Args;
 use std::{collections::BTreeMap, net::SocketAddr};
 
+/// Number of events that are printed without `--verbose`.
+const EVENTS_MAX: usize = 8;
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit explain --dir node1 m-kq5hzg3x
+  ifrit explain --dir node1 web-1
+  ifrit explain --dir node1 m-kq5hzg3x --verbose
   ifrit explain --dir node1 web-1 --json | jq '.accusations[] | {ring, accuser}'")]
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
     /// The member's name, id or id prefix.
     pub(crate) member: String,
+    /// Also print the epoch, the rings, the monitors, each signed accusation and all remembered events.
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
 }
 
 pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
@@ -39,66 +46,65 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
         ));
         Ok(row)
     })?;
-    out.print(&row, describe(&row))
+    out.print(&row, describe(&row, args.verbose))
 }
 
-fn describe(row: &ExplainRow) -> String {
+/// Returns the conclusion, the findings, and then the facts about the member.
+fn describe(row: &ExplainRow, is_verbose: bool) -> String {
     let member = &row.member;
-    let mut lines = vec![paint(BOLD, &member.id)];
-    if ["forgotten", "revoked"].contains(&&*member.state) {
-        lines.push(match &*member.state {
-            "revoked" => format!("  {} by the CA", paint(BAD, "revoked")),
-            _ => "  expired: only its recent events are available".to_owned(),
-        });
-        section(&mut lines, "recent events", row.history.iter().map(past_event), "none");
-        return lines.join("\n");
+    let conclusion = match &*row.conclusion {
+        // Agents of version 0.2.0 draw none.
+        "" => format!("{} is {}", label(member), member.state_and_cause()),
+        conclusion => conclusion.to_owned(),
+    };
+
+    let mut lines = vec![paint(style_of(&member.state).bold(), conclusion)];
+    lines.extend(row.findings.iter().map(|finding| format!("  {finding}")));
+    lines.push(String::new());
+
+    let mut fields = vec![
+        ("id", member.id.clone()),
+        ("addresses", addrs(&member.addrs)),
+        ("roles", roles(member)),
+        ("tags", tags(member)),
+    ];
+    fields.extend(row.down_in_ms.map(|ms| {
+        ("timer", format!("goes down in {} unless it answers or rebuts", format_ms(ms)))
+    }));
+
+    let is_known = !["forgotten", "revoked"].contains(&&*member.state);
+    if is_verbose && is_known {
+        fields.push(("epoch", member.epoch.to_string()));
+        fields.push(("rings", rings(row)));
+        fields
+            .extend(row.protocol_minor.map(|minor| ("protocol", format!("minor version {minor}"))));
     }
-    let mut field = |name: &str, value: String| lines.push(format!("  {name:<10} {value}"));
-    field(
-        "state",
-        format!(
-            "{}, for {}",
-            paint(style_of(&member.state), member.state_and_cause()),
-            format_ms(member.state_age_ms)
-        ),
-    );
-    field("epoch", member.epoch.to_string());
-    field("addresses", addrs(&member.addrs));
-    if !name(member).is_empty() {
-        field("name", name(member));
+    fields.retain(|(_, value)| !value.is_empty());
+    lines.extend(fields.iter().map(|(name, value)| format!("  {name:<10} {value}")));
+
+    if is_verbose && is_known {
+        let none = "none: the member is not live or has no peers";
+        section(&mut lines, "monitored by", monitors(&row.monitors), none);
+        let accusations = row.accusations.iter().map(accusation);
+        section(&mut lines, "accusations in this epoch", accusations, "none");
     }
-    if !member.roles.is_empty() {
-        field("roles", roles(member));
-    }
-    if !tags(member).is_empty() {
-        field("tags", tags(member));
-    }
-    field("rings", rings(row));
-    if let Some(minor) = row.protocol_minor {
-        field("protocol", format!("minor version {minor}"));
-    }
-    if let Some(ms) = row.down_in_ms {
-        field("timer", format!("goes down in {} unless it answers or rebuts", format_ms(ms)));
-    }
-    section(
-        &mut lines,
-        "monitored by",
-        monitors(&row.monitors),
-        "none: the member is not live or has no peers",
-    );
-    section(
-        &mut lines,
-        "accusations in this epoch",
-        row.accusations.iter().map(accusation),
-        "none",
-    );
-    section(
-        &mut lines,
-        "recent events",
-        row.history.iter().map(past_event),
-        "none since this agent started",
-    );
+
+    section(&mut lines, "recent events", history(row, is_verbose), "none since this agent started");
     lines.join("\n")
+}
+
+/// Returns the member's latest events. The findings already sum up its accusations.
+fn history(row: &ExplainRow, is_verbose: bool) -> Vec<String> {
+    let is_accusation =
+        |kind: &str| ["accused", "accused-myself", "rebutted", "cleared"].contains(&kind);
+    let events = row.history.iter().filter(|past| is_verbose || !is_accusation(&past.event.event));
+
+    let mut lines: Vec<_> = events.map(|past| past_event(past, is_verbose)).collect();
+    if !is_verbose && lines.len() > EVENTS_MAX {
+        let omitted = lines.len() - EVENTS_MAX;
+        lines.splice(..omitted, [paint(DIM, format!("{omitted} earlier events: see --verbose"))]);
+    }
+    lines
 }
 
 fn addrs(addrs: &[SocketAddr]) -> String {
@@ -131,14 +137,16 @@ fn rings(row: &ExplainRow) -> String {
 }
 
 fn monitors(monitors: &[MonitorRow]) -> Vec<String> {
-    let mut by_id = BTreeMap::<&str, Vec<u8>>::new();
+    let mut by_name = BTreeMap::<&str, Vec<u8>>::new();
     for monitor in monitors {
-        by_id.entry(&monitor.id).or_default().push(monitor.ring);
+        let name = monitor.name.as_deref().unwrap_or_else(|| short(&monitor.id));
+        by_name.entry(name).or_default().push(monitor.ring);
     }
-    let line = |(id, on): (&&str, &Vec<u8>)| {
-        format!("{} on ring{} {}", short(id), if on.len() == 1 { "" } else { "s" }, ring_list(on))
+
+    let line = |(name, on): (&&str, &Vec<u8>)| {
+        format!("{name} on ring{} {}", if on.len() == 1 { "" } else { "s" }, ring_list(on))
     };
-    by_id.iter().map(line).collect()
+    by_name.iter().map(line).collect()
 }
 
 fn accusation(row: &AccusationRow) -> String {
@@ -149,18 +157,16 @@ fn accusation(row: &AccusationRow) -> String {
     };
     format!(
         "by {} on ring {}, epoch {}, {validity}",
-        row.evidence.accuser.short(),
+        row.evidence.accuser_label(),
         row.evidence.ring,
         row.evidence.epoch
     )
 }
 
-fn past_event(row: &PastRow) -> String {
-    format!(
-        "{} {}",
-        paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms))),
-        event_summary(&row.event)
-    )
+fn past_event(row: &PastRow, is_verbose: bool) -> String {
+    let ago = paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms)));
+    let fields = if is_verbose { protocol_fields(&row.event) } else { String::new() };
+    format!("{ago} {}{fields}", paint(style_of(&row.event.event), sentence(&row.event)))
 }
 
 #[cfg(test)]
@@ -169,8 +175,8 @@ mod tests {
     use crate::api::model::MemberRow;
 
     #[test]
-    fn explanation_includes_monitors_rings_and_timers() {
-        let monitor = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned() };
+    fn verbose_explanation_includes_monitors_rings_and_timers() {
+        let monitor = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned(), name: None };
         let row = ExplainRow {
             member: MemberRow {
                 state: "live".to_owned(),
@@ -183,7 +189,9 @@ mod tests {
             protocol_minor: Some(7),
             ..ExplainRow::default()
         };
-        let text = anstream::adapter::strip_str(&describe(&row)).to_string();
+        let text = anstream::adapter::strip_str(&describe(&row, true)).to_string();
+        assert!(!describe(&row, false).contains("ring"));
+
         let expected = [
             "4 of 5 enabled; disabled: 3",
             "goes down in 400 ms",

@@ -5,16 +5,16 @@ use crate::{
     api::{
         client::escape,
         model::{
-            MemberRow,
-            text::{self, short, style_of},
+            AboutRow, MemberRow,
+            text::{self, Names, short, style_of},
         },
     },
-    output::{Out, format_ms, table},
+    output::{BOLD, Out, format_ms, paint, table},
 };
 use anstyle::Style;
 use clap::Args;
 use ifrit_core::view::State;
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -27,10 +27,11 @@ Examples:
 States: `live`; `accused` (still live, and being probed); `down`; `left`; `expired`; \
 `revoked`; `remembered` (known, but has not answered this agent yet).
 
-The CA attests the roles, and the names marked `(attested)`. Any member can declare any other name or \
-tag.
+The CA attests roles and names. A name in quotes and all tags are only the member's own claims.
 
-RTT is shown only for members that this agent monitors. Use `ifrit ping` for any other member.")]
+HEARD is when this agent last received anything from the member, and LOSS the share of its last 20 pings that \
+it missed. `via NAME` means that it answers only through that relay. In a large network, an agent is in contact \
+with few members: use `ifrit ping` for the others.")]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -40,6 +41,9 @@ pub(crate) struct MembersArgs {
     /// Print full member ids.
     #[arg(long)]
     pub(crate) full: bool,
+    /// Also print each member's epoch.
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
     /// Print only members in these states (comma-separated).
     #[arg(long, value_delimiter = ',', value_parser = State::ALL.map(State::as_str))]
     pub(crate) state: Vec<String>,
@@ -61,61 +65,84 @@ pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
         args.all,
         String::from_iter(filters)
     ))?;
-    out.rows(&rows, || describe(&rows, args.full))
+    if out.json() {
+        return out.rows(&rows, String::new);
+    }
+
+    let about: AboutRow = args.agent.api().get("/v1/agent")?;
+    out.text(describe(rows, &about, args.full, args.verbose))
 }
 
-fn describe(rows: &[MemberRow], full: bool) -> String {
+/// Returns the totals, the agent's problems, and a table that is sorted by name.
+fn describe(mut rows: Vec<MemberRow>, about: &AboutRow, is_full: bool, is_verbose: bool) -> String {
+    rows.sort_by_cached_key(|row| text::sort_key(&text::label(row)));
+    let names = Names::new(&rows);
+
     let line = |row: &MemberRow| {
-        let id = if full { &row.id } else { short(&row.id) };
+        let id = if is_full { &row.id } else { short(&row.id) };
+        let [heard, loss, round_trip] = text::reachability(row);
         let cells = [
-            format!("{id}{}", if row.me { " (this agent)" } else { "" }),
-            text::name(row),
-            row.state_and_cause(),
+            format!("{}{}", text::label(row), if row.me { " (this agent)" } else { "" }),
+            names.state(row),
             format_ms(row.state_age_ms),
-            row.rtt_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms")),
-            row.epoch.to_string(),
-            row.addrs.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" "),
+            heard,
+            loss,
+            round_trip,
+            Vec::from_iter(row.addrs.iter().map(SocketAddr::to_string)).join(" "),
             text::roles(row),
             text::tags(row),
+            id.to_owned(),
+            if is_verbose { row.epoch.to_string() } else { String::new() },
         ];
         (cells, if row.state == "live" { Style::new() } else { style_of(&row.state) })
     };
-    let header =
-        ["MEMBER", "NAME", "STATE", "SINCE", "RTT", "EPOCH", "ADDRESSES", "ROLES", "DECLARED TAGS"];
-    format!("{}\n\n{}", table(header, rows.iter().map(line)), tally(rows))
-}
+    let epoch = if is_verbose { "EPOCH" } else { "" };
+    let header = [
+        "NAME",
+        "STATE",
+        "SINCE",
+        "HEARD",
+        "LOSS",
+        "RTT",
+        "ADDRESSES",
+        "ROLES",
+        "TAGS",
+        "ID",
+        epoch,
+    ];
 
-fn tally(rows: &[MemberRow]) -> String {
-    let mut states = BTreeMap::<&str, usize>::new();
-    for row in rows {
-        *states.entry(&row.state).or_default() += 1;
-    }
-    let states: Vec<_> = states.iter().map(|(state, n)| format!("{n} {state}")).collect();
-    if rows.is_empty() {
-        return "0 members".to_owned();
-    }
-    let s = if rows.len() == 1 { "" } else { "s" };
-    format!("{} member{s}: {}", rows.len(), states.join(", "))
+    let table = table(header, rows.iter().map(line));
+    format!("{}{}\n\n{table}", paint(BOLD, text::tally(&rows)), text::warnings(about))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn members_are_printed_as_table_with_totals() {
-        let row = MemberRow {
-            id: "m-".to_owned() + &"k".repeat(52),
-            me: true,
-            state: "live".to_owned(),
+    fn row(name: &str, id: char, state: &str) -> MemberRow {
+        MemberRow {
+            id: format!("m-{}", id.to_string().repeat(52)),
+            name: Some(name.to_owned()),
+            state: state.to_owned(),
             addrs: vec![([127, 0, 0, 1], 8301).into()],
             ..MemberRow::default()
-        };
-        let text = anstream::adapter::strip_str(&describe(&[row], false)).to_string();
-        assert!(
-            text.contains("m-kkkkkkkk (this agent)") && text.contains("127.0.0.1:8301"),
-            "{text}"
-        );
-        assert!(text.ends_with("1 member: 1 live"), "{text}");
+        }
+    }
+
+    #[test]
+    fn conclusion_comes_first_and_members_are_sorted_by_name() {
+        let me = MemberRow { me: true, ..row("web-10", 'a', "live") };
+        let relayed = MemberRow { relay: Some(me.id.clone()), ..row("web-9", 'b', "live") };
+        let rows = vec![me, relayed, row("db", 'c', "down")];
+
+        let text = describe(rows, &AboutRow { joined: true, ..AboutRow::default() }, false, false);
+        let text = anstream::adapter::strip_str(&text).to_string();
+        let lines: Vec<_> = text.lines().collect();
+
+        assert_eq!(lines[0], "3 members: 2 live, 1 down (db)");
+        assert!(lines[3].starts_with("db ") && lines[3].contains("127.0.0.1:8301"), "{text}");
+        assert!(lines[4].starts_with("web-9 ") && lines[4].contains("live via web-10"), "{text}");
+        assert!(lines[5].starts_with("web-10 (this agent)"), "{text}");
+        assert!(!text.contains("EPOCH"), "{text}");
     }
 }

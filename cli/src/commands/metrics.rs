@@ -1,13 +1,10 @@
 //! `ifrit metrics`: prints an agent's metrics.
 
-use crate::{
-    api::client::Api,
-    output::{BOLD, DIM, Out, paint},
-};
+use super::args::RunningAgent;
+use crate::output::{BOLD, DIM, Out, paint};
 use clap::Args;
 use ifrit_client::{METRICS, Metric, MetricValue};
 use serde_json::json;
-use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -16,17 +13,19 @@ Examples:
   ifrit metrics --dir node1 --json | jq 'select(.name == \"ifrit_members\")'
   ifrit metrics --list                    describe each metric")]
 pub(crate) struct MetricsArgs {
-    /// The directory of the running agent, or its control socket.
-    #[arg(long, env = "IFRIT_DIR", hide_env_values = true, required_unless_present = "list")]
-    pub(crate) dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) agent: RunningAgent,
     /// List all metrics with their descriptions. Does not require a running agent.
-    #[arg(long, conflicts_with = "dir")]
+    #[arg(long)]
     pub(crate) list: bool,
 }
 
 pub(crate) fn run(args: &MetricsArgs, out: Out) -> anyhow::Result<()> {
-    let Some(dir) = &args.dir else { return list(out) };
-    let rows: Vec<MetricValue> = Api(dir).get("/v1/agent/metrics")?;
+    if args.list {
+        return list(out);
+    }
+
+    let rows: Vec<MetricValue> = args.agent.api().get("/v1/agent/metrics")?;
     rows.iter().try_for_each(|row| out.print(row, format_value(row)))
 }
 
@@ -66,7 +65,7 @@ mod tests {
 opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it is ready and answers lookups. Programs that embed a member export
 the same metrics: see `Client::metrics`.
 
-A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
+[alerts.yml](deploy/prometheus/alerts.yml) has alerting rules for them. A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test --bin ifrit metrics_page`.
 
 | name | type | unit | labels | |
 |---|---|---|---|---|
@@ -82,6 +81,18 @@ A test checks this page against a running agent. Regenerate it with `UPDATE=1 ca
                 labels.join(", "),
                 metric.help
             );
+        }
+
+        page += "
+## The CA
+
+`ifrit ca serve --metrics 8391` serves these at `/metrics`. Its `/healthz` fails while the database cannot be read, and for 30 s after it has failed a request.
+
+| name | labels | |
+|---|---|---|
+";
+        for (name, labels, help) in crate::commands::ca::metrics::METRICS {
+            let _ = writeln!(page, "| `{name}` | {labels} | {help} |");
         }
         page
     }

@@ -12,11 +12,14 @@ use clap::{Args, builder::PossibleValuesParser};
 #[command(after_help = "\
 Examples:
   ifrit monitor --dir node1
-  ifrit monitor --dir node1 --event down,accused,rebutted
+  ifrit monitor --dir node1 --event down,up,service-changed
   ifrit monitor --dir node1 --json | jq -c 'select(.event == \"down\")'")]
 pub(crate) struct MonitorArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
+    /// Also print rings, epochs and every change of a member's values.
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
     /// Print only these events (comma-separated).
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(EventRow::kinds()))]
     pub(crate) event: Vec<String>,
@@ -26,14 +29,16 @@ pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
     let mut events = args.agent.api().events()?;
     // Always print the initial event and any event that reports dropped events.
     let always = ["watching", "lagged"];
-    let is_wanted = |row: &EventRow| {
-        args.event.is_empty()
-            || always.contains(&row.event.as_str())
-            || args.event.contains(&row.event)
+    // Changes of values are frequent, and those that concern an operator are `service-changed`.
+    let is_routine = |row: &EventRow| row.event == "values-changed" && !args.verbose && !out.json();
+    let is_wanted = |row: &EventRow| match args.event.is_empty() {
+        true => !is_routine(row),
+        false => always.contains(&row.event.as_str()) || args.event.contains(&row.event),
     };
+
     while let Some(row) = events.next()? {
         if is_wanted(&row) {
-            out.print(&row, text::event(&row))?;
+            out.print(&row, text::event(&row, args.verbose))?;
         }
     }
     bail!("the agent has stopped")

@@ -7,17 +7,18 @@ use crate::{
         client::escape,
         model::{
             AboutRow, InstanceRow,
-            text::{node, style_of},
+            text::{node, sort_key, style_of, warnings},
         },
     },
-    output::{Out, format_ms, sanitise, table, warn},
+    output::{BOLD, Out, format_ms, paint, sanitise, table, warn},
 };
 use anstyle::Style;
 use axum::http::Method;
 use clap::{Args, builder::NonEmptyStringValueParser};
+use ifrit_node::internals::some_of;
 use ifrit_tokio::Health;
 use serde_json::json;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -26,7 +27,7 @@ Examples:
   ifrit services --dir node1 web --passing --json | jq -r .addr
 
 Health: `pending` (not checked yet); `passing`; `critical` (its check fails); `maintenance`; `down` (its member \
-is); `stale` (passing when this agent was cut off). Only members whose \
+is); `unknown` (its member's latest report is missing); `stale` (passing when this agent was cut off). Only members whose \
 certificate has a role with the same name as the service are listed. The result of a check is shown only by its own agent.")]
 pub(crate) struct ServicesArgs {
     #[command(flatten)]
@@ -48,7 +49,7 @@ pub(super) fn lookup_path(service: Option<&str>, only_passing: bool) -> String {
 pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
     let api = args.agent.api();
     let mut rows: Vec<InstanceRow> = api.get(&lookup_path(args.service.as_deref(), false))?;
-    let total = rows.len();
+    let conclusion = conclusion(&rows);
     rows.retain(|row| !args.passing || row.health.is_passing());
     let (about, own): (AboutRow, Vec<LocalService>) =
         (api.get("/v1/agent")?, api.get("/v1/agent/services")?);
@@ -79,10 +80,12 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
         )
     };
     out.rows(&rows, || {
-        let table =
-            table(["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"], rows.iter().map(line));
-        let passing = rows.iter().filter(|row| row.health == Health::Passing).count();
-        let mut text = format!("{table}\n\n{passing} of {total} instances passing");
+        let mut sorted = Vec::from_iter(&rows);
+        sorted.sort_by_cached_key(|row| (row.service.clone(), sort_key(&row.node)));
+        let header = ["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"];
+        let table = table(header, sorted.into_iter().map(line));
+
+        let mut text = format!("{}{}\n\n{table}", paint(BOLD, conclusion), warnings(&about));
         for LocalService { name, registration, health, output, .. } in &own {
             let port = registration.port;
             if rows.iter().any(|row| {
@@ -96,6 +99,21 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
         }
         text
     })
+}
+
+/// Counts the passing instances, and names the services that have none.
+fn conclusion(rows: &[InstanceRow]) -> String {
+    let passing = rows.iter().filter(|row| row.health == Health::Passing).count();
+    let count = format!("{passing} of {} instances passing", rows.len());
+
+    let mut unserved: BTreeSet<_> = rows.iter().map(|row| row.service.clone()).collect();
+    for row in rows.iter().filter(|row| row.health.is_passing()) {
+        unserved.remove(&row.service);
+    }
+    match unserved.is_empty() {
+        true => count,
+        false => format!("{count}; none passes for {}", some_of(&Vec::from_iter(unserved))),
+    }
 }
 
 #[derive(Debug, Args)]

@@ -30,7 +30,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Duration of one blocking query.
 const WAIT: Duration = Duration::from_secs(60);
 /// Fields of a member that change without anything to act on.
-const VOLATILE: [&str; 4] = ["state_age_ms", "rtt_ms", "epoch", "disabled_rings"];
+const VOLATILE: &[&str] =
+    &["state_age_ms", "rtt_ms", "heard_ms", "loss_percent", "relay", "epoch", "disabled_rings"];
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -117,7 +118,8 @@ fn signal(sender: &SyncSender<()>) -> bool {
 
 fn follow_events(mut events: EventStream, sender: &SyncSender<()>) -> anyhow::Result<()> {
     while let Some(event) = events.next()? {
-        if event.event != "values-changed" && !signal(sender) {
+        let is_about_values = ["values-changed", "service-changed"].contains(&&*event.event);
+        if !is_about_values && !signal(sender) {
             break;
         }
     }

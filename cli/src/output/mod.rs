@@ -8,6 +8,7 @@ use self::{error::format_error, stream::Stream};
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
+pub(crate) use ifrit_node::internals::format_duration;
 use ifrit_node::internals::is_unprintable;
 use serde::Serialize;
 use std::{
@@ -95,18 +96,6 @@ pub(crate) fn warn(text: impl fmt::Display) {
 /// Wraps `text` in the escape codes for `style`.
 pub(crate) fn paint(style: Style, text: impl fmt::Display) -> String {
     format!("{style}{text}{style:#}")
-}
-
-/// Formats a duration using at most two units: `1.3 s`, `12 min 5 s`, `3 h 12 min`.
-pub(crate) fn format_duration(duration: Duration) -> String {
-    let (ms, s) = (duration.as_millis(), duration.as_secs());
-    match s {
-        0 => format!("{ms} ms"),
-        1..60 => format!("{:.1} s", duration.as_secs_f64()),
-        60..3600 => format!("{} min {} s", s / 60, s % 60),
-        3600..86_400 => format!("{} h {} min", s / 3600, s / 60 % 60),
-        _ => format!("{} d {} h", s / 86_400, s / 3600 % 24),
-    }
 }
 
 pub(crate) fn format_ms(ms: u64) -> String {

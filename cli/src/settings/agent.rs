@@ -185,7 +185,7 @@ pub(crate) struct AgentSettings {
     /// Serve a read-only web page on this loopback port; `ifrit web` prints its URL
     #[arg(long, value_name = "PORT", help_heading = "Monitoring")]
     pub(crate) web: Option<Endpoint>,
-    /// Time after which a member that is down or gone is omitted from listings, metrics and service lookups
+    /// Time after which a member that is down or gone is omitted from listings, counts and service lookups
     #[arg(long, value_name = "TIME", default_value = "1h", help_heading = "Monitoring")]
     pub(crate) hide_after: Span,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in

@@ -2,7 +2,7 @@
 
 use super::{
     flags::{Settings, defaults},
-    values::{HostPort, LogFilter, LogFormat, Span, ip_port},
+    values::{Endpoint, HostName, HostPort, LogFilter, LogFormat, Span, ip_port},
 };
 use crate::output::error::bad_input;
 use clap::Args;
@@ -45,6 +45,12 @@ pub(crate) struct CaSettings {
     /// Kubernetes ConfigMap in the CA's namespace to which to write its fingerprint
     #[arg(long, value_name = "NAME")]
     pub(crate) config_map: Option<String>,
+    /// Serve /metrics and /healthz over HTTP; a port alone means 127.0.0.1:PORT
+    #[arg(long, value_name = "[ADDR:]PORT")]
+    pub(crate) metrics: Option<Endpoint>,
+    /// Host name by which the address of --metrics is reached, in addition to IP addresses and localhost
+    #[arg(long, value_name = "NAME")]
+    pub(crate) allowed_host: Vec<HostName>,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in
     /// `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info")]
@@ -74,6 +80,11 @@ impl Settings for CaSettings {
                 "contacts must be at most {CONTACTS_MAX}, got {}",
                 self.contacts
             )));
+        }
+        if self.metrics.as_ref().is_some_and(|metrics| metrics.0.port() == self.listen.port())
+            && self.listen.port() != 0
+        {
+            return Err(bad_input("metrics and listen have the same port: change one"));
         }
         if self.listen.ip().is_unspecified() && self.advertise.is_none() {
             return Err(bad_input(format!(

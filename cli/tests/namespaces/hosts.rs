@@ -112,7 +112,9 @@ impl Lab {
         run_ip(&["netns", "add", &hub]);
         run_ip(&["-n", &hub, "link", "add", "switch", "type", "bridge"]);
         run_ip(&["-n", &hub, "addr", "add", &format!("{HUB}/24"), "dev", "switch"]);
-        run_ip(&["-n", &hub, "link", "set", "switch", "up"]);
+        for link in ["lo", "switch"] {
+            run_ip(&["-n", &hub, "link", "set", link, "up"]);
+        }
         for host in 0..count {
             let (name, port) = (lab.host(host), format!("port{host}"));
             run_ip(&["netns", "add", &name]);

@@ -302,6 +302,8 @@ pub enum Notification {
         peer: MemberId,
         /// Round-trip time in milliseconds.
         rtt_ms: u32,
+        /// Whether all round trips were too slow, so that the cause is distance rather than pauses or loss.
+        is_distant: bool,
     },
     /// A member is signing notes at a high rate, which generates traffic for all members (R12).
     /// Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each

@@ -36,7 +36,7 @@ mod statistics;
 mod survey;
 mod turns;
 
-pub use statistics::{Monitored, RoundTrip};
+pub use statistics::{Monitored, RecentPings, RoundTrip};
 
 use crate::{
     MemberId, Mono, Now,
@@ -140,6 +140,7 @@ struct Target {
     /// responded in time has gone silent and may have crashed.
     in_time: Option<bool>,
     round_trip: RoundTrip,
+    recent: RecentPings,
 }
 
 /// An outstanding ping, or a dial in place of a ping.
@@ -268,6 +269,7 @@ impl Detector {
                 is_escalated: false,
                 in_time: None,
                 round_trip: RoundTrip::default(),
+                recent: RecentPings::default(),
             };
             let target = self.targets.get_or_insert_with(id, fresh);
             let before = target.deadline();
@@ -349,6 +351,10 @@ impl Detector {
         self.missed += 1;
         if target.misses == 0 {
             target.first_miss = now.mono;
+        }
+        // A slow monitor cannot tell a lost response from one that it has not read yet.
+        if !target.is_escalated && params.slowdown == 1 {
+            target.recent.add(true);
         }
         target.misses += 1;
         target.is_escalated = true;
@@ -592,6 +598,9 @@ impl Detector {
             target.pending = None;
             target.heard = now.mono;
             target.misses = 0;
+            if !target.is_escalated && params.slowdown == 1 {
+                target.recent.add(false);
+            }
             target.in_time = Some(!target.is_escalated);
             target.is_escalated = false;
             target.await_turn(id, params, now);

@@ -21,6 +21,12 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
+    /// Returns `true` if the samples lie close together. A transport may report a smoothed estimate, which
+    /// stays high long after a pause, but falls with every sample.
+    fn is_steady(&self) -> bool {
+        self.count >= DISTANT_SAMPLES && self.mean < self.min + self.min / 5
+    }
+
     pub(super) fn add(&mut self, rtt: Duration) {
         if self.count == 0 {
             *self = Self { count: 0, last: rtt, mean: rtt, min: rtt, max: rtt };
@@ -30,6 +36,43 @@ impl RoundTrip {
         self.mean = self.mean - self.mean / 8 + rtt / 8;
         self.min = self.min.min(rtt);
         self.max = self.max.max(rtt);
+    }
+}
+
+/// The outcomes of the last [`RecentPings::LEN`] pings to a member.
+///
+/// Retries are not counted, so a pause or an outage is a single miss, however long it lasts. Several
+/// misses therefore indicate packet loss.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecentPings {
+    /// One bit per ping, set if it was missed. The lowest bit is the latest ping.
+    misses: u32,
+    sent: u32,
+}
+
+impl RecentPings {
+    /// Number of pings that are remembered.
+    pub const LEN: u32 = 20;
+
+    /// Records the outcome of a ping.
+    pub fn add(&mut self, is_missed: bool) {
+        self.misses = ((self.misses << 1) | u32::from(is_missed)) & ((1 << Self::LEN) - 1);
+        self.sent = (self.sent + 1).min(Self::LEN);
+    }
+
+    /// Returns the number of remembered pings.
+    pub fn sent(&self) -> u32 {
+        self.sent
+    }
+
+    /// Returns how many of them were not answered in time.
+    pub fn missed(&self) -> u32 {
+        self.misses.count_ones()
+    }
+
+    /// Returns the percentage of missed pings, or `None` before the first ping.
+    pub fn loss_percent(&self) -> Option<u32> {
+        (100 * self.missed()).checked_div(self.sent)
     }
 }
 
@@ -49,6 +92,8 @@ pub struct Monitored {
     /// Recent ping loss rate in parts per million. Before the first ping, this is the rate assumed
     /// by the network parameters.
     pub loss_ppm: u32,
+    /// The outcomes of the latest pings.
+    pub recent: RecentPings,
 }
 
 impl Detector {
@@ -65,11 +110,16 @@ impl Detector {
     /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
     /// member whose round trips are all too slow for the preset. A slow member allows for its own delay (R34).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
+        if rtt > params.slow_rtt() * params.slowdown {
+            return true;
+        }
+        self.is_distant(id, params) && !core::mem::replace(&mut self.has_distant_member, true)
+    }
+
+    /// Returns `true` if the round trips to a member are steady, and all too slow for the preset.
+    pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
         let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
-        let is_distant =
-            all.count >= DISTANT_SAMPLES && all.min > params.ping_timeout * params.slowdown;
-        rtt > params.slow_rtt() * params.slowdown
-            || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
+        all.is_steady() && all.min > params.ping_timeout * params.slowdown
     }
 
     pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {
@@ -79,6 +129,44 @@ impl Detector {
             round_trip: target.round_trip,
             misses: target.misses,
             loss_ppm: target.loss.unwrap_or(assumed_ppm),
+            recent: target.recent,
         })
+    }
+
+    /// Returns the outcomes of the latest pings to a member. They are empty unless it is monitored.
+    pub(crate) fn recent_pings(&self, id: &MemberId) -> RecentPings {
+        self.targets.get(id).map(|target| target.recent).unwrap_or_default()
+    }
+
+    /// Returns the round-trip times to a member, if it has answered its latest ping.
+    pub(crate) fn current_round_trip(&self, id: &MemberId) -> Option<RoundTrip> {
+        let target = self.targets.get(id).filter(|target| !target.is_escalated)?;
+        (target.round_trip.count > 0).then_some(target.round_trip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn estimate_that_decays_after_a_pause_is_not_steady() {
+        let mut round_trip = RoundTrip::default();
+        let mut estimate = Duration::from_secs(1);
+
+        while estimate > Duration::from_millis(50) {
+            round_trip.add(estimate);
+            assert!(!round_trip.is_steady(), "{round_trip:?}");
+            estimate = estimate * 7 / 8;
+        }
+    }
+
+    #[test]
+    fn distance_with_jitter_is_steady() {
+        let mut round_trip = RoundTrip::default();
+        for millis in [250, 231, 240] {
+            round_trip.add(Duration::from_millis(millis));
+        }
+        assert!(round_trip.is_steady());
     }
 }

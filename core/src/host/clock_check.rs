@@ -74,6 +74,11 @@ impl ClockCheck {
         self.until
     }
 
+    /// Returns `true` if the last conclusive vote found the local clock to be wrong.
+    pub(crate) fn is_wrong(&self) -> bool {
+        self.is_reported
+    }
+
     /// Records a jump of the local clock. The caller must then start a vote.
     pub(crate) fn on_jump(&mut self) {
         self.has_jumped = true;

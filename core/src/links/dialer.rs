@@ -40,6 +40,10 @@ struct Dial {
     has_restarted: bool,
     /// Whether the backoff is the penalty for misbehaviour, which an answer does not end.
     is_penalised: bool,
+    /// Whether the member has answered a probe since a dial last ended.
+    has_answered: bool,
+    /// Number of dials that have failed although it had, since the last handshake.
+    blocked: u32,
 }
 
 impl Dial {
@@ -58,6 +62,8 @@ impl Dial {
             stale: false,
             has_restarted: false,
             is_penalised: false,
+            has_answered: false,
+            blocked: 0,
         }
     }
 
@@ -181,10 +187,25 @@ impl Dialer {
     /// Records a failed dial. Returns `true` if the failure counts against the member.
     pub(crate) fn failed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
-        let counts =
-            core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running && !dial.stale;
+        let was_running = core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running;
+        if was_running && core::mem::take(&mut dial.has_answered) {
+            dial.blocked = dial.blocked.saturating_add(1);
+        }
+
+        let counts = was_running && !dial.stale;
         dial.has_failed |= counts;
         counts
+    }
+
+    /// Returns the number of dials that have failed since the last handshake, although the member
+    /// answered probes at its address.
+    pub(crate) fn blocked(&self, member: &MemberId) -> u32 {
+        self.members.get(member).map_or(0, |dial| dial.blocked)
+    }
+
+    /// Returns the members for which [`Dialer::blocked`] is not zero.
+    pub(crate) fn all_blocked(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().filter(|(_, dial)| dial.blocked > 0).map(|(id, _)| *id)
     }
 
     /// Returns `true` if a dial started in the last 5 s has failed, either because there was no
@@ -226,6 +247,7 @@ impl Dialer {
     pub(crate) fn on_answer(&mut self, member: MemberId, addr: SocketAddr, now: Mono) {
         if let Some(dial) = self.members.get_mut(&member) {
             dial.answered_at = Some(addr);
+            dial.has_answered = true;
             dial.has_failed = false;
             self.forgive_failures(&member);
         } else {
@@ -240,6 +262,8 @@ impl Dialer {
         let Some(dial) = self.members.get_mut(member) else { return false };
         dial.has_failed = false;
         dial.has_restarted = false;
+        dial.has_answered = false;
+        dial.blocked = 0;
         let was_dialing = core::mem::replace(&mut dial.stage, Stage::Idle) != Stage::Idle;
         planted!(WaitsStay => return was_dialing);
         dial.reset_backoff();

@@ -91,9 +91,8 @@ impl LinkTable {
         self.links.insert(member, link);
     }
 
-    /// Removes the link. Returns `true` if it existed.
-    pub(crate) fn close(&mut self, member: &MemberId) -> bool {
-        self.links.remove(member).is_some()
+    pub(crate) fn close(&mut self, member: &MemberId) {
+        self.links.remove(member);
     }
 
     pub(crate) fn contains(&self, member: &MemberId) -> bool {
@@ -128,6 +127,11 @@ impl LinkTable {
     /// Records that anything has arrived from the peer. Returns `true` if the peer is connected.
     pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
         self.links.get_mut(member).map(|link| link.last_heard = now).is_some()
+    }
+
+    /// Returns the time at which anything last arrived on the link to the peer, if there is one.
+    pub(crate) fn last_heard(&self, member: &MemberId) -> Option<Mono> {
+        self.links.get(member).map(|link| link.last_heard)
     }
 
     /// Returns `true` if the peer is connected, and the link must be checked before it is used (R38).

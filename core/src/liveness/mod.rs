@@ -207,6 +207,24 @@ impl Liveness {
         self.subjects.get(id)?.down_at(params)
     }
 
+    /// Returns the time at which a member last answered, or sent anything on a link that has ended.
+    /// It is forgotten once the member is up and no longer under test.
+    pub(crate) fn heard(&self, id: &MemberId) -> Option<Mono> {
+        self.subjects.get(id)?.heard()
+    }
+
+    /// Returns the relay on which a listed member depends (R37).
+    pub(crate) fn relay(&self, id: &MemberId) -> Option<MemberId> {
+        self.subjects.get(id)?.relay()
+    }
+
+    /// Handles the end of a link, on which the last packet arrived at `heard`.
+    pub(crate) fn on_link_down(&mut self, id: &MemberId, heard: Mono) {
+        if let Some(subject) = self.subjects.get_mut(id) {
+            subject.on_heard(heard);
+        }
+    }
+
     /// Returns the known members that are not up.
     pub(crate) fn unlisted(&self) -> &BTreeSet<MemberId> {
         &self.shared.unlisted

@@ -13,9 +13,9 @@ use super::{
     route::{Probe, Route},
 };
 use crate::{
-    Mono,
+    MemberId, Mono,
     api::action::Notification,
-    limits::{FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS},
+    limits::{DIRECT_RETEST_DELAY, FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
@@ -56,6 +56,8 @@ pub(super) struct Subject {
     verdict: Verdict,
     /// Time at which the member was last listed or unlisted.
     since: Mono,
+    /// Time of the member's last answer, or of the last packet on a link that has since ended.
+    heard: Option<Mono>,
 
     prober: Prober,
     /// Time at which the next test is due.
@@ -91,6 +93,7 @@ impl Subject {
         Self {
             verdict,
             since,
+            heard: None,
             prober,
             test_at: None,
             accusation: None,
@@ -109,6 +112,19 @@ impl Subject {
 
     pub(super) fn verdict(&self) -> (Verdict, Mono) {
         (self.verdict, self.since)
+    }
+
+    pub(super) fn heard(&self) -> Option<Mono> {
+        self.heard
+    }
+
+    pub(super) fn on_heard(&mut self, at: Mono) {
+        self.heard = self.heard.max(Some(at));
+    }
+
+    /// Returns the relay through which a listed member has last answered, unless it answered directly.
+    pub(super) fn relay(&self) -> Option<MemberId> {
+        self.prober.relay().filter(|_| self.is_listed())
     }
 
     pub(super) fn prober(&mut self) -> &mut Prober {
@@ -306,6 +322,8 @@ impl Subject {
             self.poll_test(ix, shared, ctx);
         } else if is_due(self.next_check_step()) {
             self.poll_check(ix, shared, ctx);
+        } else if is_due(self.retest_at) && self.is_listed() {
+            self.retest_direct_routes(ix, ctx);
         } else if is_due(self.retest_at) {
             self.retest(ix, shared, ctx);
         }
@@ -396,19 +414,32 @@ impl Subject {
             return self.on_alive(ix, shared, ctx);
         }
 
-        let mut routes = Vec::new();
-        if ctx.has_packets {
-            routes.extend(note.addrs().into_iter().map(Route::Addr));
-        } else {
+        if !ctx.has_packets {
             ctx.dialer.dial(member, ctx.members, ctx.out, now);
         }
-        routes.extend(ctx.out.is_connected(&member).then_some(Route::Link));
+        let mut routes = direct_routes(note, ctx);
         routes.extend(self.prober.relay().map(Route::Relay));
         routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
 
         let probes = routes.into_iter().map(|route| Probe::send(&member, route, ANY_RUN, ctx));
         self.retest_probes = probes.collect();
         self.retest_at = Some(now + ctx.members.params().stretch(RETEST_DELAY));
+    }
+
+    /// Finds out whether a listed member still needs its relay. Its next audit may be hours away (R37).
+    fn retest_direct_routes(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        self.retest_at = None;
+        self.retest_probes = Vec::new();
+        if self.relay().is_none() {
+            return;
+        }
+
+        let note = &ctx.members.peer(ix).note;
+        let member = note.id();
+        let routes = direct_routes(note, ctx).into_iter();
+        self.retest_probes =
+            routes.map(|route| Probe::send(&member, route, ANY_RUN, ctx)).collect();
+        self.retest_at = Some(ctx.now.mono + DIRECT_RETEST_DELAY);
     }
 
     /// Returns `true` if the member is to be listed without an answer, during an upgrade from version 0.2.0.
@@ -445,6 +476,7 @@ impl Subject {
         ctx: &Context<'_>,
     ) {
         let route = answered.probe().route;
+        self.on_heard(ctx.now.mono);
         self.prober.on_reached(route);
         if let Route::Relay(relay) = route {
             mark!(R37Relayed);
@@ -468,9 +500,12 @@ impl Subject {
         }
 
         let was_relayed = self.is_relayed;
-        self.is_relayed = self.is_listed() && self.prober.relay().is_some();
+        self.is_relayed = self.relay().is_some();
         if self.is_relayed && !was_relayed {
             shared.notify(Notification::Unreachable { member: ctx.members.id(ix) });
+        }
+        if self.is_relayed {
+            self.retest_at.get_or_insert(ctx.now.mono + DIRECT_RETEST_DELAY);
         }
     }
 
@@ -524,6 +559,7 @@ impl Subject {
         self.cancel_test();
         self.check = None;
         self.check_at = None;
+        self.retest_at = None;
 
         shared.notify(Notification::Down { member, epoch, accusation });
         if self.has_just_returned(now) {
@@ -531,4 +567,14 @@ impl Subject {
         }
         self.review(ix, shared, ctx);
     }
+}
+
+/// Returns the routes to a member that need no relay.
+fn direct_routes(note: &Note, ctx: &Context<'_>) -> Vec<Route> {
+    let mut routes = Vec::new();
+    if ctx.has_packets {
+        routes.extend(note.addrs().into_iter().map(Route::Addr));
+    }
+    routes.extend(ctx.out.is_connected(&note.id()).then_some(Route::Link));
+    routes
 }

@@ -45,6 +45,11 @@ impl Protocol {
     }
 
     pub(super) fn poll_clock_check(&mut self, now: Mono) {
+        // A clock can become right without a jump, if it is slewed or the peers' clocks are set.
+        if self.clock_check.is_wrong() && !self.links.is_empty() {
+            self.start_clock_check(now);
+        }
+
         match self.clock_check.poll(self.membership.params().max_clock_skew, now) {
             Some(ClockStep::Retry) => self.query_clocks(now),
             Some(ClockStep::Done { report, renew }) => {

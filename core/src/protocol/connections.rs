@@ -116,9 +116,10 @@ impl Protocol {
     }
 
     fn remove_link(&mut self, member: &MemberId) {
-        if !self.links.close(member) {
-            return;
-        }
+        let Some(heard) = self.links.last_heard(member) else { return };
+        self.links.close(member);
+
+        self.liveness.on_link_down(member, heard);
         self.link_checks.end(member);
         self.out.link_down(member);
         self.messages.on_link_down(*member, &mut self.out);

@@ -154,7 +154,8 @@ impl Protocol {
         planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
         if self.detector.is_slow(&peer, round_trip, self.membership.params()) {
             let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
-            self.out.notify(Notification::Slow { peer, rtt_ms });
+            let is_distant = self.detector.is_distant(&peer, self.membership.params());
+            self.out.notify(Notification::Slow { peer, rtt_ms, is_distant });
         }
     }
 

@@ -184,6 +184,12 @@ impl Protocol {
             if self.has_view || is_about_records {
                 self.out.notify(notification.clone());
             }
+            // Missing values are not reported while their owner is unlisted.
+            if let Notification::Up { member, .. } = notification
+                && self.values.is_overdue(&member)
+            {
+                self.out.notify(Notification::ValuesMissing { member });
+            }
             self.end_link_if_down(&notification);
         }
     }

@@ -430,6 +430,16 @@ impl Protocol {
         self.signer.take_log()
     }
 
+    /// Returns the time of the last event.
+    pub(crate) fn now(&self) -> Mono {
+        self.now.mono
+    }
+
+    /// Returns the id of the known member with this short id.
+    pub(crate) fn expand(&self, prefix: &crate::types::id::IdPrefix) -> Option<MemberId> {
+        self.membership.ix_by_prefix(prefix).map(|ix| self.membership.id(ix))
+    }
+
     // ---- turns ----
 
     /// Processes the effects of an event and any work that is now due.

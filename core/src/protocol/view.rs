@@ -22,7 +22,7 @@ pub use crate::{
     api::counters::{
         AccusationCounts, Counters, DisconnectCounts, NotificationCounts, RoundTrips, Traffic,
     },
-    detector::{Monitored, RoundTrip},
+    detector::{Monitored, RecentPings, RoundTrip},
 };
 
 /// The state of a member in a view. Displayed and serialised as a single lower-case word.
@@ -139,6 +139,24 @@ pub struct Explanation {
     pub minor: Option<u16>,
 }
 
+/// What the local member has observed first-hand about its path to another member.
+///
+/// In a large network, a member exchanges packets with few others. All fields are empty for the rest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reachability {
+    /// Time at which the member last answered a probe, or sent anything over its link.
+    pub heard: Option<Mono>,
+    /// The round-trip times, but only while the member answers its pings.
+    pub round_trip: Option<RoundTrip>,
+    /// The outcomes of the latest pings. Empty without a working link.
+    pub pings: RecentPings,
+    /// The relay through which the member answers, if it does not answer directly (R37).
+    pub relay: Option<MemberId>,
+    /// Number of dials that have failed since the last link, although the member answered probes.
+    pub blocked_dials: u32,
+}
+
 /// An accusation stored in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredAccusation {
@@ -249,6 +267,11 @@ impl View<'_> {
     /// Returns the ids of all live members, including the local member. O(N), no allocation.
     pub fn live_members(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.0.membership.iter().filter(|(_, ix)| self.state(*ix).is_live()).map(|(id, _)| *id)
+    }
+
+    /// Returns the ids of the members in one state, in order. O(N), no allocation.
+    pub fn members_in(&self, state: State) -> impl Iterator<Item = MemberId> + '_ {
+        self.0.membership.iter().filter(move |(_, ix)| self.state(*ix) == state).map(|(id, _)| *id)
     }
 
     /// Looks up a member by id. O(log N).
@@ -411,6 +434,34 @@ impl View<'_> {
     /// Returns the monitored members and their ping statistics, ordered by id.
     pub fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
         self.0.detector.monitored(self.0.membership.params().loss_ppm)
+    }
+
+    /// Returns how well the local member reaches another. O(log N).
+    pub fn reachability(&self, id: &MemberId) -> Reachability {
+        let Protocol { detector, dialer, links, liveness, .. } = self.0;
+        let relay = liveness.relay(id);
+        // Pings need a link, so their statistics are out of date without one.
+        let is_pinged = links.contains(id) && relay.is_none();
+
+        Reachability {
+            heard: links.last_heard(id).max(liveness.heard(id)),
+            round_trip: detector.current_round_trip(id).filter(|_| is_pinged),
+            pings: if is_pinged { detector.recent_pings(id) } else { RecentPings::default() },
+            relay,
+            blocked_dials: dialer.blocked(id),
+        }
+    }
+
+    /// Returns the members that have [blocked dials](Reachability::blocked_dials). Takes time in
+    /// proportion to the members that were dialled in the last two minutes.
+    pub fn blocked(&self) -> impl Iterator<Item = MemberId> + '_ {
+        self.0.dialer.all_blocked()
+    }
+
+    /// Returns `true` from [`Notification::ClockWrong`](crate::Notification::ClockWrong) until a
+    /// majority of the peers agree with the local clock again (R9).
+    pub fn is_clock_wrong(&self) -> bool {
+        self.0.clock_check.is_wrong()
     }
 
     /// Returns the connected members.

@@ -7,6 +7,9 @@
 //!              bytes ──► a file ──► replay() ──► an identical Protocol, record by record
 //! ```
 //!
+//! [`replay_with`] also shows each step, which a [`Decoder`] turns into text. `ifrit-sim replay FILE --timeline`
+//! is built on them.
+//!
 //! A trace never contains the private key. It stores the signatures instead, which the replay
 //! verifies against the certificate's key and passes to the member. All other content comes from
 //! the member's peers and disk. The seed is not secret. **A trace contains the payload of
@@ -35,12 +38,14 @@
 //! A trace may be truncated at any point. The replay runs up to that point and reports what is
 //! missing.
 
+mod decode;
 mod digest;
 mod format;
 mod replay;
 
+pub use decode::{Decoded, Decoder};
 pub use format::MAGIC;
-pub use replay::{Difference, Ended, Mismatch, ReplayError, Replayed, replay};
+pub use replay::{Difference, Ended, Mismatch, ReplayError, Replayed, Step, replay, replay_with};
 
 use self::{
     digest::RunningDigest,

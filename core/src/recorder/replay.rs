@@ -13,7 +13,7 @@ use crate::{
     },
     certificate::{Certificate, CertificateError, Root},
     crypto::{PublicKey, Signature, Signer, Verifier},
-    protocol::Protocol,
+    protocol::{Protocol, view::View},
 };
 use alloc::{borrow::ToOwned, boxed::Box, string::String, sync::Arc, vec, vec::Vec};
 use core::{
@@ -44,6 +44,20 @@ pub struct Replayed {
     pub end: Now,
     /// How the trace ends.
     pub ended: Ended,
+}
+
+/// One step of a replay: an input, and what the member did in response.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Step<'a> {
+    /// The time of the input on the recorded member's clocks.
+    pub now: Now,
+    /// The input, or `None` at the start and for further actions of the previous input.
+    pub input: Option<&'a Input<'a>>,
+    /// The actions that the recorded member's event loop drained before its next input.
+    pub actions: &'a [Action],
+    /// The view after the input.
+    pub view: View<'a>,
 }
 
 /// How a trace ends.
@@ -171,7 +185,36 @@ impl fmt::Display for Difference {
 /// Returns a [`ReplayError`] at the first divergence, or if the trace is damaged. A truncated trace
 /// is not an error; see [`Ended`].
 pub fn replay(bytes: &[u8], verifier: Arc<dyn Verifier>) -> Result<Replayed, ReplayError> {
-    Run::new(bytes, verifier)?.run()
+    replay_with(bytes, verifier, |_| {})
+}
+
+/// Like [`replay`], but calls `on_step` with every step that has matched the recording.
+///
+/// ```
+/// use ifrit_core::{Action, Notification, crypto::Verifier, recorder};
+/// use std::sync::Arc;
+///
+/// fn print_crashes(trace: &[u8], verifier: Arc<dyn Verifier>) -> Result<(), recorder::ReplayError> {
+///     recorder::replay_with(trace, verifier, |step| {
+///         for action in step.actions {
+///             if let Action::Notify(Notification::Down { member, .. }) = action {
+///                 let heard = step.view.reachability(member).heard;
+///                 println!("{member} is down at {:?}, last heard at {heard:?}", step.now.mono);
+///             }
+///         }
+///     })?;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Errors
+/// Returns the same errors as [`replay`], after the steps that preceded them.
+pub fn replay_with(
+    bytes: &[u8],
+    verifier: Arc<dyn Verifier>,
+    mut on_step: impl FnMut(Step<'_>),
+) -> Result<Replayed, ReplayError> {
+    Run::new(bytes, verifier)?.run(&mut on_step)
 }
 
 fn describe(item: &impl fmt::Debug) -> String {
@@ -244,7 +287,7 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    fn run(mut self) -> Result<Replayed, ReplayError> {
+    fn run(mut self, on_step: &mut dyn FnMut(Step<'_>)) -> Result<Replayed, ReplayError> {
         loop {
             let next = self.records.next();
             self.result.records += u64::from(matches!(next, Ok(Some(_))));
@@ -258,7 +301,8 @@ impl<'a> Run<'a> {
                     continue;
                 }
                 Ok(Some(Record::Check { drained, digest })) => {
-                    self.compare(drained, &digest)?;
+                    let actions = self.compare(drained, &digest)?;
+                    self.finish_step(&actions, on_step);
                     continue;
                 }
                 Ok(Some(Record::Gap)) => Ended::Gap,
@@ -285,7 +329,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<(), ReplayError> {
+    /// Returns the actions that follow the last event, if they match the recording.
+    fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<Vec<Action>, ReplayError> {
         let actions = self.drain(drained);
         let signed = self.check.signed.load(Ordering::Relaxed);
         let mismatch = if self.check.is_wrong.load(Ordering::Relaxed) || signed > self.signatures {
@@ -295,17 +340,24 @@ impl<'a> Run<'a> {
         } else if self.digest.value() != *digest {
             Mismatch::Actions
         } else {
-            self.result.actions += actions.len() as u64;
-            if self.awaits_check
-                && let Some((_, now, _)) = &self.last
-            {
-                self.result.events += 1;
-                self.result.end = *now;
-            }
-            self.awaits_check = false;
-            return Ok(());
+            return Ok(actions);
         };
         Err(self.differs(mismatch, Some(drained), &actions))
+    }
+
+    /// Counts a step that has matched the recording, and passes it to the caller.
+    fn finish_step(&mut self, actions: &[Action], on_step: &mut dyn FnMut(Step<'_>)) {
+        let is_first_check = core::mem::take(&mut self.awaits_check);
+        let event = self.last.as_ref().filter(|_| is_first_check);
+
+        self.result.actions += actions.len() as u64;
+        if let Some((_, now, _)) = event {
+            self.result.events += 1;
+            self.result.end = *now;
+        }
+
+        let input = event.map(|(_, _, input)| input);
+        on_step(Step { now: self.result.end, input, actions, view: self.member.view() });
     }
 
     /// Drains up to `wanted` actions.

@@ -18,7 +18,7 @@ use ifrit_node::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -41,6 +41,8 @@ pub(crate) const REFILL: Duration = Duration::from_secs(1);
 const INVITE_BURST: u32 = 1000;
 /// Interval between further enrolments with one invite. Each holds the write lock for milliseconds.
 const INVITE_REFILL: Duration = Duration::from_millis(50);
+
+const PATHS: [&str; 5] = [ENROL_PATH, TOKEN_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH];
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +69,11 @@ pub struct HttpApi {
     known: Mutex<KeyedRateLimiter<Vec<u8>>>,
     /// Rate limiter keyed by the hash of an invite's secret.
     invites: Mutex<KeyedRateLimiter<[u8; 32]>>,
+    requests: Mutex<RequestCounts>,
 }
+
+/// Number of requests by path and status. All unknown paths count as `other`.
+pub type RequestCounts = BTreeMap<(&'static str, u16), u64>;
 
 impl HttpApi {
     /// Creates a service for `ca`.
@@ -81,6 +87,7 @@ impl HttpApi {
             sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
             invites: Mutex::new(KeyedRateLimiter::new(INVITE_BURST, INVITE_REFILL)),
+            requests: Mutex::default(),
         }
     }
 
@@ -110,6 +117,11 @@ impl HttpApi {
         &self.ca
     }
 
+    /// Returns the number of requests so far.
+    pub fn requests(&self) -> RequestCounts {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Handles one request. Blocks on disk I/O for a few milliseconds.
     ///
     /// Every authenticated request is charged to its key before it takes the database's write lock.
@@ -124,6 +136,15 @@ impl HttpApi {
         path: &str,
         body: &[u8],
     ) -> Response {
+        let response = self.respond(now, source, method, path, body);
+
+        let path = PATHS.into_iter().find(|known| *known == path).unwrap_or("other");
+        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        *requests.entry((path, response.status)).or_default() += 1;
+        response
+    }
+
+    fn respond(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
         let result = match self.authenticate(now, method, path, body) {
             Ok(request) if self.charge_sender(&request, now) => self.execute(now, source, request),
             Err(response) if charge(&self.sources, host_of(source), now) => return response,
@@ -202,8 +223,7 @@ impl HttpApi {
                 Err(error_response(405, Code::NotFound, "method not allowed: use POST"))
             }
             _ => {
-                let paths =
-                    [ENROL_PATH, TOKEN_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH].join(", ");
+                let paths = PATHS.join(", ");
                 Err(error_response(404, Code::NotFound, &format!("unknown path: expected {paths}")))
             }
         }

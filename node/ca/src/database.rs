@@ -25,6 +25,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
     time::Duration,
+    time::Instant,
 };
 
 /// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
@@ -84,6 +85,8 @@ pub struct Ca {
     /// Time of the first request after the database was last opened again, or `None` until that request. A restore
     /// may have replaced the file.
     pub(super) reopened_at: Mutex<Option<Wall>>,
+    /// Time at which an I/O error was last noticed.
+    failed_at: Mutex<Option<Instant>>,
     step_guard: Mutex<StepGuard>,
 }
 
@@ -178,13 +181,22 @@ impl Ca {
             started_at: OnceLock::new(),
             step_guard: Mutex::default(),
             reopened_at: Mutex::new(Some(Wall(0))),
+            failed_at: Mutex::default(),
         }
+    }
+
+    pub(super) fn failed_at(&self) -> Option<Instant> {
+        *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the database, which is opened again if its I/O has failed.
     fn storage(&self) -> Result<Arc<Storage>, CaError> {
         let mut current = self.storage.lock().unwrap_or_else(PoisonError::into_inner);
-        current.take_if(|storage| storage.has_failed());
+        if current.take_if(|storage| storage.has_failed()).is_some() {
+            #[expect(clippy::disallowed_methods, reason = "only reported, never used to decide")]
+            let now = Instant::now();
+            *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        }
         if let Some(storage) = &*current {
             return Ok(storage.clone());
         }
@@ -195,7 +207,7 @@ impl Ca {
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
         *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
 
-        tracing::info!("opened the database again after an I/O error");
+        tracing::warn!("opened the database again after an I/O error");
         Ok(current.insert(storage).clone())
     }
 

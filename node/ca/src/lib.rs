@@ -57,7 +57,7 @@ mod workloads;
 pub use ifrit_core::certificate::Grant;
 
 pub use self::{
-    api::{BODY_MAX, HttpApi, Response},
+    api::{BODY_MAX, HttpApi, RequestCounts, Response},
     database::Ca,
     error::{CaError, Refusal},
     invites::{InviteRow, InviteState, invite_id},

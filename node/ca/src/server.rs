@@ -47,6 +47,9 @@ const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// Maximum number of bytes drained after rejecting a request. Closing a socket with unread data
 /// would make TCP discard the response.
 const UNREAD_MAX: u64 = 1024 * 1024;
+/// Time for which an I/O error makes the CA unhealthy. A full disk fails only the writes that need
+/// more space, so a success in between proves nothing.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// Lifetime of invites created by [`Server::invite`].
 const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -263,6 +266,18 @@ impl Server {
     /// block on disk I/O for a few milliseconds.
     pub fn ca(&self) -> &Arc<Ca> {
         self.shared.service.ca()
+    }
+
+    /// Returns the number of requests so far, by path and status.
+    pub fn requests(&self) -> crate::RequestCounts {
+        self.shared.service.requests()
+    }
+
+    /// Returns `true` if the database can be read, and has had no I/O error in the last 30 s. Blocks on
+    /// disk I/O for a few milliseconds.
+    pub fn is_healthy(&self) -> bool {
+        let ca = self.ca();
+        ca.issued().is_ok() && ca.failed_at().is_none_or(|at| at.elapsed() > FAILURE_MEMORY)
     }
 
     /// Replaces the [rules and keys](Builder::trust), for example when an issuer rotates its keys.

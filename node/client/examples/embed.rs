@@ -95,6 +95,7 @@ fn run() -> Result<std::convert::Infallible, Box<dyn Error>> {
                 node.stream(clock.now(), id).stop(ifrit_node::CODE_NO_HANDLER);
                 node.stream(clock.now(), id).reset(ifrit_node::CODE_NO_HANDLER);
             }
+            Output::Notify(NodeEvent::Diagnosis(event)) => eprintln!("{event}"),
             Output::Notify(event) => println!("{event:?}"),
             Output::Wait { until, .. } => {
                 let input = if let Ok(result) = finished.try_recv() {

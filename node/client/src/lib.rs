@@ -33,5 +33,7 @@ pub mod store;
 pub use self::client::*;
 pub use self::clock::Clock;
 #[cfg(feature = "metrics")]
-pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
+pub use self::metrics::{
+    METRICS, Metric, MetricValue, MetricsSample, ServiceStats, prometheus_client,
+};
 pub use ifrit_node;

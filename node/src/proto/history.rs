@@ -152,7 +152,11 @@ mod tests {
         history.record(Now::default(), &up(1), None);
         for _ in 0..2 * HISTORY_MAX {
             let peer = MemberId([9; 32]);
-            history.record(Now::default(), &Notification::Slow { peer, rtt_ms: 1 }, None);
+            history.record(
+                Now::default(),
+                &Notification::Slow { peer, rtt_ms: 1, is_distant: false },
+                None,
+            );
         }
         assert_eq!(history.iter().len(), 1);
     }
@@ -170,7 +174,11 @@ mod tests {
                 None,
             );
             let peer = MemberId([201; 32]);
-            history.record(Now::default(), &Notification::Slow { peer, rtt_ms: 1 }, None);
+            history.record(
+                Now::default(),
+                &Notification::Slow { peer, rtt_ms: 1, is_distant: false },
+                None,
+            );
         }
         assert_eq!(history.iter().len(), HISTORY_MAX);
         assert!((1..=100).all(|n| history.for_member(MemberId([n; 32])).count() == 1));

@@ -8,6 +8,7 @@ mod app;
 mod awaited;
 mod ca;
 mod config;
+mod diagnosis;
 mod history;
 mod offenders;
 mod renewal;
@@ -51,7 +52,7 @@ use self::{
 use crate::{
     limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
     pki::verifier::RingVerifier,
-    types::name::Name,
+    types::{name::Name, problem::Problems},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -104,6 +105,9 @@ pub struct Node {
     next_message: u64,
     history: History,
     offenders: Offenders,
+    problems: Problems,
+    /// Time of the last response from the CA.
+    ca_heard: Option<ifrit_core::Wall>,
     pending: VecDeque<PendingOutput>,
     /// The most recently returned datagram, which the output borrows.
     packet: Option<Packet>,
@@ -126,7 +130,7 @@ pub struct Node {
     budget: usize,
     /// Members with a retired link, and the time from which it may be closed.
     retired: BTreeMap<MemberId, Mono>,
-    /// Time at which the use of the links is next reviewed.
+    /// Time at which the links and the problems are next reviewed.
     review_at: Mono,
     /// Members reached through a seed address whose link may still have to move to an advertised
     /// address.
@@ -243,6 +247,8 @@ impl Node {
             recorder,
             transport,
             offenders: Offenders::default(),
+            problems: Problems::default(),
+            ca_heard: None,
             app,
             seeds,
             ca,

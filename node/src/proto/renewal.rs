@@ -8,12 +8,22 @@ use super::{
         list_id,
     },
 };
-use crate::{pki::identity::Identity, types::addr::Contact};
+use crate::{Event, Problem, pki::identity::Identity, types::addr::Contact};
 use ifrit_core::{Command, Now, internals::LISTS_ADVERTISED_MAX, records::Revocations};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 impl Node {
     pub(super) fn poll_ca(&mut self, now: Now) {
+        self.request_from_ca(now);
+
+        // Each attempt is reported, because the expiry draws nearer. The backoff limits their rate.
+        if let Some(failure) = self.ca.take_renewal_failure() {
+            self.problems.record(&failure, now.mono);
+            self.emit(failure);
+        }
+    }
+
+    fn request_from_ca(&mut self, now: Now) {
         if self.stopped || self.ca.deadline().is_none_or(|at| at > now.mono) {
             return;
         }
@@ -54,6 +64,12 @@ impl Node {
         if self.ca.is_leaving() || self.stopped {
             return;
         }
+
+        if response.result.as_ref().err().is_none_or(|failure| failure.is_refusal) {
+            self.ca_heard = Some(now.wall);
+            self.resolve(Problem::CaUnreachable);
+        }
+
         match response.result {
             Ok(CaOutcome::Renewed(identity)) => self.install_identity(now, &identity),
             Ok(CaOutcome::CheckedIn(outcome)) => self.on_checked_in(now, outcome),
@@ -61,22 +77,29 @@ impl Node {
             Err(error) if request == Some(CaRequestKind::Renew) => {
                 self.ca.on_renewal_failed(now, &error.reason)
             }
-            Err(CaFailure { reason: error, is_refusal: true }) => {
-                tracing::warn!(%error, "the CA has refused this member's request");
+            Err(CaFailure { reason, is_refusal: true }) => {
+                self.report(Event::CaRefused { reason });
                 self.ca.on_reached(now);
+                self.ca.repeat_check_in(now.mono, self.view().live());
             }
-            Err(CaFailure { reason: error, .. }) if self.view().joined() => {
-                tracing::debug!(%error, "failed to check in with the CA")
-            }
-            Err(CaFailure { reason: error, .. }) => {
-                tracing::warn!(%error, "not joined yet, and failed to get contacts from the CA")
+            Err(CaFailure { reason, is_refusal: false }) => {
+                let is_repeated = self.ca.on_check_in_failed(now.mono, self.view().live());
+                if is_repeated || !self.view().joined() {
+                    self.report(Event::CaUnreachable { reason });
+                }
             }
         }
     }
 
     fn on_checked_in(&mut self, now: Now, outcome: CheckInOutcome) {
-        self.ca.on_probed(&outcome);
+        self.resolve(Problem::CaRefused);
+        if let Some(unreachable) = self.ca.on_probed(&outcome) {
+            self.report(unreachable);
+        } else if outcome.is_reachable == Some(true) {
+            self.resolve(Problem::AddressUnreachable);
+        }
         self.ca.on_reached(now);
+
         for bundle in outcome.roots {
             self.install_root(now, bundle);
         }
@@ -135,13 +158,14 @@ impl Node {
     /// Adopts the CA's contacts if the member needs more. A member that does not keeps only those that
     /// are not live in its view, because they may be on the other side of a partition.
     fn on_contacts(&mut self, now: Now, mut contacts: Contacts) {
-        let view = self.protocol.view();
-        let is_alone = !view.joined() || view.live() <= 1;
-        if is_alone && contacts.addrs.is_empty() && contacts.others.is_some_and(|others| others > 0)
-        {
-            self.ca.log_isolation();
+        let is_alone = !self.view().joined() || self.view().live() <= 1;
+        let has_no_contacts = contacts.addrs.is_empty() && contacts.others > Some(0);
+        match self.ca.isolation().filter(|_| is_alone && has_no_contacts) {
+            Some(isolation) => self.report(isolation),
+            None => self.resolve(Problem::NoContacts),
         }
 
+        let view = self.protocol.view();
         // New contacts would restart the wait for the former ones.
         if is_alone && contacts.others == Some(0) && view.may_join_alone() {
             return;

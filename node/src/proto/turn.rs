@@ -7,8 +7,9 @@ use super::{
     offenders::Offence,
     transport::{DialToken, Frame, LinkEvent},
 };
-use crate::limits::{
-    CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS,
+use crate::{
+    Event, Problem,
+    limits::{CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS},
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -91,6 +92,7 @@ impl Node {
                 self.ca.check_in_soon(now.mono);
                 self.has_new_seeds |= !self.ca.has_ca();
             }
+            self.resolve(Problem::RenewalFailed);
             self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
             // The core accepted the certificate, so the key and id are unchanged. If TLS still
             // rejects it, links keep using the old certificate.
@@ -445,6 +447,9 @@ impl Node {
             self.transport.acceptor().set_member_addrs(id, addrs, is_live);
         }
         self.history.record(now, notification, epoch);
+        if let Some(event) = Event::of_problem(notification, &self.protocol.view()) {
+            self.problems.record(&event, now.mono);
+        }
         self.app.on_members_changed();
         match (notification, subject) {
             (Notification::Joined { .. }, _) => {
@@ -594,12 +599,14 @@ impl Node {
     }
 
     /// Once per Δ, tells the core which links the application uses, and closes the retired links that it
-    /// no longer uses. Returns `false` if that is not due. Needs no timer, because pings cause turns.
+    /// no longer uses. Also reviews the problems. Returns `false` if that is not due. Needs no timer, because pings cause turns.
     fn review_links(&mut self, now: Now) -> bool {
         if now.mono < self.review_at {
             return false;
         }
         self.review_at = now.mono + self.view().params().delta;
+        self.review_problems(now);
+
         let Self { retired, transport, app, protocol, .. } = self;
         retired.retain(|member, until| {
             let Some(link) = transport.retired_link(member) else { return false };

@@ -1,6 +1,6 @@
 //! Membership events for applications.
 
-use super::member::Member;
+use super::{member::Member, problem::Problem, text::format_duration};
 use data_encoding::HEXLOWER;
 use ifrit_core::{
     MemberId, Misbehaviour, Notification, Wall,
@@ -8,7 +8,11 @@ use ifrit_core::{
     view::{State, View},
 };
 use serde::{Deserialize, Serialize};
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 use strum::{IntoStaticStr, VariantNames};
 
 /// An event observed by the local member. Serialises as a JSON object tagged with the key `event`,
@@ -17,6 +21,8 @@ use strum::{IntoStaticStr, VariantNames};
 /// Events carry a full snapshot of the member, taken when the event is published, so no further
 /// lookup is needed. The snapshot's [`state`](Member::state) may be newer than the event: a member
 /// that went down and immediately came back is `live` in both events.
+///
+/// Some events report a lasting [`Problem`]. [`Event::Resolved`] follows when it has ended.
 ///
 /// ```
 /// use ifrit_node::Event;
@@ -80,6 +86,21 @@ pub enum Event {
     /// A live member does not answer this member's probes directly, but through a relay, or not at all
     /// during an upgrade from version 0.2.0. Requests to it may fail.
     Unreachable {
+        /// The member.
+        member: Member,
+    },
+    /// A live member misses many of this member's pings. If it is the local member, most peers do.
+    Lossy {
+        /// The member.
+        member: Member,
+        /// Percentage of the latest pings that were missed.
+        loss_percent: u32,
+        /// Whether `member` is the local member.
+        is_local: bool,
+    },
+    /// A live member answers probes, but every connection to it fails. Requests to it fail, and its
+    /// values may not arrive. The usual cause is an MTU that is too small for QUIC.
+    NoLink {
         /// The member.
         member: Member,
     },
@@ -183,6 +204,10 @@ pub enum Event {
         member: Member,
         /// Round-trip time in milliseconds.
         rtt_ms: u32,
+        /// Whether even the fastest round trip was too slow, so that the cause is distance rather
+        /// than pauses or loss.
+        #[serde(default)]
+        is_distant: bool,
     },
     /// A member is signing notes at a high rate, which causes traffic for every member. Reported at
     /// most once every ten minutes.
@@ -192,6 +217,9 @@ pub enum Event {
         /// The accusers, if the notes are rebuttals, in which case the member may be a victim.
         /// Empty if the accusations were sent only to that member.
         accusers: Option<Vec<MemberId>>,
+        /// The [display name](Member::display_name) of each accuser.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accuser_names: Vec<String>,
     },
     /// The disk is too slow or full to reserve epochs.
     EpochOverrun {
@@ -212,6 +240,67 @@ pub enum Event {
     },
     /// No seed is responding. The member keeps retrying.
     SeedsUnreachable,
+    /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and learns
+    /// of revocations only from its peers.
+    CaUnreachable {
+        /// The latest error.
+        reason: String,
+    },
+    /// The CA refuses this member's check-ins.
+    CaRefused {
+        /// The CA's reason.
+        reason: String,
+    },
+    /// An attempt to renew the certificate has failed. The member keeps retrying.
+    RenewalFailed {
+        /// The error.
+        reason: String,
+        /// Milliseconds until the certificate expires, or 0 if it has.
+        expires_in_ms: u64,
+    },
+    /// The CA's probe of this member's advertised address was not answered.
+    AddressUnreachable {
+        /// The advertised addresses.
+        addrs: Vec<SocketAddr>,
+        /// The address from which this member's check-ins arrive at the CA.
+        source: Option<IpAddr>,
+        /// Whether the CA has reached these addresses before, so that they are probably right.
+        was_reachable: bool,
+    },
+    /// The CA knows of other members, but has returned no contact with another address than this member's.
+    NoContacts {
+        /// The advertised addresses.
+        addrs: Vec<SocketAddr>,
+    },
+    /// A peer has rejected this member's certificate. This is only that peer's claim.
+    CertificateRejected {
+        /// The peer's address.
+        addr: SocketAddr,
+        /// The peer's reason.
+        reason: String,
+    },
+    /// The member's state cannot be saved. It keeps running and retrying.
+    SaveFailed {
+        /// The error.
+        reason: String,
+    },
+    /// The operating system refuses to send this member's datagrams.
+    SendFailed {
+        /// The destination of one such datagram.
+        to: SocketAddr,
+        /// The error.
+        reason: String,
+        /// Whether the datagram was too large for the route, although QUIC needs its size.
+        is_too_large: bool,
+    },
+    /// A problem that an earlier event reported has ended.
+    Resolved {
+        /// The problem.
+        problem: Problem,
+        /// The member that it concerned, if any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<Member>,
+    },
     /// The subscriber was too slow, and events were dropped at this point in the stream.
     Lagged {
         /// Number of dropped events.
@@ -240,8 +329,12 @@ pub enum DownReason {
 impl fmt::Display for DownReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Evidence(evidence) => write!(f, "accused by {}", evidence.accuser.short()),
-            Self::Unanswered { .. } => f.write_str("no answer, directly or through any relay"),
+            Self::Evidence(evidence) => {
+                write!(f, "no answer to probes after an accusation by {}", evidence.accuser_label())
+            }
+            Self::Unanswered { .. } => {
+                f.write_str("no answer to probes, directly or through any relay")
+            }
             Self::Cause(cause) => cause.fmt(f),
         }
     }
@@ -254,6 +347,12 @@ pub struct Evidence {
     pub accused: MemberId,
     /// The accusing member.
     pub accuser: MemberId,
+    /// The name in the accuser's certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accuser_name: Option<String>,
+    /// The name that the accuser gives itself. Any member can declare any name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accuser_declared_name: Option<String>,
     /// The ring on which the accusation was made.
     pub ring: u8,
     /// The accused member's epoch. A note with a newer epoch rebuts the accusation.
@@ -262,15 +361,26 @@ pub struct Evidence {
     pub signed: String,
 }
 
-impl From<&Accusation> for Evidence {
-    fn from(accusation: &Accusation) -> Self {
+impl Evidence {
+    /// Converts an accusation, looking up the accuser's name in `view`.
+    pub fn new(accusation: &Accusation, view: &View<'_>) -> Self {
+        let accuser = Member::in_view(accusation.accuser, view, State::Expired);
         Self {
             accused: accusation.accused,
             accuser: accusation.accuser,
+            accuser_name: accuser.name,
+            accuser_declared_name: accuser.declared_name,
             ring: accusation.ring,
             epoch: accusation.epoch,
             signed: HEXLOWER.encode(accusation.signed().bytes()),
         }
+    }
+
+    /// Returns the accuser's [display name](Member::display_name).
+    pub fn accuser_label(&self) -> String {
+        let declared = || Some(format!("{:?}", self.accuser_declared_name.as_ref()?));
+        let name = self.accuser_name.clone().or_else(declared);
+        name.unwrap_or_else(|| self.accuser.short().to_string())
     }
 }
 
@@ -282,6 +392,19 @@ impl Event {
     /// Returns `None` for notifications about messages and unreported actions.
     pub fn new(notification: &Notification, view: &View<'_>) -> Option<Self> {
         Self::at_epoch(notification, view, None)
+    }
+
+    /// Like [`Event::new`], but spares the lookups for all notifications that report no [`Problem`].
+    pub(crate) fn of_problem(notification: &Notification, view: &View<'_>) -> Option<Self> {
+        let is_problem = matches!(
+            notification,
+            Notification::Unreachable { .. }
+                | Notification::ValuesMissing { .. }
+                | Notification::ClockWrong { .. }
+                | Notification::Overloaded { .. }
+                | Notification::SeedsUnreachable
+        );
+        is_problem.then(|| Self::new(notification, view))?
     }
 
     /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that
@@ -296,7 +419,7 @@ impl Event {
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
         };
         let accused = |accusation: &Accusation, state| {
-            (member(&accusation.accused, state), accusation.into())
+            (member(&accusation.accused, state), Evidence::new(accusation, view))
         };
         Some(match notification {
             Notification::Joined { unconfirmed } => Self::Joined { unconfirmed: *unconfirmed },
@@ -352,7 +475,7 @@ impl Event {
                 Self::TimingChanged { patience_ms: params.patience_ms, audits: params.audits }
             }
             Notification::AccusedMyself { accusation } => {
-                Self::AccusedMyself { evidence: (&**accusation).into() }
+                Self::AccusedMyself { evidence: Evidence::new(accusation, view) }
             }
             Notification::Equivocation { member: id, epoch } => {
                 Self::Equivocation { member: member(id, State::Expired), epoch: *epoch }
@@ -366,12 +489,17 @@ impl Event {
                 what: misbehaviour(*kind).to_owned(),
             },
             Notification::ClockWrong { ahead_ms } => Self::ClockWrong { behind_ms: *ahead_ms },
-            Notification::Slow { peer, rtt_ms } => {
-                Self::Slow { member: member(peer, State::Expired), rtt_ms: *rtt_ms }
-            }
+            Notification::Slow { peer, rtt_ms, is_distant } => Self::Slow {
+                member: member(peer, State::Expired),
+                rtt_ms: *rtt_ms,
+                is_distant: *is_distant,
+            },
             Notification::NoteFlood { member: id, accusers } => Self::NoteFlood {
                 member: member(id, State::Expired),
                 accusers: accusers.as_deref().map(<[_]>::to_vec),
+                accuser_names: (accusers.iter().flatten())
+                    .map(|id| member(id, State::Expired).display_name())
+                    .collect(),
             },
             Notification::EpochOverrun { epoch } => Self::EpochOverrun { epoch: *epoch },
             Notification::SeedsUnreachable => Self::SeedsUnreachable,
@@ -406,7 +534,10 @@ impl Event {
             | Self::NoteFlood { member, .. }
             | Self::ValuesEquivocation { member, .. }
             | Self::Misbehaviour { member, .. }
+            | Self::Lossy { member, .. }
+            | Self::NoLink { member }
             | Self::Slow { member, .. } => Some(member),
+            Self::Resolved { member, .. } => member.as_ref(),
             Self::Joined { .. }
             | Self::RootRotated { .. }
             | Self::TimingChanged { .. }
@@ -417,8 +548,21 @@ impl Event {
             | Self::Stalled { .. }
             | Self::Overloaded { .. }
             | Self::SeedsUnreachable
+            | Self::CaUnreachable { .. }
+            | Self::CaRefused { .. }
+            | Self::RenewalFailed { .. }
+            | Self::AddressUnreachable { .. }
+            | Self::NoContacts { .. }
+            | Self::CertificateRejected { .. }
+            | Self::SaveFailed { .. }
+            | Self::SendFailed { .. }
             | Self::Lagged { .. } => None,
         }
+    }
+
+    /// Returns the lasting problem that this event reports, if any. It has the name of the event's kind.
+    pub fn problem(&self) -> Option<Problem> {
+        self.kind().parse().ok()
     }
 
     /// Returns the signed accusation, if any.
@@ -450,13 +594,13 @@ impl fmt::Display for Event {
             ),
             Self::Up { member } => write!(f, "{} is up", name(member)),
             Self::Accused { member, evidence } => {
-                write!(f, "{} is accused by {}", name(member), evidence.accuser.short())
+                write!(f, "{} is accused by {}", name(member), evidence.accuser_label())
             }
             Self::Rebutted { member } => {
                 write!(f, "{} has rebutted the accusation and is live", name(member))
             }
             Self::Cleared { member } => write!(f, "{} is no longer accused", name(member)),
-            Self::Down { member, reason } => write!(f, "{} is down, {reason}", name(member)),
+            Self::Down { member, reason } => write!(f, "{} is down: {reason}", name(member)),
             Self::Flapping { member } => write!(
                 f,
                 "{} is flapping: it is down again within ten minutes of its return; check its \
@@ -467,6 +611,23 @@ impl fmt::Display for Event {
                 f,
                 "{} does not answer this member's probes, and is listed only because other members \
                  reach it: check that its addresses are reachable from here",
+                name(member)
+            ),
+            Self::Lossy { member, loss_percent, is_local: false } => write!(
+                f,
+                "{} has missed {loss_percent} % of this member's pings: check its host and the path to it for \
+                 packet loss and overload",
+                name(member)
+            ),
+            Self::Lossy { member, loss_percent, is_local: true } => write!(
+                f,
+                "this member, {}, loses pings to several peers, {loss_percent} % to one of them: check this \
+                 host's network for packet loss",
+                name(member)
+            ),
+            Self::NoLink { member } => write!(
+                f,
+                "{} answers probes, which are small, but connections to it fail: {MTU_ADVICE}",
                 name(member)
             ),
             Self::ValuesMissing { member } => {
@@ -491,7 +652,7 @@ impl fmt::Display for Event {
                 write!(
                     f,
                     "{} has accused this member; sending a rebuttal",
-                    evidence.accuser.short()
+                    evidence.accuser_label()
                 )
             }
             Self::Equivocation { member, epoch } => {
@@ -510,29 +671,29 @@ impl fmt::Display for Event {
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::ClockWrong { behind_ms } => write!(
                 f,
-                "this machine's clock is {:?} {} according to most of the peers queried: synchronise it (NTP)",
-                Duration::from_millis(behind_ms.unsigned_abs()),
+                "this machine's clock is {} {} according to most of the peers queried: synchronise it (NTP)",
+                format_duration(Duration::from_millis(behind_ms.unsigned_abs())),
                 if *behind_ms > 0 { "behind" } else { "ahead" }
             ),
-            Self::Slow { member, rtt_ms } => {
-                write!(
-                    f,
-                    "the estimated round-trip time to {} is {rtt_ms} ms, too long for this network's parameters: ",
-                    name(member)
-                )?;
-                f.write_str(
-                    "if neither machine is overloaded or was recently paused, create the network with `--preset wan`, or increase its patience",
-                )
-            }
-            Self::NoteFlood { member, accusers: None } => write!(
+            Self::Slow { member, rtt_ms, is_distant: true } => write!(
+                f,
+                "{} is {rtt_ms} ms away, too far for this network's parameters: use the preset `wan`, or \
+                 increase the patience",
+                name(member)
+            ),
+            Self::Slow { member, rtt_ms, is_distant: false } => write!(
+                f,
+                "{} took {rtt_ms} ms to respond: check both hosts for pauses, overload and packet loss",
+                name(member)
+            ),
+            Self::NoteFlood { member, accusers: None, .. } => write!(
                 f,
                 "{} keeps signing notes, causing traffic for every member: if its application changes a tag more than \
                  once in 10 s, make that a value instead; otherwise run `ifrit ca revoke {}`",
                 name(member),
                 member.id
             ),
-            Self::NoteFlood { member, accusers: Some(accusers) } => {
-                let accusers: Vec<_> = accusers.iter().map(MemberId::to_string).collect();
+            Self::NoteFlood { member, accusers: Some(_), accuser_names: accusers } => {
                 write!(f, "{} keeps rebutting accusations", name(member))?;
                 match &accusers[..] {
                     // The rebuttal flag is only the signer's claim, but accusers may also send
@@ -561,12 +722,77 @@ impl fmt::Display for Event {
                  check for CPU limits, a busy machine, and code that blocks its event loop"
             ),
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
-            Self::SeedsUnreachable => f.write_str("no seed is reachable; retrying"),
+            Self::SeedsUnreachable => f.write_str("no seed is reachable, retrying: check their addresses, the firewalls and the MTU"),
+            Self::CaUnreachable { reason } => {
+                write!(f, "check-ins with the CA fail, so nothing can enrol or renew: {reason}")
+            }
+            Self::CaRefused { reason } => {
+                write!(f, "the CA has refused this member's request: {reason}")
+            }
+            Self::RenewalFailed { reason, expires_in_ms: 0 } => write!(
+                f,
+                "the certificate has expired and cannot be renewed, so peers remove this member: {reason}"
+            ),
+            Self::RenewalFailed { reason, expires_in_ms } => write!(
+                f,
+                "failed to renew the certificate, which expires in {}: {reason}",
+                format_duration(Duration::from_millis(*expires_in_ms))
+            ),
+            Self::AddressUnreachable { addrs, was_reachable: true, .. } => write!(
+                f,
+                "the CA no longer reaches this member at {}: check for packet loss, a changed firewall, \
+                 or a reduced MTU",
+                join(addrs)
+            ),
+            Self::AddressUnreachable { addrs, source, was_reachable: false } => {
+                write!(f, "the CA cannot reach this member at its advertised address {}", join(addrs))?;
+                if let Some(source) = source {
+                    write!(f, " (check-ins arrive from {source})")?;
+                }
+                f.write_str(": set --advertise to an address at which UDP packets reach it")?;
+                match addrs.first() {
+                    Some(addr) => write!(f, ", or open port {} in the firewall", addr.port()),
+                    None => Ok(()),
+                }
+            }
+            Self::NoContacts { addrs } => write!(
+                f,
+                "the CA returned no contacts, although other members exist: if they also advertise {}, as \
+                 containers do, set --advertise on each host to an address at which UDP packets reach it",
+                join(addrs)
+            ),
+            Self::CertificateRejected { addr, reason } => write!(
+                f,
+                "a peer rejected this member's certificate at {addr} ({reason}): if others do too, check \
+                 this machine's clock and that it can reach the CA"
+            ),
+            Self::SaveFailed { reason } => {
+                write!(f, "failed to save state, retrying while the member keeps running: {reason}")
+            }
+            Self::SendFailed { to, is_too_large: true, .. } => {
+                write!(f, "datagrams to {to} are too large for this host's route: {MTU_ADVICE}")
+            }
+            Self::SendFailed { to, reason, is_too_large: false } => write!(
+                f,
+                "this host cannot send any datagram, for example to {to} ({reason}): check its \
+                 interfaces, routes and firewall"
+            ),
+            Self::Resolved { problem, member: None } => f.write_str(problem.resolution()),
+            Self::Resolved { problem, member: Some(member) } => {
+                write!(f, "{} {}", name(member), problem.resolution())
+            }
             Self::Lagged { missed } => {
                 write!(f, "dropped {missed} events because the subscriber was too slow")
             }
         }
     }
+}
+
+/// QUIC needs 1,200 bytes of UDP payload, to which IPv6 and UDP add 48.
+pub(super) const MTU_ADVICE: &str = "check that the MTU is at least 1,248 bytes on the whole path";
+
+fn join(addrs: &[SocketAddr]) -> String {
+    Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(", ")
 }
 
 fn misbehaviour(kind: Misbehaviour) -> &'static str {

@@ -98,6 +98,11 @@ impl Member {
         self.name.clone().or_else(|| Some(format!("{:?}", self.declared_name.as_ref()?)))
     }
 
+    /// Returns the [label](Member::label), or the short id of a member without any name.
+    pub fn display_name(&self) -> String {
+        self.label().unwrap_or_else(|| self.id.short().to_string())
+    }
+
     /// Returns `true` if the CA has granted the member this role.
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.contains(role)

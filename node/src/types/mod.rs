@@ -4,5 +4,8 @@ pub(crate) mod addr;
 pub(crate) mod event;
 pub(crate) mod member;
 pub(crate) mod name;
+pub(crate) mod problem;
 pub(crate) mod service;
+pub(crate) mod summary;
 pub(crate) mod tags;
+pub(crate) mod text;

@@ -158,6 +158,21 @@ fn r37_relayed_member_is_reported_once_per_outage() {
 }
 
 #[test]
+fn r37_relay_is_forgotten_long_before_the_next_audit() {
+    let mut world = World::converged(Setup::new(40, 1).rings(1));
+    let observer = world.along(0, 0, 20);
+    let is_relayed =
+        |world: &World| world.member(observer).view().reachability(&world.id(0)).relay.is_some();
+
+    separate(&mut world, 0..1, observer..observer + 1);
+    assert!(world.run_until_condition(lap(&world) * 2, is_relayed).is_some());
+
+    world.heal();
+    world.run_for(s(61));
+    assert!(!is_relayed(&world));
+}
+
+#[test]
 fn r37_newcomer_lists_members_that_only_relays_reach() {
     let mut world = World::converged(Setup { newcomers: 1, ..shipped(10, 1) });
     separate(&mut world, 10..11, 0..3);

@@ -1,5 +1,6 @@
 //! Data about the agent itself, its round-trip times and its revocation list.
 
+use super::event::ProblemRow;
 use ifrit_core::{records::RevocationEntry, view::Monitored};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -80,6 +81,9 @@ pub(crate) struct AboutRow {
     pub(crate) patience_ms: u32,
     /// Problems found in the agent's directory at startup.
     pub(crate) warnings: Vec<String>,
+    /// The faults that the agent has diagnosed, and that have not ended.
+    #[serde(default)]
+    pub(crate) problems: Vec<ProblemRow>,
     /// Settings as lines of TOML.
     pub(crate) settings: Vec<String>,
 }

@@ -1,8 +1,11 @@
 //! Events and their signed evidence.
 
+use super::{service::InstanceRow, text::node};
 use crate::output::{format_ms, timestamp};
 use ifrit_core::Mono;
-use ifrit_tokio::{DownReason, Event, Evidence, MemberId, PastEvent};
+use ifrit_tokio::{
+    Catalog, Completeness, DownReason, Event, Evidence, Instance, MemberId, OpenProblem, PastEvent,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -21,6 +24,10 @@ pub(super) fn ms(later: Mono, earlier: Mono) -> u64 {
 pub(crate) struct EvidenceSchema {
     accused: String,
     accuser: String,
+    /// The name in the accuser's certificate.
+    accuser_name: Option<String>,
+    /// The name that the accuser gives itself.
+    accuser_declared_name: Option<String>,
     ring: u8,
     /// The accused member's epoch.
     epoch: u64,
@@ -69,29 +76,153 @@ pub(crate) struct EventRow {
     pub(crate) evidence: Option<Evidence>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
+    /// The whole event as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) message: Option<String>,
+    /// For `resolved`: the kind of the event that reported the problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
+    /// For `service-changed`: the instance. It has its last health if `removed` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) instance: Option<InstanceRow>,
+    /// For `service-changed`: whether the instance is no longer listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) removed: Option<bool>,
+}
+
+/// A fault that the agent has diagnosed, and that has not ended.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ProblemRow {
+    /// The kind of the event that reported it.
+    pub(crate) problem: String,
+    /// The id of the member that it concerns, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) member: Option<String>,
+    /// What is wrong, and what to do.
+    pub(crate) message: String,
+}
+
+impl From<&OpenProblem> for ProblemRow {
+    fn from(open: &OpenProblem) -> Self {
+        Self {
+            problem: open.problem.as_str().to_owned(),
+            member: open.event.member().map(|member| member.id.to_string()),
+            message: open.event.to_string(),
+        }
+    }
+}
+
+/// A problem of the service catalog, which only the agent maintains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CatalogProblem {
+    CutOff,
+    MassExpiry,
+}
+
+impl CatalogProblem {
+    pub(crate) const ALL: [Self; 2] = [Self::CutOff, Self::MassExpiry];
+
+    pub(crate) fn open_in(catalog: &Catalog) -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(|problem| problem.is_open(catalog))
+    }
+
+    pub(crate) fn is_open(self, catalog: &Catalog) -> bool {
+        match self {
+            Self::CutOff => catalog.completeness() == Completeness::CutOff,
+            Self::MassExpiry => catalog.is_mass_expiry(),
+        }
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::CutOff => "cut-off",
+            Self::MassExpiry => "mass-expiry",
+        }
+    }
+
+    fn message(self, is_open: bool) -> &'static str {
+        match (self, is_open) {
+            (Self::CutOff, true) => {
+                "this member is cut off from nearly all other members, so lookups without a passing instance \
+                 list those that last passed: check this host's network"
+            }
+            (Self::CutOff, false) => "this member is no longer cut off",
+            (Self::MassExpiry, true) => {
+                "most peers have expired, so lookups fail: check the CA and the token issuer"
+            }
+            (Self::MassExpiry, false) => "lookups no longer fail because of expired peers",
+        }
+    }
+
+    pub(crate) fn row(self) -> ProblemRow {
+        ProblemRow {
+            problem: self.as_str().into(),
+            member: None,
+            message: self.message(true).into(),
+        }
+    }
+
+    /// Returns the event for the start or the end of the problem.
+    pub(crate) fn event(self, is_open: bool) -> EventRow {
+        let message = Some(self.message(is_open).to_owned());
+        let row = EventRow { detail: message.clone(), message, ..EventRow::default() }.stamped();
+
+        match is_open {
+            true => EventRow { event: self.as_str().into(), ..row },
+            false => {
+                EventRow { event: "resolved".into(), problem: Some(self.as_str().into()), ..row }
+            }
+        }
+    }
 }
 
 impl EventRow {
     /// Kind of the first event sent to a subscriber.
     const WATCHING: &str = "watching";
+    const SERVICE_CHANGED: &str = "service-changed";
 
     /// Returns all possible values of [`EventRow::event`].
     pub(crate) fn kinds() -> Vec<&'static str> {
-        [&[Self::WATCHING], Event::KINDS].concat()
+        let problems = CatalogProblem::ALL.map(CatalogProblem::as_str);
+        [&[Self::WATCHING, Self::SERVICE_CHANGED], Event::KINDS, &problems].concat()
+    }
+
+    /// Creates the event for an instance that has appeared, changed or been removed.
+    pub(crate) fn service_changed(instance: &Instance, is_removed: bool) -> Self {
+        let change = if is_removed { "removed" } else { instance.health.as_str() };
+        let (service, addr) = (&instance.service, instance.addr());
+        let message = format!("{} offers {service} at {addr}: {change}", node(&instance.node));
+
+        let row = Self {
+            event: Self::SERVICE_CHANGED.to_owned(),
+            member: Some(instance.member.to_string()),
+            name: Some(instance.node.clone()).filter(|node| *node != instance.member.to_string()),
+            message: Some(message),
+            instance: Some(instance.into()),
+            removed: Some(is_removed),
+            ..Self::default()
+        };
+        row.stamped()
     }
 
     /// Creates the initial event of an `ifrit monitor` stream. The subscriber receives all
     /// subsequent events.
     pub(crate) fn watching(me: MemberId, live: usize) -> Self {
         let detail = format!("{live} members are live; waiting for events");
-        let member = Some(me.to_string());
-        Self { event: Self::WATCHING.to_owned(), member, detail: Some(detail), ..Self::default() }
-            .stamped()
+        let row = Self {
+            event: Self::WATCHING.to_owned(),
+            member: Some(me.to_string()),
+            message: Some(detail.clone()),
+            detail: Some(detail),
+            ..Self::default()
+        };
+        row.stamped()
     }
 
     /// Creates the event that replaces events which a subscriber has missed.
     pub(crate) fn gap(detail: String) -> Self {
-        Self { detail: Some(detail), ..Self::from(&Event::Lagged { missed: 0 }) }.stamped()
+        let row = Self::from(&Event::Lagged { missed: 0 });
+        Self { message: Some(detail.clone()), detail: Some(detail), ..row }.stamped()
     }
 
     /// Sets the time of the event to now.
@@ -115,6 +246,13 @@ impl From<&Event> for EventRow {
             epoch: epoch(event),
             evidence: event.evidence().cloned(),
             detail: detail(event),
+            message: Some(event.to_string()),
+            problem: match event {
+                Event::Resolved { problem, .. } => Some(problem.as_str().to_owned()),
+                _ => None,
+            },
+            instance: None,
+            removed: None,
         }
     }
 }
@@ -159,10 +297,10 @@ fn detail(event: &Event) -> Option<String> {
             format_ms(behind_ms.unsigned_abs()),
             if *behind_ms > 0 { "behind" } else { "ahead" }
         ),
-        Event::Slow { rtt_ms, .. } => {
-            format!("round-trip time of {rtt_ms} ms is too high for this network's Delta")
-        }
-        Event::TimingChanged { .. }
+        Event::Slow { .. }
+        | Event::Resolved { .. }
+        | Event::CertificateRejected { .. }
+        | Event::TimingChanged { .. }
         | Event::Flapping { .. }
         | Event::Unreachable { .. }
         | Event::ValuesMissing { .. }
@@ -170,10 +308,11 @@ fn detail(event: &Event) -> Option<String> {
         | Event::Stalled { .. }
         | Event::Overloaded { .. } => event.to_string(),
         Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
-        Event::SeedsUnreachable => "no seed is reachable; retrying".to_owned(),
+        Event::SeedsUnreachable => event.to_string(),
         Event::Lagged { missed } => {
             format!("dropped {missed} events because the subscriber was too slow")
         }
+        _ if event.problem().is_some() => event.to_string(),
         _ => return None,
     })
 }

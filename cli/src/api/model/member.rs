@@ -1,11 +1,14 @@
 //! Members and explanations of their state.
 
-use super::event::{EvidenceSchema, PastRow, ms};
+use super::{
+    agent::to_ms,
+    event::{EvidenceSchema, PastRow, ms},
+};
 use ifrit_core::{
     MemberId, Mono,
     view::{MemberView, State, StoredAccusation, View},
 };
-use ifrit_tokio::{Evidence, Member, MemberReport};
+use ifrit_tokio::{Evidence, Member, MemberReport, Summary};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -49,14 +52,25 @@ pub(crate) struct MemberRow {
     /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
-    /// Mean of recent round-trip times, if the agent monitors the member.
+    /// Mean of recent round-trip times, if the agent monitors the member and it has answered its latest ping.
     #[serde(default)]
     pub(crate) rtt_ms: Option<f64>,
+    /// Time since the agent last heard from the member itself, if the two have been in contact recently.
+    #[serde(default)]
+    pub(crate) heard_ms: Option<u64>,
+    /// Percentage of the latest 20 pings that the member missed, if the agent monitors it.
+    #[serde(default)]
+    pub(crate) loss_percent: Option<u32>,
+    /// The id of the member through which the agent reaches this one, if it does not answer directly.
+    #[serde(default)]
+    pub(crate) relay: Option<String>,
 }
 
 impl MemberRow {
     pub(crate) fn new(member: &MemberView, view: &View<'_>, now: Mono) -> Self {
         let Member { name, declared_name, roles, tags, addrs, .. } = Member::new(member.clone());
+        let reachability = view.reachability(&member.id);
+
         Self {
             id: member.id.to_string(),
             me: member.id == view.me(),
@@ -74,7 +88,10 @@ impl MemberRow {
             roles,
             ephemeral: member.grant.ephemeral,
             tags,
-            rtt_ms: None,
+            rtt_ms: reachability.round_trip.map(|round_trip| to_ms(round_trip.mean)),
+            heard_ms: reachability.heard.map(|at| ms(now, at)),
+            loss_percent: reachability.pings.loss_percent().filter(|_| member.state.is_live()),
+            relay: reachability.relay.map(|relay| relay.to_string()),
         }
     }
 
@@ -96,6 +113,12 @@ impl MemberRow {
 pub(crate) struct ExplainRow {
     #[serde(flatten)]
     pub(crate) member: MemberRow,
+    /// The member's state and its cause, in one sentence.
+    #[serde(default)]
+    pub(crate) conclusion: String,
+    /// What the agent knows about the member, one fact per item.
+    #[serde(default)]
+    pub(crate) findings: Vec<String>,
     /// Number of rings in the network.
     pub(crate) rings: u8,
     /// Always null. Version 0.2.0 kept a flapping member down for this long.
@@ -121,13 +144,21 @@ impl ExplainRow {
     ) -> Self {
         let rings = view.params().rings;
         let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
+        let Summary { conclusion, findings } = explanation.summary.clone();
         let Some(explanation) = &explanation.now else {
             let member = MemberRow::forgotten(id);
-            return Self { member, rings, history, ..Self::default() };
+            return Self { member, conclusion, findings, rings, history, ..Self::default() };
         };
-        let monitor = |(ring, id): &(u8, MemberId)| MonitorRow { ring: *ring, id: id.to_string() };
+
+        let monitor = |(ring, id): &(u8, MemberId)| MonitorRow {
+            ring: *ring,
+            id: id.to_string(),
+            name: view.grant(id).name,
+        };
         Self {
             member: MemberRow::new(&explanation.suspicion.member, view, now),
+            conclusion,
+            findings,
             rings,
             stays_down_ms: None,
             down_in_ms: explanation.down_at.map(|at| ms(at, now)),
@@ -136,7 +167,7 @@ impl ExplainRow {
                 .suspicion
                 .accusations
                 .iter()
-                .map(|stored| AccusationRow::new(stored, now))
+                .map(|stored| AccusationRow::new(stored, view, now))
                 .collect(),
             history,
             protocol_minor: explanation.minor,
@@ -154,6 +185,9 @@ impl ExplainRow {
 pub(crate) struct MonitorRow {
     pub(crate) ring: u8,
     pub(crate) id: String,
+    /// The name in the monitor's certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 /// An accusation stored by the agent.
@@ -168,9 +202,9 @@ pub(crate) struct AccusationRow {
 }
 
 impl AccusationRow {
-    fn new(stored: &StoredAccusation, now: Mono) -> Self {
+    fn new(stored: &StoredAccusation, view: &View<'_>, now: Mono) -> Self {
         Self {
-            evidence: Evidence::from(&*stored.accusation),
+            evidence: Evidence::new(&stored.accusation, view),
             valid: stored.valid,
             valid_for_ms: stored.since.map(|since| ms(now, since)),
         }

@@ -1,8 +1,13 @@
 //! Text formatting of members and events.
 
-use super::{event::EventRow, member::MemberRow};
-use crate::output::{BAD, DIM, GOOD, WARN, paint};
+use super::{agent::AboutRow, event::EventRow, member::MemberRow};
+use crate::output::{BAD, DIM, GOOD, WARN, format_ms, paint, sanitise};
 use anstyle::Style;
+use ifrit_node::internals::some_of;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, UNIX_EPOCH},
+};
 
 /// Length of a short id: `m-` plus 40 bits, as in [`MemberId::short`](ifrit_core::MemberId::short).
 const SHORT: usize = 10;
@@ -30,12 +35,6 @@ pub(crate) fn tags(row: &MemberRow) -> String {
     tags.join(" ")
 }
 
-/// Returns the member's name, marked if the CA attests it, and otherwise in quotes.
-pub(crate) fn name(row: &MemberRow) -> String {
-    let attested = row.name.as_ref().map(|name| format!("{name} (attested)"));
-    attested.or_else(|| declared(row)).unwrap_or_default()
-}
-
 fn declared(row: &MemberRow) -> Option<String> {
     row.declared_name.as_ref().map(|name| format!("{name:?}"))
 }
@@ -44,9 +43,90 @@ pub(crate) fn roles(row: &MemberRow) -> String {
     row.roles.iter().map(String::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// Returns the member's name, falling back to its short id.
+/// Returns the member's attested name, or its declared name in quotes, or else its short id.
 pub(crate) fn label(row: &MemberRow) -> String {
     row.name.clone().or_else(|| declared(row)).unwrap_or_else(|| short(&row.id).to_owned())
+}
+
+/// Returns a key that sorts `web-9` before `web-10`, and ignores the quotes of a declared name.
+pub(crate) fn sort_key(name: &str) -> Vec<(String, u64)> {
+    let mut rest = name.trim_matches('"');
+    let mut key = Vec::new();
+
+    while !rest.is_empty() {
+        let (text, tail) =
+            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+        let (digits, tail) =
+            tail.split_at(tail.find(|c: char| !c.is_ascii_digit()).unwrap_or(tail.len()));
+        key.push((text.to_lowercase(), digits.parse().unwrap_or_default()));
+        rest = tail;
+    }
+    key
+}
+
+/// The display names of a set of members.
+pub(crate) struct Names<'a>(BTreeMap<&'a str, &'a MemberRow>);
+
+impl<'a> Names<'a> {
+    pub(crate) fn new(rows: &'a [MemberRow]) -> Self {
+        Self(rows.iter().map(|row| (row.id.as_str(), row)).collect())
+    }
+
+    pub(crate) fn of(&self, id: &str) -> String {
+        self.0.get(id).map_or_else(|| short(id).to_owned(), |row| label(row))
+    }
+
+    /// Returns a member's state, with its cause or the relay on which it depends.
+    pub(crate) fn state(&self, row: &MemberRow) -> String {
+        match &row.relay {
+            Some(relay) => format!("{} via {}", row.state, self.of(relay)),
+            None => row.state_and_cause(),
+        }
+    }
+}
+
+/// Returns the time since a member was last heard, its loss and its round-trip time, with a dash for each
+/// that is unknown.
+pub(crate) fn reachability(row: &MemberRow) -> [String; 3] {
+    let cells = [
+        row.heard_ms.map(|ms| format!("{} ago", format_ms(ms))),
+        row.loss_percent.map(|percent| format!("{percent} %")),
+        row.rtt_ms.map(|ms| format!("{ms:.2} ms")),
+    ];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+}
+
+/// Counts members by state, and names those that are not live: `3 members: 2 live, 1 down (web-2)`.
+pub(crate) fn tally(rows: &[MemberRow]) -> String {
+    let mut states = BTreeMap::<_, Vec<String>>::new();
+    for row in rows {
+        states.entry((row.state != "live", &row.state)).or_default().push(label(row));
+    }
+
+    let counts = states.into_iter().map(|((is_notable, state), mut names)| {
+        names.sort_by_cached_key(|name| sort_key(name));
+        let named = if is_notable { format!(" ({})", some_of(&names)) } else { String::new() };
+        format!("{} {state}{named}", names.len())
+    });
+    match rows.len() {
+        0 => "0 members".to_owned(),
+        1 => format!("1 member: {}", String::from_iter(counts)),
+        count => format!("{count} members: {}", Vec::from_iter(counts).join(", ")),
+    }
+}
+
+/// Returns a line for each of the agent's first few problems, each after a line break.
+pub(crate) fn warnings(about: &AboutRow) -> String {
+    const LISTED: usize = 5;
+
+    let not_ready =
+        (!about.joined).then(|| "this agent is not ready, so its view is incomplete".to_owned());
+    let problems = about.problems.iter().take(LISTED).map(|row| sanitise(&row.message));
+    let more = about.problems.len().checked_sub(LISTED).filter(|more| *more > 0);
+    let more = more.map(|more| format!("{more} more problems are in the agent's log"));
+
+    let lines = not_ready.into_iter().chain(problems).chain(more);
+    lines.map(|line| format!("\n{}", paint(WARN, format_args!("warning: {line}")))).collect()
 }
 
 /// Returns a symbol for the state, so that states are distinguishable without colour.
@@ -61,8 +141,8 @@ pub(crate) fn mark(state: &str) -> char {
 
 pub(crate) fn style_of(state: &str) -> Style {
     match state {
-        "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
-        "left" | "updated" | "timing-changed" | "values-changed" | "watching" => DIM,
+        "passing" | "live" | "up" | "rebutted" | "cleared" | "joined" | "resolved" => GOOD,
+        "left" | "updated" | "timing-changed" | "values-changed" | "watching" | "restarted" => DIM,
         "pending" | "stale" | "maintenance" | "accused" | "expired" | "slow" | "note-flood"
         | "lagged" | "seeds-unreachable" => WARN,
         _ => BAD,
@@ -75,34 +155,43 @@ pub(crate) fn ring_list(rings: &[u8]) -> String {
 }
 
 /// Formats an event as a line of `ifrit monitor` output.
-pub(crate) fn event(row: &EventRow) -> String {
-    let at = row.at_ms.map(|ms| std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms));
+pub(crate) fn event(row: &EventRow, is_verbose: bool) -> String {
+    let at = row.at_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     let at = at.map(|at| humantime::format_rfc3339_millis(at).to_string()).unwrap_or_default();
-    let member = row.member.as_deref().map(short).unwrap_or_default();
-    let origin = if row.name.is_some() { "attested" } else { "declared" };
-    let name =
-        row.name.iter().chain(&row.declared_name).take(1).map(|name| format!(" {name} ({origin})"));
-    let who: String = name.chain(row.roles.iter().map(|role| format!(" role={role}"))).collect();
-    format!("{} {member:<SHORT$} {}{}", paint(DIM, at), event_summary(row), paint(DIM, who))
+
+    let health = row.instance.as_ref().filter(|_| row.removed != Some(true));
+    let style = style_of(health.map_or(&row.event, |instance| instance.health.as_str()));
+    let fields = if is_verbose { protocol_fields(row) } else { String::new() };
+    let kind = paint(DIM, format!("event={}{fields}", row.event));
+
+    format!("{} {} {kind}", paint(DIM, at), paint(style, sentence(row)))
 }
 
-/// Returns the words before an accuser's name. An accuser only causes the test that a down member fails.
-pub(crate) fn evidence_prefix(row: &EventRow) -> &'static str {
-    if row.event == "down" { "(no answer to probes), accused by" } else { "by" }
+/// Returns an event as a sentence. Agents of version 0.2.0 send only its parts.
+pub(crate) fn sentence(row: &EventRow) -> String {
+    let from_parts = || {
+        let member = row.name.as_deref().or_else(|| row.member.as_deref().map(short));
+        let parts = member.into_iter().chain([&*row.event]).chain(row.detail.as_deref());
+        Vec::from_iter(parts).join(": ")
+    };
+    sanitise(&row.message.clone().unwrap_or_else(from_parts))
 }
 
-pub(crate) fn event_summary(row: &EventRow) -> String {
-    let mut parts = vec![paint(style_of(&row.event), &row.event)];
-    match &row.evidence {
-        Some(evidence) => parts.push(format!(
-            "{} {} on ring {}, epoch {}",
-            evidence_prefix(row),
-            evidence.accuser.short(),
-            evidence.ring,
-            evidence.epoch
-        )),
-        None => parts.extend(row.epoch.map(|epoch| format!("epoch {epoch}"))),
+/// Returns the ring and the epoch of an event, each with a leading space.
+pub(crate) fn protocol_fields(row: &EventRow) -> String {
+    let ring = row.evidence.as_ref().map(|evidence| format!(" ring={}", evidence.ring));
+    let epoch = row.epoch.map(|epoch| format!(" epoch={epoch}"));
+    ring.into_iter().chain(epoch).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_sort_by_their_numbers() {
+        let mut names = ["web-10", "\"web-2\"", "db", "web-9", "Web-1"];
+        names.sort_by_key(|name| sort_key(name));
+        assert_eq!(names, ["db", "Web-1", "\"web-2\"", "web-9", "web-10"]);
     }
-    parts.extend(row.detail.iter().map(|detail| format!("- {detail}")));
-    parts.join(" ")
 }

@@ -27,7 +27,7 @@ use utoipa::ToSchema;
 #[utoipa::path(get, path = "/v1/agent", responses((status = 200, body = AboutRow)))]
 pub(super) async fn about(agent: Agent, _: NoParams) -> Result<Json<AboutRow>, ApiError> {
     let settings = agent.settings.borrow().clone();
-    queries::about(&agent.client, &settings).await.map(Json)
+    queries::about(&agent, &settings).await.map(Json)
 }
 
 /// One value of a metric.
@@ -44,7 +44,7 @@ struct MetricSchema {
 #[utoipa::path(get, path = "/v1/agent/metrics", responses((status = 200, body = Vec<MetricSchema>)))]
 pub(super) async fn metrics(agent: Agent, _: NoParams) -> Result<Json<Vec<MetricValue>>, ApiError> {
     let _scan = agent.scan.lock().await;
-    Ok(Json(sample(&agent.client, agent.hide_after).await?.values()))
+    Ok(Json(sample(&agent).await?.values()))
 }
 
 /// List the round-trip times to the members that this agent monitors.

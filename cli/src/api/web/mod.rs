@@ -2,14 +2,18 @@
 //!
 //! The page is a self-contained document without scripts, and refreshes automatically. Its token is
 //! generated at startup, kept in memory and never logged; `ifrit web` obtains it from the API. The
-//! token stays in the URL, because a browser would send a cookie to every other local port.
+//! token stays in the URL, because a browser would send a cookie to every other local port. The URL also says which sections are open, so a refresh keeps them.
 
 mod page;
 mod rings;
 mod timeline;
 mod traffic;
 
-use super::{catalog::Snapshots, queries};
+use super::{
+    model::text::{label, sort_key},
+    queries,
+    state::Running,
+};
 use crate::http::{
     ApiError,
     server::{self, Policy},
@@ -28,8 +32,7 @@ use axum::{
     response::{Html, Response},
     routing::get,
 };
-use ifrit_tokio::Client;
-use page::Snapshot;
+use page::{Location, Snapshot};
 use rings::Ring;
 use std::{
     net::SocketAddr,
@@ -67,14 +70,8 @@ impl Web {
     }
 
     /// Serves the page until dropped.
-    pub(crate) async fn serve(self, client: Client, catalog: Snapshots, hide_after: Duration) {
-        let site = Arc::new(Site {
-            token: self.token,
-            log: Mutex::default(),
-            client,
-            catalog,
-            hide_after,
-        });
+    pub(crate) async fn serve(self, agent: Arc<Running>) {
+        let site = Arc::new(Site { token: self.token, log: Mutex::default(), agent });
         let router = Router::new()
             .route("/", get(index))
             .fallback(async || ApiError::not_found("not found; the only page is /"))
@@ -85,7 +82,7 @@ impl Web {
             .with_state(site.clone());
         tokio::select! {
             () = server::serve(self.listener, router, Policy::OCCASIONAL, Vec::new()) => {}
-            () = traffic::record(&site.log, site.client.clone()) => {}
+            () = traffic::record(&site.log, site.agent.client.clone()) => {}
         }
     }
 }
@@ -93,9 +90,7 @@ impl Web {
 struct Site {
     token: Token,
     log: Mutex<Log>,
-    client: Client,
-    catalog: Snapshots,
-    hide_after: Duration,
+    agent: Arc<Running>,
 }
 
 async fn index(
@@ -104,33 +99,39 @@ async fn index(
     headers: HeaderMap,
 ) -> Result<Html<String>, ApiError> {
     let query = query.unwrap_or_default();
-    let token =
-        query.split('&').find_map(|pair| pair.strip_prefix("token=")).or_else(|| bearer(&headers));
+    let location = Location::parse(&query);
+    let token = location.token.or_else(|| bearer(&headers));
     if !site.token.matches(token.unwrap_or_default()) {
         let message = "missing or invalid token: run `ifrit web --dir DIR` to get the URL";
         return Err(ApiError::new(StatusCode::UNAUTHORIZED, message));
     }
-    let snapshot = timeout(RESPONSE_TIMEOUT, site.snapshot()).await;
+    let snapshot = timeout(RESPONSE_TIMEOUT, site.snapshot(location.has_rings)).await;
     let snapshot =
         snapshot.map_err(|_| ApiError::unavailable("the member is not responding"))??;
-    Ok(Html(page::page(&snapshot)))
+    Ok(Html(page::page(&snapshot, location)))
 }
 
 impl Site {
-    async fn snapshot(&self) -> Result<Snapshot, ApiError> {
-        let client = &self.client;
-        let sample = super::metrics::sample(client, self.hide_after).await?;
+    async fn snapshot(&self, has_rings: bool) -> Result<Snapshot, ApiError> {
+        let (client, catalog) = (&self.agent.client, self.agent.catalog.latest());
+        let sample = super::metrics::sample(&self.agent).await?;
+
         let count = client.query(|node| node.view().known()).await?;
         let mut rings = Vec::new();
-        if count <= DRAWN_MEMBERS_MAX {
+        if has_rings && count <= DRAWN_MEMBERS_MAX {
             for ring in 0..client.network().rings.min(RINGS_DRAWN) {
                 rings.push(client.query(move |node| Ring::new(&node.view(), ring)).await?);
             }
         }
+
+        let mut members = queries::members(client, self.agent.hide_after).await?;
+        members.sort_by_cached_key(|row| sort_key(&label(row)));
+
         Ok(Snapshot {
-            members: queries::members(client, self.hide_after).await?,
+            members,
+            problems: queries::problems(client, &catalog).await?,
             past: queries::history(client).await?,
-            catalog: self.catalog.latest(),
+            catalog,
             rings,
             all_rings: client.network().rings,
             network: client.network().id.to_string(),

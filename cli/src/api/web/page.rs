@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     api::model::{
-        MemberRow, PastRow,
-        text::{label, mark, name, node, roles, short, tags},
+        MemberRow, PastRow, ProblemRow,
+        text::{Names, label, mark, node, reachability, roles, short, sort_key, tags, tally},
     },
     output::{bytes, format_duration, format_ms},
 };
@@ -16,12 +16,13 @@ use ifrit_client::MetricsSample;
 use ifrit_core::{crypto::hash, view::State};
 use ifrit_tokio::{Catalog, Completeness, Health};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use std::collections::BTreeMap;
 
 /// Maximum number of members, and of service instances, to list. Unhealthy ones come first.
 const MEMBERS_MAX: usize = 500;
 /// Maximum number of events to list.
 const EVENTS: usize = 60;
+/// Maximum number of problems to list.
+const PROBLEMS_MAX: usize = 10;
 /// Refresh interval in seconds.
 const RELOAD: u32 = 5;
 
@@ -30,7 +31,9 @@ const STYLE: &str = include_str!("style.css");
 /// Snapshot of the data shown on the page.
 #[derive(Debug)]
 pub(super) struct Snapshot {
+    /// Sorted by name.
     pub(super) members: Vec<MemberRow>,
+    pub(super) problems: Vec<ProblemRow>,
     /// Recent events, oldest first.
     pub(super) past: Vec<PastRow>,
     pub(super) catalog: Catalog,
@@ -39,6 +42,41 @@ pub(super) struct Snapshot {
     pub(super) network: String,
     pub(super) traffic: traffic::Log,
     pub(super) sample: MetricsSample,
+}
+
+/// The page's URL, which holds the token and the state of the sections that can be folded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Location<'a> {
+    pub(super) token: Option<&'a str>,
+    has_events: bool,
+    pub(super) has_rings: bool,
+}
+
+impl<'a> Location<'a> {
+    pub(super) fn parse(query: &'a str) -> Self {
+        let has = |flag| query.split('&').any(|pair| pair == flag);
+        Self {
+            token: query.split('&').find_map(|pair| pair.strip_prefix("token=")),
+            has_events: has("events"),
+            has_rings: has("rings"),
+        }
+    }
+
+    fn url(self) -> String {
+        let token = self.token.map(|token| format!("token={token}"));
+        let flags = [self.has_events.then_some("events"), self.has_rings.then_some("rings")];
+        let pairs = token.as_deref().into_iter().chain(flags.into_iter().flatten());
+        format!("/?{}", Vec::from_iter(pairs).join("&"))
+    }
+}
+
+/// Renders the title of a section that can be folded, as a link to the page on which it is `toggled`.
+fn fold(id: &str, title: &str, is_open: bool, toggled: Location<'_>) -> Markup {
+    html! {
+        a.fold id=(id) href={ (toggled.url()) "#" (id) } aria-expanded=(if is_open { "true" } else { "false" }) {
+            (if is_open { "▾ " } else { "▸ " }) (title)
+        }
+    }
 }
 
 fn style() -> String {
@@ -50,13 +88,12 @@ pub(super) fn style_hash() -> String {
     format!("sha256-{}", BASE64.encode(&hash(b"", &[style().as_bytes()])))
 }
 
-pub(super) fn page(snapshot: &Snapshot) -> String {
+pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
     let me = snapshot.members.iter().find(|row| row.me);
     let name = me.map_or_else(|| short(&snapshot.sample.me.to_string()).to_owned(), label);
-    let names: BTreeMap<&str, &MemberRow> =
-        snapshot.members.iter().map(|row| (row.id.as_str(), row)).collect();
-    let display_name =
-        |id: &str| names.get(id).map_or_else(|| short(id).to_owned(), |row| label(row));
+    let names = Names::new(&snapshot.members);
+    let Location { has_events, has_rings, .. } = location;
+
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -64,18 +101,27 @@ pub(super) fn page(snapshot: &Snapshot) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                meta http-equiv="refresh" content=(RELOAD);
+                // Without the URL, some browsers would only scroll to the fragment.
+                meta http-equiv="refresh" content={ (RELOAD) "; url=" (location.url()) };
                 title { "Ifrit: " (name) }
                 style { (PreEscaped(style())) }
             }
             body {
                 main {
                     (head(snapshot, &name))
-                    section { h2 { "Members" } (members(snapshot)) }
+                    section { h2 { "Members" } (members(snapshot, &names)) }
                     section { h2 { "Services" } (services(&snapshot.catalog)) }
-                    section { h2 { "Accusations and rebuttals" } figure { (timeline::render(&snapshot.past, display_name)) } (events(snapshot)) }
+                    section {
+                        h2 { "Accusations and rebuttals" }
+                        figure { (timeline::render(&snapshot.past, |id| names.of(id))) }
+                        p { (fold("events", "Recent events", has_events, Location { has_events: !has_events, ..location })) }
+                        @if has_events { (events(snapshot)) }
+                    }
                     section { h2 { "Traffic" } div.pair { figure { (traffic::render(&snapshot.traffic)) } (purposes(&snapshot.sample)) } }
-                    section { h2 { "Rings" } (ring_diagrams(snapshot)) }
+                    section {
+                        h2 { (fold("rings", "Rings", has_rings, Location { has_rings: !has_rings, ..location })) }
+                        @if has_rings { (ring_diagrams(snapshot)) }
+                    }
                     footer { p.soft { "This page reloads every " (RELOAD) " s. ifrit " (env!("CARGO_PKG_VERSION")) } }
                 }
             }
@@ -89,6 +135,10 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
     html! {
         header {
             h1 { (name) }
+            p.conclusion { (tally(&snapshot.members)) }
+            @if !snapshot.problems.is_empty() {
+                ul.problems { @for problem in snapshot.problems.iter().take(PROBLEMS_MAX) { li { "⚠ " (problem.message) } } }
+            }
             p.soft {
                 code { (sample.me) } " · network " code { (snapshot.network) } " · "
                 (sample.readiness) @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready { ", not confirmed yet" }
@@ -108,24 +158,24 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
     }
 }
 
-fn members(snapshot: &Snapshot) -> Markup {
+fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
     let by_liveness =
         |is_live: bool| snapshot.members.iter().filter(move |row| (row.state == "live") == is_live);
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
     html! {
         div.scroll { table {
-            thead { tr { th { "Member" } th { "Id" } th { "State" } th.n { "Since" } th.n { "Round trip" } th { "Addresses" } th { "Roles" } th { "Declared tags" } } }
+            thead { tr { th { "Member" } th { "State" } th.n { "Since" } th.n { "Heard" } th.n { "Loss" } th.n { "Round trip" } th { "Addresses" } th { "Roles" } th { "Declared tags" } th { "Id" } } }
             tbody {
                 @for row in shown {
                     tr {
-                        td { (name(row)) @if row.me { " (this agent)" } }
-                        td { code title=(row.id) { (short(&row.id)) } }
-                        td class={ "state " (row.state) } { (mark(&row.state)) " " (row.state_and_cause()) }
+                        td { (label(row)) @if row.me { " (this agent)" } }
+                        td class={ "state " (row.state) } { (mark(&row.state)) " " (names.state(row)) }
                         td.n { (format_ms(row.state_age_ms)) }
-                        td.n { @if let Some(ms) = row.rtt_ms { (format!("{ms:.2} ms")) } @else { "–" } }
+                        @for cell in reachability(row) { td.n { (cell) } }
                         td { @for addr in &row.addrs { (addr) " " } }
                         td { (roles(row)) }
                         td { (tags(row)) }
+                        td { code title=(row.id) { (short(&row.id)) } }
                     }
                 }
             }
@@ -135,9 +185,12 @@ fn members(snapshot: &Snapshot) -> Markup {
 }
 
 fn services(catalog: &Catalog) -> Markup {
-    let by_health =
-        |is_passing| catalog.all().filter(move |instance| instance.is_passing() == is_passing);
-    let count = catalog.all().count();
+    let mut instances = Vec::from_iter(catalog.all());
+    instances.sort_by_cached_key(|instance| {
+        (instance.is_passing(), instance.service.clone(), sort_key(&instance.node))
+    });
+    let count = instances.len();
+
     // The member states with the same colour and symbol.
     let state = |health| match health {
         Health::Passing => "live",
@@ -151,7 +204,7 @@ fn services(catalog: &Catalog) -> Markup {
             div.scroll { table {
                 thead { tr { th { "Service" } th { "Member" } th { "Health" } th { "Address" } th { "Tags" } } }
                 tbody {
-                    @for instance in by_health(false).chain(by_health(true)).take(MEMBERS_MAX) {
+                    @for instance in instances.iter().take(MEMBERS_MAX) {
                         tr {
                             td { (instance.service) }
                             td title=(instance.member) { (node(&instance.node)) }
@@ -168,14 +221,8 @@ fn services(catalog: &Catalog) -> Markup {
 }
 
 fn events(snapshot: &Snapshot) -> Markup {
-    let events =
-        snapshot.past.iter().rev().filter_map(|row| Some((row, row.event.member.as_deref()?)));
-    html! {
-        details {
-            summary { "Recent events" }
-            ol { @for (row, member) in events.take(EVENTS) { li { (timeline::describe(row, member)) } } }
-        }
-    }
+    let events = snapshot.past.iter().rev().take(EVENTS);
+    html! { ol { @for row in events { li { (timeline::describe(row)) } } } }
 }
 
 fn ring_diagrams(snapshot: &Snapshot) -> Markup {

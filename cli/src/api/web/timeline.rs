@@ -1,10 +1,7 @@
 //! Timeline of accusations and rebuttals, with one row per member.
 
 use crate::{
-    api::model::{
-        EventRow, PastRow,
-        text::{evidence_prefix, short},
-    },
+    api::model::{EventRow, PastRow, text::sentence},
     output::format_ms,
 };
 use maud::{Markup, html};
@@ -69,7 +66,7 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
             text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
             @for (row, kind, member) in marks.iter().rev() {
-                svg x=(x(row.ago_ms)) aria-label=(describe(row, member)) { title { (describe(row, member)) } (mark(kind, 0.0, y(member))) }
+                svg x=(x(row.ago_ms)) aria-label=(describe(row)) { title { (describe(row)) } (mark(kind, 0.0, y(member))) }
             }
         }
         p.legend {
@@ -90,23 +87,8 @@ pub(super) fn truncate(name: &str, max: usize) -> String {
     }
 }
 
-pub(super) fn describe(row: &PastRow, member: &str) -> String {
-    let event = &row.event;
-    let by = event.evidence.as_ref().map(|evidence| {
-        format!(
-            " {} {} on ring {}",
-            evidence_prefix(event),
-            evidence.accuser.short(),
-            evidence.ring
-        )
-    });
-    format!(
-        "{} {}{}, {} ago",
-        short(member),
-        event.event,
-        by.unwrap_or_default(),
-        format_ms(row.ago_ms)
-    )
+pub(super) fn describe(row: &PastRow) -> String {
+    format!("{} ago: {}", format_ms(row.ago_ms), sentence(&row.event))
 }
 
 /// Renders an event marker. Kinds differ in shape as well as in colour.
@@ -125,6 +107,7 @@ fn mark(kind: &str, x: f64, y: f64) -> Markup {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::api::model::text::short;
 
     pub(in crate::api::web) fn past(ago_ms: u64, event: &str, member: char) -> PastRow {
         let member = Some(format!("m-{}", member.to_string().repeat(52)));
@@ -141,7 +124,7 @@ pub(super) mod tests {
         ];
         let text = render(&events, |id| short(id).to_owned()).into_string();
         assert!(
-            text.contains("m-bbbbbbbb accused") && text.contains("m-bbbbbbbb rebutted"),
+            text.contains("m-bbbbbbbb: accused") && text.contains("m-bbbbbbbb: rebutted"),
             "{text}"
         );
         assert!(!text.contains("m-aaaaaaaa") && !text.contains("m-cccccccc"), "{text}");

@@ -174,6 +174,7 @@ async fn run_agent(
         client: client.clone(),
         node_name: grant.name.unwrap_or_else(|| client.id().to_string()),
         registry: registry.clone(),
+        catalog: servers.catalog().clone(),
         events: log.clone(),
         settings: current.clone(),
         leave,

@@ -137,15 +137,16 @@ impl Servers {
         settings: &AgentSettings,
         providers: BTreeSet<MemberId>,
     ) {
-        let client = running.client.clone();
-        self.shared.running.get_or_init(|| Arc::new(running));
+        let running = self.shared.running.get_or_init(|| Arc::new(running)).clone();
+        let client = &running.client;
+
         if let Some(feed) = self.feed.take() {
             let patience = Params::derive(client.network()).patience;
             let watch = client.services().watch().hide_after(settings.hide_after.0);
-            self.tasks.spawn(feed.run(watch, providers, patience));
+            self.tasks.spawn(feed.run(watch, providers, patience, running.events.clone()));
         }
         if let Some(web) = self.web.take() {
-            self.tasks.spawn(web.serve(client, self.shared.catalog.clone(), settings.hide_after.0));
+            self.tasks.spawn(web.serve(running.clone()));
         }
         if let Err(error) = remove_stale_temp_dirs(settings.dir()) {
             tracing::debug!("failed to remove temporary directories: {error:#}");

@@ -6,6 +6,7 @@ use super::{
     list::{format_validity, print_table},
 };
 use crate::{
+    commands::args::CA_DIR,
     output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp},
     settings::values::parse_duration,
 };
@@ -25,7 +26,7 @@ Start `ifrit ca serve` first, because the invite contains its address. Keep the 
 has it can join the network.")]
 pub(crate) struct InviteArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// Number of members that can enrol with the invite. Whoever holds it can add that many, including a
     /// compromised member that has used it.
@@ -48,7 +49,7 @@ Examples:
 The invites themselves are not listed, because the CA stores only their hashes.")]
 pub(crate) struct InvitesArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
 }
 
@@ -60,7 +61,7 @@ Examples:
 Members that have already used the invite are unaffected. To remove them, use `ifrit ca revoke --invite`.")]
 pub(crate) struct UninviteArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// The invite's id, from `ifrit ca invites`.
     #[arg(value_name = "ID")]

@@ -5,6 +5,7 @@ use super::{
     grant::GrantArgs,
 };
 use crate::{
+    commands::args::CA_DIR,
     output::{BOLD, DIM, Out, error::bad_input, paint},
     settings::directory::check_no_ca,
 };
@@ -25,7 +26,7 @@ Examples:
   ifrit agent --dir node1 --seed-addr 192.0.2.7:8301")]
 pub(crate) struct IssueArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// The new member's directory. Created if missing.
     #[arg(long, value_name = "NODE_DIR")]

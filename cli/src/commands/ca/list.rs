@@ -4,7 +4,10 @@ use super::{
     admin::{PAGE_SIZE, Request, Response, call, unexpected},
     grant::describe,
 };
-use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
+use crate::{
+    commands::args::CA_DIR,
+    output::{BAD, DIM, Out, WARN, format_ms, table, timestamp},
+};
 use anstyle::Style;
 use clap::Args;
 use ifrit_ca::{CertificateState, IssuedRow, wall};
@@ -21,7 +24,7 @@ Examples:
   ifrit ca list --dir ca --json | jq -r 'select(.state == \"expired\").id'")]
 pub(crate) struct ListArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// List all certificates instead of only the latest for each member.
     #[arg(long)]

@@ -1,7 +1,10 @@
 //! `ifrit ca log`: prints the audit log of enrolments, renewals and revocations.
 
 use super::admin::{PAGE_SIZE, Request, Response, call, unexpected};
-use crate::output::{BOLD, DIM, Out, paint, timestamp};
+use crate::{
+    commands::args::CA_DIR,
+    output::{BOLD, DIM, Out, paint, timestamp},
+};
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;
@@ -15,7 +18,7 @@ Examples:
 The CA keeps the last 100,000 entries. `ifrit ca serve` logs rejected requests to stderr.")]
 pub(crate) struct LogArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// Number of most recent entries to print.
     #[arg(long, value_name = "COUNT", default_value_t = 50)]

@@ -7,6 +7,7 @@ mod invites;
 mod issue;
 mod list;
 mod log;
+pub(crate) mod metrics;
 mod platform;
 mod revoke;
 mod roles;

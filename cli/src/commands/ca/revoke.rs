@@ -2,6 +2,7 @@
 
 use super::admin::{Request, Response, call, rule_id, socket_path, unexpected};
 use crate::{
+    commands::args::CA_DIR,
     commands::revocations::{import, print},
     output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
     settings::directory::connect_socket,
@@ -29,7 +30,7 @@ a minute and forward it to their peers. Every agent then removes the member and 
 Revocation cannot be undone. A member revoked by mistake must enrol again as a new member.")]
 pub(crate) struct RevokeArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// The member's id, a prefix of it, or its attested name.
     #[arg(required_unless_present = "invite")]
@@ -63,7 +64,7 @@ Examples:
   ifrit ca revocations --dir ca --out revoked.pem")]
 pub(crate) struct RevocationsArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// Also write the list to a file, for `ifrit revocations --import`.
     #[arg(long, value_name = "FILE")]

@@ -1,7 +1,7 @@
 //! `ifrit ca roles`: changes a member's roles.
 
 use super::admin::{Request, Response, call, unexpected};
-use crate::output::Out;
+use crate::{commands::args::CA_DIR, output::Out};
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ While `ifrit ca serve` runs, every agent applies the change within a minute. A w
 revocation list, so the member cannot prevent it.")]
 pub(crate) struct RolesArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     dir: PathBuf,
     /// The member's id, a prefix of it, or its attested name.
     member: String,

@@ -5,6 +5,7 @@ use super::{
     revoke::write,
 };
 use crate::{
+    commands::args::CA_DIR,
     commands::{
         args::{Preset, Switch},
         revocations::import,
@@ -40,7 +41,7 @@ of the overlap, and a member that is offline throughout renews when it returns. 
 again until 20 minutes after the overlap ends.")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
-    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
+    #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
     /// Replace the key, and accept certificates from both keys for this long [default: 30d, unless
     /// only parameters change]

@@ -2,6 +2,7 @@
 
 use super::{
     admin::{self, socket_path, to_cli_error},
+    metrics,
     platform::{Issuers, publish},
 };
 use crate::{
@@ -10,6 +11,7 @@ use crate::{
         signals::{Hangups, Signals},
         systemd,
     },
+    http::server::{self, Policy},
     output::{BOLD, DIM, Out, error::exit_code, hex, paint, stream},
     settings::{
         self, Flags, Loaded, Reload, Settings,
@@ -23,7 +25,14 @@ use ifrit_ca as ca;
 use ifrit_ca::{CaError, ServeError, Server, Trust};
 use ifrit_client::store::{ROOT_FILE, load_root};
 use serde_json::json;
-use std::time::Duration;
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
@@ -77,7 +86,14 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
         let reloaded = Notify::new();
-        let server = start(&settings, &mut issuers).await?;
+        let server = Arc::new(start(&settings, &mut issuers).await?);
+        let platform_errors = Arc::<AtomicUsize>::default();
+        let sources = metrics::Sources {
+            server: Arc::downgrade(&server),
+            platform_errors: platform_errors.clone(),
+        };
+        let monitoring = serve_metrics(&settings, sources).await?;
+
         let ca = server.ca().clone();
         let (trust, current_trust) = watch::channel(issuers.trust()?);
         lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime)).map_err(to_cli_error)?;
@@ -101,12 +117,35 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
         tokio::select! {
             () = signals.next() => {}
             () = admin::serve(listener, ca, server.address().to_owned(), current_trust) => {}
-            () = follow_platform(&server, &settings, issuers, &trust, &reloaded) => {}
+            () = follow_platform(&server, &settings, issuers, &trust, &reloaded, &platform_errors) => {}
+            () = monitoring => {}
             () = reloading => {}
         }
         systemd::stopping();
-        server.stop().await;
+
+        // A health check that is still running stops the server when it ends.
+        if let Some(server) = Arc::into_inner(server) {
+            server.stop().await;
+        }
         Ok(())
+    })
+}
+
+/// Binds the address of `--metrics`, if any, and returns the future that serves it.
+async fn serve_metrics(
+    settings: &CaSettings,
+    sources: metrics::Sources,
+) -> anyhow::Result<impl Future<Output = ()> + use<>> {
+    let mut listener = None;
+    if let Some(endpoint) = &settings.metrics {
+        let bound = listener.insert(server::bind(endpoint.0, "--metrics").await?);
+        tracing::info!("serving metrics at http://{}/metrics", bound.local_addr()?);
+    }
+
+    let hosts = settings.allowed_host.iter().map(|name| name.0.clone()).collect();
+    Ok(async move {
+        let Some(listener) = listener else { return pending().await };
+        server::serve(listener, metrics::router(sources), Policy::OCCASIONAL, hosts).await;
     })
 }
 
@@ -141,13 +180,14 @@ fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Re
     )
 }
 
-/// Keeps the trusted keys and the published fingerprint up to date. Logs each fault once.
+/// Keeps the trusted keys and the published fingerprint up to date. Logs the start and the end of each fault.
 async fn follow_platform(
     server: &Server,
     settings: &CaSettings,
     mut issuers: Issuers,
     current: &watch::Sender<Trust>,
     reloaded: &Notify,
+    error_count: &AtomicUsize,
 ) {
     let mut logged = Vec::new();
     loop {
@@ -166,11 +206,15 @@ async fn follow_platform(
         }
         let errors =
             Vec::from_iter(results.into_iter().filter_map(Result::err).map(|it| format!("{it:#}")));
-        errors
-            .iter()
-            .filter(|it| !logged.contains(*it))
-            .for_each(|error| tracing::error!("{error}"));
+        for error in errors.iter().filter(|error| !logged.contains(*error)) {
+            tracing::error!("{error}");
+        }
+        for error in logged.iter().filter(|error| !errors.contains(*error)) {
+            tracing::warn!("no longer failing: {error}");
+        }
+        error_count.store(errors.len(), Ordering::Relaxed);
         logged = errors;
+
         _ = timeout(
             if logged.is_empty() { REFRESH_INTERVAL } else { REFRESH_RETRY },
             reloaded.notified(),

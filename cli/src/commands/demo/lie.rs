@@ -1,6 +1,7 @@
 //! The `false-accusation` step: a member accuses a healthy member that it monitors.
 
 use super::{network::Network, peer::Peer};
+use crate::output::hex;
 use anyhow::{Context, bail, ensure};
 use ifrit_client::store::load_identity;
 use ifrit_core::{
@@ -8,7 +9,7 @@ use ifrit_core::{
     view::State,
 };
 use ifrit_node::pki::Identity;
-use ifrit_tokio::{Event, Events, Evidence};
+use ifrit_tokio::{Event, Events};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -83,10 +84,11 @@ impl Lie {
             self.attacker.client.send_raw(member.id(), self.accusation.frame()).await?;
         }
 
-        let expected = Event::AccusedMyself { evidence: Evidence::from(&self.accusation) };
+        let expected = hex(self.accusation.signed().bytes());
         let received = async {
             while let Some(event) = events.next().await {
-                if event == expected {
+                if matches!(event, Event::AccusedMyself { evidence } if evidence.signed == expected)
+                {
                     return Ok(true);
                 }
             }

@@ -42,6 +42,8 @@ pub(super) struct AutoAddress(Arc<Mutex<Targets>>);
 #[derive(Clone, Debug)]
 struct Targets {
     is_automatic: bool,
+    /// Whether the last lookup of `host` has failed.
+    is_unresolved: bool,
     /// Whether the socket listens on all interfaces.
     is_unspecified: bool,
     configured: Vec<SocketAddr>,
@@ -68,6 +70,7 @@ impl AutoAddress {
         let (is_ipv6, is_unspecified) = (listen.is_ipv6(), listen.ip().is_unspecified());
         Self(Arc::new(Mutex::new(Targets {
             is_automatic: is_unspecified && configured.is_empty() && host.is_none(),
+            is_unresolved: false,
             is_unspecified,
             configured,
             host,
@@ -154,6 +157,22 @@ impl AutoAddress {
         SocketAddr::new(ip.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), 0)
     }
 
+    /// Logs when the advertised host name ceases to resolve, and when it does again.
+    fn log_resolution(&self, is_resolved: bool) {
+        let mut targets = self.targets();
+        let was_resolved = !std::mem::replace(&mut targets.is_unresolved, !is_resolved);
+        let host = targets.host.as_deref();
+
+        match (was_resolved, is_resolved) {
+            (true, false) => tracing::warn!(
+                host,
+                "the advertised host name does not resolve to a usable address; retrying"
+            ),
+            (false, true) => tracing::warn!(host, "the advertised host name resolves again"),
+            _ => {}
+        }
+    }
+
     /// Returns the most recently detected address, or detects it now. Never blocks on DNS.
     pub(super) fn cached_or_detect(&self) -> SocketAddr {
         let found = self.targets().detected;
@@ -170,10 +189,6 @@ impl Targets {
         let mut addrs: Vec<_> =
             found.into_iter().flatten().filter(|addr| addr.is_ipv4() || self.is_ipv6).collect();
         if addrs.is_empty() {
-            tracing::warn!(
-                host,
-                "the advertised host name does not resolve to a usable address; retrying"
-            );
             return None;
         }
         // Name servers rotate their records, which must not count as a change.
@@ -282,6 +297,8 @@ async fn check_host<R: Runtime>(
 ) -> Result<Duration, super::Stopped> {
     let targets = address.targets().clone();
     let found = runtime.spawn_lookup(in_span(move || targets.resolve_host())).await.flatten();
+    address.log_resolution(found.is_some());
+
     let client = client.upgrade()?;
     let current = client.member(client.id()).await?.map(|own| own.addrs);
     let delay = if found.is_some() { LOOKUP_INTERVAL } else { CHECK_INTERVAL };

@@ -55,10 +55,13 @@ pub use ifrit_core::{
 pub use ifrit_node::{
     Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
     CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, DownReason, Event, Evidence,
-    Failure, Health, Instance, Limits, Member, Name, NameTooLong, RegistrationError, RequestError,
-    ServiceDefinition, StreamError, TagError, Tags, Unfinished, Verdict,
+    Failure, Health, Instance, Limits, Member, Name, NameTooLong, OpenProblem, Problem,
+    RegistrationError, RequestError, ServiceDefinition, StreamError, Summary, TagError, Tags,
+    Unfinished, Verdict,
     pki::{Identity, PlatformToken},
 };
+
+use ifrit_core::Notification;
 
 use crate::{
     clock::Clock,
@@ -143,6 +146,8 @@ struct LocalMember {
 pub struct MemberReport {
     /// The member's current state, or `None` if its note has expired or is unknown.
     pub now: Option<Explanation>,
+    /// The state and its cause in words.
+    pub summary: Summary,
     /// Events concerning the member, oldest first, taken from the last
     /// 4096 events across all members.
     pub history: Vec<PastEvent>,
@@ -162,7 +167,11 @@ pub struct PastEvent {
 
 /// Returns the event history, oldest first, optionally restricted to events concerning one member.
 fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
-    let all = node.history().iter().filter(|seen| of.is_none() || seen.notice.subject() == of);
+    let subject = |notice: &Notification| match notice {
+        Notification::AccusedMyself { accusation } => Some(accusation.accused),
+        notice => notice.subject(),
+    };
+    let all = node.history().iter().filter(|seen| of.is_none() || subject(&seen.notice) == of);
     all.filter_map(|seen| {
         let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
         Some(PastEvent { at: seen.at, wall: seen.wall, event })
@@ -308,10 +317,20 @@ impl Client {
     pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
         let inspect = move |node: &Node| MemberReport {
             now: node.view().explain(&id),
+            summary: node.summary(id),
             history: past_events(node, Some(id)),
         };
         let explained = self.query(inspect).await?;
         Ok(Some(explained).filter(|known| known.now.is_some() || !known.history.is_empty()))
+    }
+
+    /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as an
+    /// [`Event`], and is followed by [`Event::Resolved`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: it changes nothing.
+    pub async fn problems(&self) -> Result<Vec<OpenProblem>, Stopped> {
+        self.query(|node| node.problems().iter().cloned().collect()).await
     }
 
     /// Returns up to 4096 of the most recent events across

@@ -1,80 +1,209 @@
-//! Logging of membership events.
+//! Logs events, so that the last line about anything is its current state.
 //!
-//! The info level covers lasting changes (joined, left, down, expired) and accusations against the
-//! local member, so a stable network logs nothing. Warnings need an operator's attention. A
-//! [`LogThrottle`] rate-limits the lines that peers can trigger at will.
+//! The info level covers lasting changes and the end of problems, so a stable network logs nothing.
+//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`Topic`] has a rate
+//! limit. A change of state that exceeds it is logged later, unless a newer change has replaced it.
 
-use ifrit_core::MemberId;
-use ifrit_node::{DownReason, Event, internals::LogThrottle};
-use std::{collections::BTreeMap, num::NonZeroU64, time::Instant};
-use tracing::{debug, field::display, info, warn};
+use ifrit_core::{
+    MemberId, Mono,
+    internals::{RateLimit, TokenBucket},
+};
+use ifrit_node::{Event, Problem, internals::LOG_INTERVAL};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    num::NonZeroU64,
+};
+use tracing::{debug, error, field::display, info, warn};
 
-/// Event logger with one throttle per event kind, or per kind and member; see [`throttle_key`].
+/// The limit for changes of one state. The burst covers a few restarts or pauses in a row.
+const CHANGES: RateLimit = RateLimit::every(8, LOG_INTERVAL);
+/// The limit for other events.
+const REPEATS: RateLimit = RateLimit::every(1, LOG_INTERVAL);
+
+/// The events that share a rate limit. States have one per member, so that a flapping Byzantine member
+/// cannot mask the events about others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    /// Whether a member is live.
+    State(MemberId),
+    /// Whether a problem is open.
+    Problem(Problem, Option<MemberId>),
+    /// A kind of event that has no end.
+    Occurrence(&'static str, Option<MemberId>),
+}
+
+impl Topic {
+    /// Returns the topic of an event, or `None` if it needs no limit.
+    fn of(event: &Event) -> Option<Self> {
+        let subject = event.member().map(|member| member.id);
+        match event {
+            Event::Up { member }
+            | Event::Down { member, .. }
+            | Event::Left { member }
+            | Event::Restarted { member }
+            | Event::Expired { member }
+            | Event::Revoked { member } => Some(Self::State(member.id)),
+            Event::Resolved { problem, .. } => Some(Self::Problem(*problem, subject)),
+            Event::Flapping { .. } => Some(Self::Occurrence(event.kind(), subject)),
+            Event::Misbehaviour { .. }
+            | Event::Equivocation { .. }
+            | Event::ValuesEquivocation { .. }
+            | Event::IdentityInUse { .. }
+            | Event::CertificateRejected { .. }
+            | Event::Slow { .. }
+            | Event::Stalled { .. }
+            | Event::AccusedMyself { .. } => Some(Self::Occurrence(event.kind(), None)),
+            _ => event.problem().map(|problem| Self::Problem(problem, subject)),
+        }
+    }
+
+    fn limit(self) -> RateLimit {
+        match self {
+            Self::State(_) | Self::Problem(..) => CHANGES,
+            Self::Occurrence(..) => REPEATS,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Throttle {
+    lines: TokenBucket,
+    suppressed: u64,
+    /// The latest change of state, if it has not been logged.
+    pending: Option<Box<Event>>,
+}
+
+/// An event that is due to be logged.
+#[derive(Debug, PartialEq)]
+struct Line {
+    event: Event,
+    /// Number of events on the same topic that were omitted before it.
+    suppressed: Option<NonZeroU64>,
+}
+
+/// Writes events to the log.
 #[derive(Default)]
 pub(super) struct EventLog {
-    throttles: BTreeMap<(&'static str, Option<MemberId>), LogThrottle>,
-    /// Limits how often idle throttles are removed.
-    sweeps: LogThrottle,
+    throttles: BTreeMap<Topic, Throttle>,
+    /// The topics that have a pending change, by the time at which it may be logged.
+    due: BTreeSet<(Mono, Topic)>,
+    /// Time at which idle throttles are next removed.
+    sweep_at: Mono,
+    phase: Phase,
+}
+
+/// The members that are live at the join are not news, so they are not logged one by one.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Joining,
+    ListingMembers,
+    Joined,
 }
 
 impl EventLog {
-    pub(super) fn write(&mut self, event: &Event, now: Instant) {
-        // Remove throttles only when idle, not when their member expires: an expired member may
-        // return immediately.
-        if self.sweeps.check(now).is_some() {
+    pub(super) fn write(&mut self, event: &Event, now: Mono) {
+        match (self.phase, event) {
+            (Phase::Joining, Event::Joined { .. }) => self.phase = Phase::ListingMembers,
+            (Phase::ListingMembers, Event::Up { .. }) => return debug!(event = "up", "{event}"),
+            _ => {}
+        }
+
+        if let Some(line) = self.admit(event, now) {
+            line.write();
+        }
+    }
+
+    /// Logs the pending changes that are due. Call this whenever the node has no more output.
+    pub(super) fn flush(&mut self, now: Mono) {
+        if self.phase == Phase::ListingMembers {
+            self.phase = Phase::Joined;
+        }
+        while let Some(line) = self.take_due(now) {
+            line.write();
+        }
+    }
+
+    /// Returns the time at which to call [`EventLog::flush`].
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.due.first().map(|(at, _)| *at)
+    }
+
+    /// Returns the line for an event, unless it exceeds the limit of its topic.
+    fn admit(&mut self, event: &Event, now: Mono) -> Option<Line> {
+        // Throttles outlive their member, because an expired member may return at once.
+        if self.sweep_at <= now {
+            self.sweep_at = now + LOG_INTERVAL;
             self.throttles.retain(|_, throttle| !throttle.is_idle(now));
         }
-        let Some(suppressed) = self.check_throttle(event, now) else { return };
+
+        let Some(topic) = Topic::of(event) else {
+            return Some(Line { event: event.clone(), suppressed: None });
+        };
+        let throttle = self.throttles.entry(topic).or_default();
+        if throttle.pending.is_none() && throttle.lines.try_take(topic.limit(), now) {
+            return Some(throttle.line(event.clone()));
+        }
+
+        let is_change = !matches!(topic, Topic::Occurrence(..));
+        if is_change && throttle.pending.replace(Box::new(event.clone())).is_none() {
+            self.due.insert((throttle.lines.ready_at(1, topic.limit()), topic));
+        } else {
+            throttle.suppressed += 1;
+        }
+        None
+    }
+
+    fn take_due(&mut self, now: Mono) -> Option<Line> {
+        self.deadline().filter(|at| *at <= now)?;
+        let (_, topic) = self.due.pop_first()?;
+
+        let throttle = self.throttles.get_mut(&topic)?;
+        let event = throttle.pending.take()?;
+        throttle.lines.take(1, topic.limit(), now);
+        Some(throttle.line(*event))
+    }
+}
+
+impl Throttle {
+    fn line(&mut self, event: Event) -> Line {
+        Line { event, suppressed: NonZeroU64::new(mem::take(&mut self.suppressed)) }
+    }
+
+    /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its count.
+    fn is_idle(&self, now: Mono) -> bool {
+        self.pending.is_none() && self.lines.is_full(now - LOG_INTERVAL)
+    }
+}
+
+impl Line {
+    fn write(&self) {
+        let Self { event, suppressed } = self;
         let kind = display(event.kind());
         match event {
-            Event::Up { .. }
-            | Event::Updated { .. }
+            Event::Updated { .. }
             | Event::ValuesChanged { .. }
             | Event::Accused { .. }
             | Event::Rebutted { .. }
-            | Event::Cleared { .. } => {
-                debug!(event = kind, suppressed, "{event}");
-            }
+            | Event::Cleared { .. } => debug!(event = kind, suppressed, "{event}"),
             Event::Joined { .. }
             | Event::TimingChanged { .. }
+            | Event::Up { .. }
             | Event::Restarted { .. }
             | Event::Left { .. }
             | Event::Down { .. }
             | Event::Expired { .. }
             | Event::AccusedMyself { .. } => info!(event = kind, suppressed, "{event}"),
+            // It must pass every filter that the warning has passed.
+            Event::Resolved { problem, .. } => {
+                warn!(event = kind, problem = display(problem.as_str()), suppressed, "{event}");
+            }
+            Event::SaveFailed { .. } | Event::RenewalFailed { expires_in_ms: 0, .. } => {
+                error!(event = kind, suppressed, "{event}");
+            }
             _ => warn!(event = kind, suppressed, "{event}"),
         }
-    }
-
-    /// Returns `None` if the event is throttled. Otherwise returns the number of events suppressed
-    /// before it, if any.
-    fn check_throttle(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
-        match throttle_key(event) {
-            Some(member) => self.throttles.entry((event.kind(), member)).or_default().check(now),
-            None => Some(None),
-        }
-    }
-}
-
-/// Returns the throttle key for events that a peer can trigger repeatedly. A throttle is either
-/// shared by all members or kept per member, so that a flapping Byzantine member cannot mask events
-/// about other members.
-fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
-    match event {
-        Event::Misbehaviour { .. }
-        | Event::Equivocation { .. }
-        | Event::ValuesEquivocation { .. }
-        | Event::IdentityInUse { .. }
-        | Event::Slow { .. }
-        | Event::Stalled { .. }
-        | Event::AccusedMyself { .. } => Some(None),
-        Event::Left { member }
-        | Event::Flapping { member }
-        | Event::Unreachable { member }
-        | Event::Restarted { member }
-        | Event::Expired { member }
-        | Event::Down { member, reason: DownReason::Cause(_) } => Some(Some(member.id)),
-        _ => None,
     }
 }
 
@@ -85,38 +214,57 @@ mod tests {
     use ifrit_node::Member;
     use std::time::Duration;
 
-    #[test]
-    #[expect(clippy::disallowed_methods, reason = "the test needs an arbitrary start time")]
-    fn attacker_cannot_flood_log_or_mask_other_members() {
-        let (mut log, now) = (EventLog::default(), Instant::now());
-        let member = |n: u8| {
-            let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
-            Member {
-                declared_name: None,
-                roles: Default::default(),
-                id,
-                state: State::Left,
-                name: None,
-                addrs: Vec::new(),
-                tags,
-                epoch: 1,
-                run: 1,
-            }
-        };
-        let mut logged = |n: u8| log.check_throttle(&Event::Left { member: member(n) }, now);
-        assert_eq!(
-            [logged(1), logged(1), logged(1), logged(2)],
-            [Some(None), None, None, Some(None)]
-        );
-        log.write(&Event::Expired { member: member(1) }, now);
-        for repeated in [Event::Left { member: member(1) }, Event::Expired { member: member(1) }] {
-            assert_eq!(
-                log.check_throttle(&repeated, now),
-                None,
-                "throttles should outlive the member"
-            );
+    const START: Mono = Mono(1_000_000_000_000);
+
+    fn member(n: u8) -> Member {
+        Member {
+            id: MemberId([n; 32]),
+            state: State::Left,
+            name: None,
+            declared_name: None,
+            roles: BTreeSet::new(),
+            addrs: Vec::new(),
+            tags: BTreeMap::new(),
+            epoch: 1,
+            run: 1,
         }
-        log.write(&Event::SeedsUnreachable, now + Duration::from_secs(3600));
+    }
+
+    #[test]
+    fn attacker_cannot_flood_log_or_mask_other_members() {
+        let mut log = EventLog::default();
+        let flood = [Event::Left { member: member(1) }, Event::Expired { member: member(1) }];
+
+        let logged = flood.iter().cycle().take(100).filter_map(|event| log.admit(event, START));
+        assert_eq!(logged.count() as u64, CHANGES.burst);
+        assert!(log.admit(&Event::Left { member: member(2) }, START).is_some());
+
+        let later = START + Duration::from_secs(3600);
+        log.flush(START + LOG_INTERVAL);
+        log.write(&Event::Lagged { missed: 1 }, later);
         assert!(log.throttles.is_empty(), "idle throttles should be removed");
+    }
+
+    #[test]
+    fn last_line_is_the_current_state() {
+        let resolved = Event::Resolved { problem: Problem::NoLink, member: Some(member(1)) };
+        let pairs = [
+            [Event::Left { member: member(1) }, Event::Up { member: member(1) }],
+            [Event::NoLink { member: member(1) }, resolved],
+        ];
+
+        for (pair, count) in pairs.iter().flat_map(|pair| [(pair, 19), (pair, 20)]) {
+            let mut log = EventLog::default();
+            for event in pair.iter().cycle().take(count) {
+                log.admit(event, START);
+            }
+
+            let due = log.deadline().expect("a change is pending");
+            assert_eq!(log.take_due(due - Duration::from_millis(1)), None);
+            let event = pair[(count - 1) % 2].clone();
+            let suppressed = NonZeroU64::new(count as u64 - CHANGES.burst - 1);
+            assert_eq!(log.take_due(due), Some(Line { event, suppressed }));
+            assert_eq!(log.deadline(), None);
+        }
     }
 }

@@ -24,6 +24,7 @@ mod persister;
 pub(crate) mod registry;
 mod run_queue;
 mod runtime;
+mod send_failures;
 pub(crate) mod socket;
 mod streams;
 pub(crate) mod tasks;
@@ -66,7 +67,7 @@ use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
     Broadcast, CODE_NO_HANDLER, CaResponse, Event, Failure, Input, Limits, Name, Node, NodeEvent,
-    Output, Unfinished, internals::STARTUP_EVENTS_RETENTION,
+    Output, Problem, Unfinished, internals::STARTUP_EVENTS_RETENTION,
 };
 use std::{
     pin::Pin,
@@ -392,6 +393,11 @@ impl<R: Runtime> Driver<R> {
     /// Handles the node's output. Returns the updated time.
     fn drain(&mut self, mut now: Now) -> Now {
         self.udp.flush(now.mono);
+        match self.udp.failure(now.mono) {
+            Some(failure) => self.node.report(failure.clone()),
+            None => self.node.resolve(Problem::SendFailed),
+        }
+
         let network = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
@@ -410,7 +416,7 @@ impl<R: Runtime> Driver<R> {
                     }
                 }
                 Output::Datagram { to, local, segment, bytes, .. } => {
-                    self.udp.send(Path { to, local }, bytes, segment);
+                    self.udp.send_on_link(Path { to, local }, bytes, segment, now.mono);
                 }
                 Output::Resolve { seed, name } => {
                     self.lookups.resolve(&self.tasks, seed, name.to_owned())
@@ -431,6 +437,7 @@ impl<R: Runtime> Driver<R> {
                 Output::Notify(event) => self.on_event(now, event),
                 Output::Wait { until, .. } => {
                     self.node_state = NodeState::Waiting(until);
+                    self.log.flush(now.mono);
                     return now;
                 }
             }
@@ -450,11 +457,12 @@ impl<R: Runtime> Driver<R> {
         match event {
             NodeEvent::Member(notification) => {
                 self.conditions.schedule_check();
-                let Some(event) = Event::new(&notification, &self.node.view()) else { return };
-                self.log.write(&event, self.tasks.runtime.now());
-                self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
-                self.events.publish(&event);
+                if let Some(event) = Event::new(&notification, &self.node.view()) {
+                    self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
+                    self.publish(now, &event);
+                }
             }
+            NodeEvent::Diagnosis(event) => self.publish(now, &event),
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, name, body } => {
                 let handler = self.registry.requests.get(&name).cloned();
@@ -502,6 +510,11 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
+    fn publish(&mut self, now: Now, event: &Event) {
+        self.log.write(event, now.mono);
+        self.events.publish(event);
+    }
+
     fn start_handler(
         &mut self,
         now: Now,
@@ -542,6 +555,10 @@ impl<R: Runtime> Driver<R> {
             TaskResult::Saved(saved) => {
                 for seq in self.persister.on_saved(&self.tasks, now.mono, saved) {
                     self.feed(now, Input::Persisted { seq });
+                }
+                match self.persister.failure() {
+                    Some(reason) => self.node.report(Event::SaveFailed { reason: reason.into() }),
+                    None => self.node.resolve(Problem::SaveFailed),
                 }
             }
             TaskResult::Resolved { seed, mut addrs } => {
@@ -739,6 +756,7 @@ impl<R: Runtime> Driver<R> {
             self.pending_broadcasts.deadline(),
             self.messages.deadline(),
             self.inbox_warning,
+            self.log.deadline(),
         ];
         let deadlines =
             [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);

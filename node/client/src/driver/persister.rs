@@ -14,8 +14,6 @@ use std::{mem, time::Duration};
 /// Delay before retrying a failed save. Epochs are reserved minutes in advance, so a full disk does
 /// not stop the member immediately.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Minimum interval between log lines about failed saves.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Number of kinds of [`Save`].
 const KINDS: usize = 6;
@@ -31,9 +29,8 @@ pub(crate) struct Persister {
     /// others.
     failed: [bool; KINDS],
     retry_at: Option<Mono>,
-    /// Number of failures since the last successful save.
-    failures: u64,
-    logged: Option<Mono>,
+    /// The latest error, until everything that was pending has been saved.
+    failure: Option<String>,
 }
 
 enum StoreState {
@@ -53,8 +50,7 @@ impl Persister {
             pending: Default::default(),
             failed: [false; KINDS],
             retry_at: None,
-            failures: 0,
-            logged: None,
+            failure: None,
         }
     }
 
@@ -90,27 +86,23 @@ impl Persister {
         };
         self.store = StoreState::Idle(store);
         if let Err(error) = result {
-            if self.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
-                self.logged = Some(now);
-                let tries = self.failures + 1;
-                tracing::error!(%error, tries, "failed to save state, retrying every {RETRY_DELAY:?}; the member keeps running");
-            }
-            self.failures += 1;
+            self.failure = Some(error.to_string());
             self.failed[slot(&request.data)] = true;
             self.requeue(request);
             self.retry_at.get_or_insert(now + RETRY_DELAY);
             self.start(tasks);
             return Vec::new();
         }
-        if self.retry_at.is_none()
-            && self.pending.iter().all(Option::is_none)
-            && mem::take(&mut self.failures) > 0
-        {
-            self.logged = None;
-            tracing::warn!("state saved after earlier failures");
+        if self.retry_at.is_none() && self.pending.iter().all(Option::is_none) {
+            self.failure = None;
         }
         self.start(tasks);
         request.seqs
+    }
+
+    /// Returns the reason why some state is not saved, if a save has failed.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
     }
 
     /// Returns the time at which to call [`Persister::retry`].

@@ -14,12 +14,13 @@ use super::{
     datagrams::{Datagrams, ReadBuffer},
     overflow::Overflow,
     runtime::Socket,
+    send_failures::SendFailures,
 };
 use ifrit_core::{
     Mono,
     internals::{RateLimit, TokenBucket},
 };
-use ifrit_node::Reply;
+use ifrit_node::{Event, Reply};
 use std::{
     collections::VecDeque,
     io,
@@ -59,6 +60,9 @@ pub(crate) struct BufferedSocket<S> {
     stranger_budget: TokenBucket,
     /// Whether the last read drained the socket.
     is_drained: bool,
+    failures: SendFailures,
+    /// The error of the latest datagram that was dropped, and that datagram's size.
+    last_error: Option<(io::Error, usize)>,
 }
 
 /// The address families that a socket can send to.
@@ -88,6 +92,8 @@ impl<S: Socket> BufferedSocket<S> {
             member_budget: TokenBucket::default(),
             stranger_budget: TokenBucket::default(),
             is_drained: false,
+            failures: SendFailures::default(),
+            last_error: None,
         }
     }
 
@@ -135,6 +141,28 @@ impl<S: Socket> BufferedSocket<S> {
                 batch.chunks(segment).take(capacity).map(|datagram| (path, datagram.to_vec())),
             );
         }
+    }
+
+    /// Like [`BufferedSocket::send`], but failures are evidence about this host. Those of replies are not,
+    /// because anybody can choose their destination.
+    pub(crate) fn send_on_link(
+        &mut self,
+        path: Path,
+        bytes: &[u8],
+        segment: Option<usize>,
+        now: Mono,
+    ) {
+        self.last_error = None;
+        self.send(path, bytes, segment);
+
+        if let Some((error, len)) = self.last_error.take() {
+            self.failures.on_error(path.to, len, &error, now);
+        }
+    }
+
+    /// Returns the event that describes why datagrams cannot be sent, while that is so.
+    pub(crate) fn failure(&mut self, now: Mono) -> Option<&Event> {
+        self.failures.fault(now)
     }
 
     /// Sends a probe (R27), leaving half of the socket's send buffer to other traffic.
@@ -222,10 +250,14 @@ impl<S: Socket> BufferedSocket<S> {
     fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
         let to = self.mapped(to);
         match self.socket.try_send(&Datagrams { to, local, bytes, segment }) {
-            Ok(()) => true,
+            Ok(()) => {
+                self.failures.on_sent();
+                true
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,
             Err(error) => {
                 tracing::debug!(%to, ?local, %error, "failed to send datagram");
+                self.last_error = Some((error, segment.min(bytes.len())));
                 true
             }
         }

@@ -135,6 +135,21 @@ impl EnrolError {
         )
     }
 
+    /// Returns `true` if the CA has received the request, and refused it for a lasting reason.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::UnknownInvite
+                | Self::ExpiredInvite
+                | Self::ExhaustedInvite
+                | Self::WithdrawnInvite
+                | Self::NotRenewable
+                | Self::Revoked
+                | Self::OtherWorkload
+                | Self::Refused(_)
+        )
+    }
+
     /// Returns `true` if a renewal may have failed because the CA no longer accepts the
     /// certificate. Such requests share the rate limit of their source address, whereas enrolments
     /// do not.

@@ -60,10 +60,8 @@ pub fn perform(request: CaRequest) -> CaResponse {
         }
         CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Done),
     };
-    let failure = |error: EnrolError| CaFailure {
-        reason: error.to_string(),
-        is_refusal: !error.is_temporary(),
-    };
+    let failure =
+        |error: EnrolError| CaFailure { reason: error.to_string(), is_refusal: error.is_refusal() };
     CaResponse { result: outcome.map_err(failure), requested: Some(now) }
 }
 

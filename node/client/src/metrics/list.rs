@@ -3,7 +3,9 @@
 
 use super::sample::MetricsSample;
 use ifrit_core::view::{Readiness, RoundTrips, State};
+use ifrit_node::Member;
 use prometheus_client::metrics::MetricType;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The definition of a metric.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +69,24 @@ fn labelled<'a>(values: impl IntoIterator<Item = (&'a str, u64)>) -> Vec<Point> 
     values.into_iter().map(point).collect()
 }
 
+fn by_two_labels(counts: &BTreeMap<(String, &str), u64>) -> Vec<Point> {
+    let point = |((first, second), count): (&(String, &str), &u64)| Point {
+        labels: vec![first.clone(), (*second).to_owned()],
+        value: Value::Count(*count),
+    };
+    counts.iter().map(point).collect()
+}
+
+/// Returns a point whose labels are its only information.
+fn flag(labels: [String; 2]) -> Point {
+    Point { labels: labels.into(), value: Value::Count(1) }
+}
+
+fn down(member: &Member, age: Duration) -> Point {
+    let labels = vec![member.id.to_string(), member.display_name()];
+    Point { labels, value: Value::Count(age.as_secs()) }
+}
+
 fn histogram(trips: &RoundTrips) -> Vec<Point> {
     let bounds = RoundTrips::BOUNDS.iter().map(|bound| bound.as_secs_f64()).chain([f64::INFINITY]);
     let buckets = bounds.zip(trips.counts).collect();
@@ -125,6 +145,19 @@ pub const METRICS: &[Metric] = &[
     gauge("members", "state", "Known members by state, including this member", |s| {
         labelled(State::ALL.map(State::as_str).into_iter().zip(s.states.map(|count| count as u64)))
     }),
+    gauge(
+        "member_down",
+        "id,member",
+        "Time for which a member has been down in this member's view, with its name; only the latest 64",
+        |s| s.down.iter().map(|(member, age)| down(member, *age)).collect(),
+    )
+    .with_unit("seconds"),
+    gauge(
+        "problem",
+        "kind,member",
+        "1 for each problem that has not ended, with the name of the member that it concerns, if any",
+        |s| s.problems.iter().map(|(kind, name)| flag([(*kind).into(), name.clone()])).collect(),
+    ),
     gauge("view_age", "", "Time since this member's view last changed", |s| {
         number(s.digest_age.as_secs_f64())
     })
@@ -148,6 +181,31 @@ pub const METRICS: &[Metric] = &[
         |s| number(s.certificate_expiry_s as f64),
     )
     .with_unit("seconds"),
+    gauge(
+        "ca_last_contact_timestamp",
+        "",
+        "Time of the CA's last response, as Unix time. Absent before the first; up to 90 minutes old in a large cluster",
+        |s| s.ca_heard_s.map(count).unwrap_or_default(),
+    )
+    .with_unit("seconds"),
+    gauge(
+        "service_instances",
+        "service,health",
+        "Instances in the agent's catalog; `passing` is present for every service",
+        |s| by_two_labels(&s.services.instances),
+    ),
+    counter(
+        "service_checks",
+        "service,result",
+        "Health checks of the agent's own instances, `passed` or `failed`",
+        |s| by_two_labels(&s.services.checks),
+    ),
+    counter(
+        "service_lookups",
+        "interface,result",
+        "Lookups over `http` or `dns`: `found`, `empty` if nothing passes, or `unavailable`",
+        |s| by_two_labels(&s.services.lookups),
+    ),
     gauge(
         "message_delay_bound",
         "",

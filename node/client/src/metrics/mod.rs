@@ -9,7 +9,7 @@ mod sample;
 
 pub use self::{
     list::{METRICS, Metric},
-    sample::MetricsSample,
+    sample::{MetricsSample, ServiceStats},
 };
 /// The version of `prometheus-client` that the collectors are compatible with.
 pub use prometheus_client;
@@ -51,13 +51,19 @@ impl Collector for MetricsSample {
                 if point.labels.is_empty() {
                     write(&mut family, metric.kind, &point.value)?;
                 } else {
-                    let labels: Vec<_> = metric.labels.split(',').zip(point.labels).collect();
+                    let values = point.labels.iter().map(|value| escape(value));
+                    let labels: Vec<_> = metric.labels.split(',').zip(values).collect();
                     write(&mut family.encode_family(&labels)?, metric.kind, &point.value)?;
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Escapes a label value, which `prometheus-client` writes as it is. Declared names are in quotes.
+fn escape(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fmt::Result {

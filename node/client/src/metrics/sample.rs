@@ -2,10 +2,17 @@
 
 use ifrit_core::{
     MemberId, Mono,
-    view::{Counters as CoreCounters, Monitored, Readiness, State},
+    view::{Counters as CoreCounters, MemberView, Monitored, Readiness, State, View},
 };
-use ifrit_node::{Counters, Node, Offence, Queue};
-use std::time::Duration;
+use ifrit_node::{Counters, Member, Node, Offence, Queue};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Maximum number of members that a metric names. It bounds the series of a mass failure.
+const NAMED_MAX: usize = 64;
 
 /// A snapshot of the stats from which the [`METRICS`](crate::METRICS) are derived.
 #[derive(Clone, Debug)]
@@ -47,6 +54,26 @@ pub struct MetricsSample {
     pub other_offences: u64,
     /// Log lines that the process dropped. 0 unless the owner of the log writer sets it.
     pub dropped_log_lines: u64,
+    /// The 64 members that went down last, each with the time for which it has been down.
+    pub down: Vec<(Member, Duration)>,
+    /// The name of each open problem, and the display name of the member that it concerns or else an empty
+    /// string. At most 64 of each kind.
+    pub problems: Vec<(&'static str, String)>,
+    /// Time of the CA's last response, in seconds since the Unix epoch.
+    pub ca_heard_s: Option<u64>,
+    /// Statistics of service discovery. Empty unless the owner of the catalog sets them, as the agent does.
+    pub services: ServiceStats,
+}
+
+/// Statistics of service discovery. Each count is keyed by the values of its two labels.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceStats {
+    /// Instances by service and health.
+    pub instances: BTreeMap<(String, &'static str), u64>,
+    /// Local health checks by service and result.
+    pub checks: BTreeMap<(String, &'static str), u64>,
+    /// Lookups by interface and result.
+    pub lookups: BTreeMap<(String, &'static str), u64>,
 }
 
 impl MetricsSample {
@@ -55,6 +82,7 @@ impl MetricsSample {
     pub fn of(node: &Node, now: Mono) -> Self {
         let view = node.view();
         let me = view.me();
+
         Self {
             me,
             uptime: now.since(Mono(0)),
@@ -78,6 +106,35 @@ impl MetricsSample {
                 .collect(),
             other_offences: node.offenders().others(),
             dropped_log_lines: 0,
+            down: latest_down(&view, now),
+            problems: problems(node),
+            ca_heard_s: node.ca_heard().map(|at| at.0 / 1000),
+            services: ServiceStats::default(),
         }
     }
+}
+
+fn latest_down(view: &View<'_>, now: Mono) -> Vec<(Member, Duration)> {
+    let mut down: Vec<_> = view.members_in(State::Down).filter_map(|id| view.member(&id)).collect();
+    down.sort_by_key(|member| Reverse(member.since));
+
+    let with_age = |member: MemberView| {
+        let age = now.since(member.since);
+        (Member::new(member), age)
+    };
+    down.into_iter().take(NAMED_MAX).map(with_age).collect()
+}
+
+fn problems(node: &Node) -> Vec<(&'static str, String)> {
+    let mut by_kind = BTreeMap::<_, BTreeSet<_>>::new();
+    for open in node.problems().iter() {
+        let members = by_kind.entry(open.problem.as_str()).or_default();
+        if members.len() < NAMED_MAX {
+            members.insert(open.event.member().map(Member::display_name).unwrap_or_default());
+        }
+    }
+
+    let pairs =
+        |(kind, members): (_, BTreeSet<_>)| members.into_iter().map(move |name| (kind, name));
+    by_kind.into_iter().flat_map(pairs).collect()
 }

@@ -1,7 +1,7 @@
 //! Events for the application.
 
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
-use crate::types::name::Name;
+use crate::types::{event::Event, name::Name};
 use bytes::Bytes;
 use ifrit_core::{MemberId, Notification, SendError, Wall};
 
@@ -10,6 +10,9 @@ use ifrit_core::{MemberId, Notification, SendError, Wall};
 pub enum NodeEvent {
     /// A membership change or a problem report.
     Member(Notification),
+    /// A diagnosis that does not come from the core, or the end of a [problem](crate::Node::problems).
+    /// The node does not log it.
+    Diagnosis(Box<Event>),
     /// The outcome of an outgoing request. Emitted exactly once per request.
     Reply {
         /// Id of the request.

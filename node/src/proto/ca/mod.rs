@@ -85,7 +85,7 @@ pub enum CaOutcome {
 pub struct CaFailure {
     /// A description for the log.
     pub reason: String,
-    /// Whether repeating the request would fail in the same way.
+    /// Whether the CA has received the request, and refused it for a lasting reason.
     pub is_refusal: bool,
 }
 

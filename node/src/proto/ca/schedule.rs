@@ -20,13 +20,15 @@
 //! tell a running cluster from a stopped one.
 //!
 //! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
-//! that a restored CA lacks are returned to it after a check-in.
+//! that a restored CA lacks are returned to it after a check-in. A failed check-in is repeated, so that
+//! the member notices the end of an outage.
 
 #[cfg(test)]
 mod tests;
 
 use super::{CaRequest, CaRequestKind, CheckInOutcome};
 use crate::{
+    Event,
     limits::FIRST_CHECK_IN_DELAY_MAX,
     pki::{identity::Identity, invite::Admission},
     types::addr::Contact,
@@ -58,6 +60,10 @@ const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
 /// Check-in interval of an expired member, which is out of service until the CA responds.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
+/// Average delay before a failed check-in is repeated, and the same per live member in a large cluster,
+/// which limits a CA that returns to ten check-ins per second.
+const FAILED_INTERVAL: Duration = Duration::from_secs(20);
+const FAILED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 
 /// Maximum number of revocation lists returned after one check-in, well within the CA's rate limit.
 const RETURNS_MAX: usize = 8;
@@ -115,11 +121,14 @@ pub(crate) struct CaSchedule {
     in_flight: Option<CaRequestKind>,
     /// The address sent with the last check-in.
     addr: Option<Contact>,
-    /// The advertised address at which the CA last failed to reach this member.
-    unreachable: Option<Contact>,
+    /// The last advertised address at which the CA has reached this member.
+    reached: Option<Contact>,
     /// The addresses that the CA has last probed, and whether it reached them.
     probed: Option<(Contact, bool)>,
-    has_warned_alone: bool,
+    /// Whether the last check-in got no response.
+    has_failed: bool,
+    /// The last failed renewal, until it is reported.
+    renewal_failure: Option<Event>,
     is_leaving: bool,
     rng: Rng,
 }
@@ -148,9 +157,10 @@ impl CaSchedule {
             responses: 0,
             in_flight: None,
             addr: None,
-            unreachable: None,
+            reached: None,
             probed: None,
-            has_warned_alone: false,
+            has_failed: false,
+            renewal_failure: None,
             is_leaving: false,
             rng,
         }
@@ -181,13 +191,30 @@ impl CaSchedule {
         }
     }
 
-    /// Handles a response to a check-in. The CA is reachable, so an expired member retries at once.
+    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned, or
+    /// the member has expired.
     pub(crate) fn on_reached(&mut self, now: Now) {
+        let has_returned = std::mem::take(&mut self.has_failed);
         self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
-        if self.has_expired(now.wall) {
+
+        if has_returned || self.has_expired(now.wall) {
             self.retry = self.retry.map(|(_, backoff)| (now.mono, backoff));
             self.renewal_check_at = now.mono;
         }
+    }
+
+    /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has
+    /// failed too, which a restart of the CA does not explain.
+    pub(crate) fn on_check_in_failed(&mut self, now: Mono, live: usize) -> bool {
+        self.repeat_check_in(now, live);
+        std::mem::replace(&mut self.has_failed, true)
+    }
+
+    /// Schedules another check-in after an unsuccessful one, so that the member notices the end of the fault.
+    pub(crate) fn repeat_check_in(&mut self, now: Mono, live: usize) {
+        let members = u32::try_from(live).unwrap_or(u32::MAX);
+        let interval = FAILED_INTERVAL.max(FAILED_INTERVAL_PER_MEMBER.saturating_mul(members));
+        self.check_in_at = self.check_in_at.min(now + jittered(interval, &mut self.rng));
     }
 
     fn has_expired(&self, now: Wall) -> bool {
@@ -358,18 +385,14 @@ impl CaSchedule {
         let delay = backoff / 2 + backoff * (self.rng.below(1000) as u32) / 1000;
         self.retry = Some((now.mono + delay, backoff));
         self.renewal_check_at = now.mono + self.next_check(now);
-        match self.identity.certificate.not_after.since(now.wall) {
-            Duration::ZERO => tracing::error!(
-                reason,
-                "the certificate has expired and cannot be renewed; peers remove this member until it is"
-            ),
-            left if left < self.lifetime() / 4 => {
-                tracing::warn!(reason, expires_in = ?left, "the certificate expires soon and cannot be renewed");
-            }
-            left => {
-                tracing::info!(reason, expires_in = ?left, "failed to renew the certificate; retrying")
-            }
-        }
+
+        let expires_in_ms = self.identity.certificate.not_after.since(now.wall).as_millis() as u64;
+        self.renewal_failure = Some(Event::RenewalFailed { reason: reason.into(), expires_in_ms });
+    }
+
+    /// Takes the event for a renewal that has failed since the last call.
+    pub(crate) fn take_renewal_failure(&mut self) -> Option<Event> {
+        self.renewal_failure.take()
     }
 
     /// Returns the result of the CA's last probe, if that went only to `ip`.
@@ -378,38 +401,28 @@ impl CaSchedule {
         contact.addrs().iter().all(|addr| addr.ip() == ip).then_some(*is_reachable)
     }
 
-    /// Records whether the CA can reach this member, and logs that once per address.
-    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) {
-        let (Some(addr), Some(is_reachable)) = (&self.addr, outcome.is_reachable) else { return };
+    /// Records whether the CA can reach this member. Returns the event to report if it cannot.
+    pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Event> {
+        let (addr, is_reachable) = self.addr.as_ref().zip(outcome.is_reachable)?;
         self.probed = Some((addr.clone(), is_reachable));
 
         if is_reachable {
-            if self.unreachable.take().is_some() {
-                tracing::info!("the CA now reaches this member at {addr}");
-            }
-        } else if self.unreachable.replace(addr.clone()).as_ref() != Some(addr) {
-            let source = outcome
-                .source
-                .map(|source| format!(" (check-ins arrive from {source})"))
-                .unwrap_or_default();
-            tracing::warn!(
-                "the CA cannot reach this member at its advertised address {addr}{source}: set --advertise to an address \
-                 at which UDP packets reach it, or open port {} in the firewall",
-                addr.addrs()[0].port()
-            );
+            self.reached = Some(addr.clone());
+            return None;
         }
+        Some(Event::AddressUnreachable {
+            addrs: addr.addrs().to_vec(),
+            source: outcome.source,
+            was_reachable: self.reached.as_ref() == Some(addr),
+        })
     }
 
-    /// Warns once that the CA knows of other members, but has returned no contacts.
-    pub(crate) fn log_isolation(&mut self) {
-        if let Some(addr) = self.addr.as_ref().filter(|_| self.unreachable.is_none())
-            && !std::mem::replace(&mut self.has_warned_alone, true)
-        {
-            tracing::warn!(
-                "the CA returned no contacts, although other members exist: if they also advertise {addr}, as containers do, \
-                 set --advertise on each host to an address at which UDP packets reach it"
-            );
-        }
+    /// Returns the event to report if the CA knows of other members, but has returned no contacts. There is
+    /// none if the CA cannot reach this member, which is reported already.
+    pub(crate) fn isolation(&self) -> Option<Event> {
+        let is_unreachable = matches!(self.probed, Some((_, false)));
+        let addr = self.addr.as_ref().filter(|_| !is_unreachable)?;
+        Some(Event::NoContacts { addrs: addr.addrs().to_vec() })
     }
 
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most

@@ -185,6 +185,11 @@ impl Transport {
         }
     }
 
+    /// Takes the event for a peer's latest rejection of the local certificate, if there is a new one.
+    pub(crate) fn take_rejection(&mut self) -> Option<crate::Event> {
+        self.log.take_rejection()
+    }
+
     /// Handles a lost connection. Frames that have already arrived are still delivered.
     fn on_lost(&mut self, slot: usize, at: Instant, error: &ConnectionError) {
         let Some(link) = self.connections.get(slot) else { return };

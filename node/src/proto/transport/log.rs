@@ -5,7 +5,7 @@ use super::{
     link::{Link, Stage},
     tls::OWN_CERTIFICATE,
 };
-use crate::limits::LogThrottle;
+use crate::{Event, limits::LogThrottle};
 use ifrit_core::MemberId;
 use quinn_proto::{ConnectionError, TransportErrorCode};
 use rustls::AlertDescription;
@@ -16,7 +16,8 @@ pub(super) struct LinkLog {
     failed_accepts: LogThrottle,
     failed_dials: LogThrottle,
     malformed: LogThrottle,
-    rejected: LogThrottle,
+    /// The latest rejection of the local certificate that has not been reported.
+    rejection: Option<Event>,
 }
 
 impl LinkLog {
@@ -32,15 +33,10 @@ impl LinkLog {
             return tracing::debug!(%addr, "a seed address leads to this member");
         }
         // This is only the peer's claim, so it has no effect on readiness.
-        if is_rejection(error)
-            && !reason.contains("another network")
-            && let Some(suppressed) = self.rejected.check(at)
-        {
-            tracing::warn!(
-                %addr, %reason, suppressed,
-                "a peer rejected this member's certificate: if others do too, check this machine's clock and that it can reach the CA"
-            );
+        if is_rejection(error) && !reason.contains("another network") {
+            self.rejection = Some(Event::CertificateRejected { addr, reason: reason.clone() });
         }
+
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
             (Stage::Handshake, true) if !is_cancelled => {
                 (&mut self.failed_accepts, "incoming handshake failed")
@@ -54,6 +50,10 @@ impl LinkLog {
             Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{message}"),
             None => tracing::debug!(%addr, %reason, "{message}"),
         }
+    }
+
+    pub(super) fn take_rejection(&mut self) -> Option<Event> {
+        self.rejection.take()
     }
 
     pub(super) fn malformed(&mut self, member: Option<MemberId>, at: Instant) {

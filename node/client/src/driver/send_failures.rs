@@ -1,0 +1,99 @@
+//! Tells a fault of the host from the errors that sending causes in normal operation.
+//!
+//! Some errors are routine: MTU discovery sends datagrams that are too large, and a peer may advertise an
+//! address in a family that has no route. Two patterns are not:
+//!
+//! - A datagram is too large although QUIC cannot do with less.
+//! - Every datagram fails for a while.
+
+use ifrit_core::Mono;
+use ifrit_node::Event;
+use std::{io, net::SocketAddr, time::Duration};
+
+/// The size of datagram that QUIC requires of every path (RFC 9000, section 14).
+const QUIC_DATAGRAM: usize = 1200;
+/// Time without a successful send after which failures are no longer a peer's fault.
+const OUTAGE: Duration = Duration::from_secs(5);
+/// Time without a failure that ends the fault. Handshakes, the only large datagrams of a member without
+/// links, can be 15 s apart.
+const QUIET: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Default)]
+pub(super) struct SendFailures {
+    /// Time of the first failure since the last success.
+    failing_since: Option<Mono>,
+    /// The fault, and the time of its latest symptom.
+    fault: Option<(Event, Mono)>,
+}
+
+impl SendFailures {
+    pub(super) fn on_sent(&mut self) {
+        self.failing_since = None;
+    }
+
+    /// Handles the failure to send a datagram of `len` bytes on a link.
+    pub(super) fn on_error(&mut self, to: SocketAddr, len: usize, error: &io::Error, now: Mono) {
+        let is_too_large = error.raw_os_error() == Some(libc::EMSGSIZE);
+        if is_too_large && len > QUIC_DATAGRAM {
+            return;
+        }
+
+        let failing_since = *self.failing_since.get_or_insert(now);
+        if is_too_large || now.since(failing_since) >= OUTAGE {
+            let event = Event::SendFailed { to, reason: error.to_string(), is_too_large };
+            self.fault = Some((event, now));
+        }
+    }
+
+    /// Returns the event that describes the current fault, if there is one.
+    pub(super) fn fault(&mut self, now: Mono) -> Option<&Event> {
+        self.fault.take_if(|(_, latest)| now.since(*latest) >= QUIET);
+        self.fault.as_ref().map(|(event, _)| event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: SocketAddr =
+        SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
+
+    fn at(seconds: u64) -> Mono {
+        Mono(0) + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn only_datagrams_that_quic_needs_reveal_a_small_mtu() {
+        let mut failures = SendFailures::default();
+        let too_large = io::Error::from_raw_os_error(libc::EMSGSIZE);
+
+        failures.on_error(PEER, QUIC_DATAGRAM + 1, &too_large, at(0));
+        assert_eq!(failures.fault(at(0)), None);
+
+        failures.on_error(PEER, QUIC_DATAGRAM, &too_large, at(1));
+        failures.on_sent();
+        assert!(matches!(
+            failures.fault(at(20)),
+            Some(Event::SendFailed { is_too_large: true, .. })
+        ));
+        assert_eq!(failures.fault(at(21)), None);
+    }
+
+    #[test]
+    fn one_unroutable_peer_is_not_a_fault_of_the_host() {
+        let mut failures = SendFailures::default();
+        let no_route = io::Error::from(io::ErrorKind::NetworkUnreachable);
+
+        for second in 0..10 {
+            failures.on_error(PEER, 100, &no_route, at(second));
+            failures.on_sent();
+        }
+        assert_eq!(failures.fault(at(10)), None);
+
+        for second in 10..=15 {
+            failures.on_error(PEER, 100, &no_route, at(second));
+        }
+        assert!(failures.fault(at(15)).is_some());
+    }
+}

@@ -1,0 +1,127 @@
+//! What a member says about a fault: each problem begins, ends, and can begin again.
+
+use ifrit_client::{Builder, Client, Event, Events, Problem, StartError, driver::Runtime};
+use ifrit_sim::app::Network;
+use std::time::Duration;
+
+/// Time within which a problem must be reported, and within which it must end.
+const DEADLINE: Duration = Duration::from_secs(180);
+
+async fn member<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
+    let member = builder.start().await?;
+    member.joined().await.expect("member is running");
+    Ok(member)
+}
+
+/// Runs the network until `events` yields a wanted one.
+fn next(net: &mut Network, events: &mut Events, is_wanted: impl Fn(&Event) -> bool) -> Event {
+    let deadline = net.now() + DEADLINE;
+    loop {
+        match events.try_next() {
+            Some(event) if is_wanted(&event) => return event,
+            Some(_) => {}
+            None if net.now() < deadline => net.run_for(Duration::from_millis(100)),
+            None => panic!("the event did not come"),
+        }
+    }
+}
+
+fn is_open(net: &mut Network, member: &Client, problem: Problem) -> bool {
+    let open = net.run(member.problems()).expect("member is running");
+    open.iter().any(|open| open.problem == problem)
+}
+
+/// Strikes twice with `fault`, whose flag says whether it begins or ends. Returns the first member's reports.
+fn strike_twice(problem: Problem, fault: impl Fn(&mut Network, bool)) -> (Vec<Client>, [Event; 2]) {
+    let mut net = Network::new(1);
+    let members = net.start(5, member);
+    let mut events = members[0].events();
+    net.run_for(Duration::from_secs(30));
+
+    let reports = [(); 2].map(|()| {
+        fault(&mut net, true);
+        let report = next(&mut net, &mut events, |event| event.problem() == Some(problem));
+        assert!(is_open(&mut net, &members[0], problem));
+
+        fault(&mut net, false);
+        while is_open(&mut net, &members[0], problem) {
+            let is_end = |event: &Event| matches!(event, Event::Resolved { problem: ended, .. } if *ended == problem);
+            next(&mut net, &mut events, is_end);
+        }
+        report
+    });
+    (members, reports)
+}
+
+#[test]
+fn packet_loss_is_reported_until_it_ends() {
+    strike_twice(Problem::Lossy, |net, is_on| net.set_loss(if is_on { 0.25 } else { 0.0 }));
+}
+
+#[test]
+fn wrong_clock_is_reported_until_it_is_set() {
+    let skew = |net: &mut Network, is_on| net.skew(0, if is_on { 2 * 3600 * 1000 } else { 0 });
+    let (_, reports) = strike_twice(Problem::ClockWrong, skew);
+
+    for report in reports {
+        assert!(report.to_string().contains("ahead"), "{report}");
+    }
+}
+
+#[test]
+fn member_behind_a_relay_is_reported_until_it_answers_directly() {
+    let mute = |net: &mut Network, is_on| if is_on { net.mute(3, &[0]) } else { net.heal() };
+    let (members, reports) = strike_twice(Problem::Unreachable, mute);
+
+    for report in reports {
+        assert_eq!(report.member().map(|member| member.id), Some(members[3].id()));
+    }
+}
+
+#[test]
+fn healthy_network_has_no_problems() {
+    let mut net = Network::new(1);
+    net.set_loss(0.01);
+    let members = net.start(5, member);
+    let mut events = members[0].events();
+
+    net.run_for(Duration::from_secs(600));
+    while let Some(event) = events.try_next() {
+        assert_eq!(event.problem(), None, "{event}");
+    }
+}
+
+#[test]
+fn explanation_tells_a_partition_from_a_crash() {
+    let explain = |fault: fn(&mut Network)| {
+        let mut net = Network::new(1);
+        let members = net.start(5, member);
+        fault(&mut net);
+        net.run_for(Duration::from_secs(20));
+
+        let report = net.run(members[0].explain(members[4].id())).expect("member is running");
+        report.expect("member is known").summary.to_string()
+    };
+
+    let crash = explain(|net| net.crash(4));
+    assert!(crash.contains("has been down for") && !crash.contains("partition"), "{crash}");
+
+    let partition = explain(|net| net.cut(&[3, 4]));
+    assert!(partition.contains("suspect a partition"), "{partition}");
+}
+
+#[test]
+fn restarts_are_not_explained_as_rebuttals_or_pauses() {
+    let mut net = Network::new(1);
+    let members = net.start(5, member);
+    for _ in 0..2 {
+        net.crash(4);
+        net.run_for(Duration::from_secs(20));
+        net.restart(4);
+        net.run_for(Duration::from_secs(20));
+    }
+
+    let report = net.run(members[0].explain(members[4].id())).expect("member is running");
+    let text = report.expect("member is known").summary.to_string();
+    assert!(!text.contains("rebutted") && !text.contains("pauses"), "{text}");
+}
