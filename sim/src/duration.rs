@@ -2,9 +2,9 @@
 
 use core::time::Duration;
 
-/// Parses a duration such as "500ms". humantime panics on some sums near the largest duration,
-/// which the limits on the length and on each number rule out.
-pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+/// Parses a duration as it is written in scenarios, such as `500ms` or `1m 30s`.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    // humantime panics on some sums near the largest duration, which these limits rule out.
     let mut numbers = text.split(|c: char| !c.is_ascii_digit() && !c.is_whitespace());
     let is_short = text.len() <= 64 && numbers.all(|number| number.trim().len() <= 10);
     is_short.then(|| humantime::parse_duration(text).ok())?

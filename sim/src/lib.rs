@@ -120,6 +120,7 @@ pub mod wire;
 pub mod world;
 
 pub use self::{
+    duration::parse_duration,
     report::{excused_removals, report_page, report_summary, run_command},
     run::{
         Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, NOT_EXERCISED, Options,

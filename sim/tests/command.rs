@@ -1,10 +1,14 @@
 //! The `ifrit-sim` command: exit codes, JSON lines, and reproducible digests across processes.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
-use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
+mod recorded;
+
+use ifrit_sim::{self, Options, Outcome, Setup, World, run, scenario::Scenario, world::Crypto};
+use serde_json::Value;
 use std::{
     path::PathBuf,
     process::{Command, Output},
+    time::Duration,
 };
 
 fn ifrit_sim(args: &[&str]) -> Output {
@@ -189,4 +193,85 @@ fn shrinking_a_slow_detection_keeps_the_crash_and_the_input() {
     let path = file.to_str().unwrap();
     assert_eq!(ifrit_sim(&["run", path, "--report", path]).status.code(), Some(2));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+}
+
+/// A survivor's recording of 30 s, in which another member crashes after 10 s.
+struct Recording {
+    file: tempfile::NamedTempFile,
+    /// The short id of the crashed member.
+    crashed: String,
+    /// The short id of a member that keeps running.
+    bystander: String,
+}
+
+impl Recording {
+    fn new() -> Self {
+        let spawn = recorded::recorded::<{ usize::MAX }>;
+        let mut world = World::bootstrap(Setup { crypto: Crypto::Real, spawn, ..Setup::new(3, 1) });
+        world.run_for(Duration::from_secs(10));
+        world.crash(1);
+        world.run_for(Duration::from_secs(20));
+
+        let [crashed, bystander] = [1, 2].map(|member| world.id(member).short().to_string());
+        drop(world);
+
+        let traces = recorded::take_traces();
+        let (_, trace) = traces.iter().find(|(member, _)| *member == 0).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, trace).unwrap();
+        Self { file, crashed, bystander }
+    }
+
+    fn replay(&self, flags: &[&str]) -> Output {
+        ifrit_sim(&[&["replay", self.file.path().to_str().unwrap()], flags].concat())
+    }
+
+    fn text(&self, flags: &[&str]) -> String {
+        let output = self.replay(flags);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+}
+
+#[test]
+fn timeline_tells_when_and_why_a_member_went_down() {
+    let recording = Recording::new();
+    let crashed = &recording.crashed;
+
+    let all = recording.text(&["--timeline"]);
+    for text in [&format!("{crashed} is down: "), "last heard from it", "accused by", "equal: "] {
+        assert!(all.contains(text), "missing {text:?} in {all}");
+    }
+
+    let before = recording.text(&["--member", crashed, "--until", "9s"]);
+    assert!(before.contains(&format!("at the end: {crashed} has been live")), "{before}");
+    assert!(!before.contains("is down") && !before.contains(&recording.bystander), "{before}");
+
+    let steps = recording.text(&["--member", crashed, "--from", "10s", "--steps"]);
+    assert!(steps.contains("> probe to") && !steps.contains("is up"), "{steps}");
+}
+
+#[test]
+fn timeline_as_json_ends_with_the_result() {
+    let text = Recording::new().text(&["--steps", "--json"]);
+    let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+
+    let down = lines.iter().find(|line| line["event"] == "down").unwrap();
+    assert!((12_000..16_000).contains(&down["elapsed_ms"].as_u64().unwrap()), "{down}");
+    assert!(lines.iter().all(|line| line["kind"] != "unknown"), "every input should be decoded");
+    assert_eq!(lines.last().unwrap()["equal"], true);
+}
+
+#[test]
+fn timeline_rejects_a_selection_that_matches_nothing() {
+    let recording = Recording::new();
+    for (flags, reason) in [
+        (["--member", "nobody"], "its members are"),
+        (["--from", "1h"], "the recording lasts"),
+        (["--from", "noon"], "expected a duration"),
+    ] {
+        let output = recording.replay(&flags);
+        assert_eq!(output.status.code(), Some(2));
+        assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+    }
 }

@@ -16,7 +16,10 @@ mod words;
 pub use terminal::{excused_removals, report_summary};
 pub use words::run_command;
 
-use crate::{numbers, trace::Trace};
+use crate::{
+    numbers,
+    trace::{Trace, WrongPair},
+};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 const STYLE: &str = include_str!("style.css");
@@ -40,7 +43,8 @@ pub fn report_page(trace: &Trace) -> String {
         }
         @if let Some(shows) = crate::scenario::description(&header.scenario) { p.shows { (shows) } }
         section { (tables::expectations(trace)) }
-        section { h2 { "What happened" } (story(trace)) }
+        @if let Some(pair) = &trace.wrong_pair { section { h2 { "What went wrong" } (wrong_pair(trace, pair)) } }
+        section { h2 { "What happened" } (sentences(&words::story(trace))) }
         section { h2 { "Convergence" } figure { (curves::convergence(trace)) } }
         section { h2 { "Rings" } (ring::diagrams(trace)) }
         section { h2 { "Accusations" } (grid::accusations(trace)) }
@@ -71,10 +75,23 @@ fn document(title: &str, body: &Markup) -> String {
     page.into_string()
 }
 
-fn story(trace: &Trace) -> Markup {
+fn wrong_pair(trace: &Trace, pair: &WrongPair) -> Markup {
+    let faults = words::faults_before(trace, pair);
+    html! {
+        p { strong { (words::wrong_pair(pair)) } }
+        p.soft { (words::knowledge(pair)) ":" }
+        ul {
+            li { (pair.explanation.conclusion) }
+            @for finding in &pair.explanation.findings { li { (finding) } }
+        }
+        @if !faults.is_empty() { p.soft { "faults until then:" } (sentences(&faults)) }
+    }
+}
+
+fn sentences(sentences: &[words::Sentence]) -> Markup {
     html! {
         ol.story {
-            @for sentence in words::story(trace) {
+            @for sentence in sentences {
                 li { span.when { (sentence.when) } span { (sentence.what) } }
             }
         }

@@ -42,6 +42,7 @@ pub fn report_summary(trace: &Trace) -> String {
     lines.push(String::new());
     let outcome = &trace.outcome;
     lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
+    lines.extend(wrong_pair(trace));
     lines.extend(violations(&outcome.excused, DIM, "·", "excused violation"));
     lines.extend(excused_removals(&outcome.excused_removals).map(|line| paint(DIM, line)));
     if !outcome.not_exercised.is_empty() {
@@ -229,6 +230,43 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
     }
     lines.push(String::new());
     lines
+}
+
+/// Explains one wrong view of a failed run.
+fn wrong_pair(trace: &Trace) -> Vec<String> {
+    let Some(pair) = &trace.wrong_pair else { return Vec::new() };
+    let mut lines = vec![paint(BOLD, wrap(&words::wrong_pair(pair), 0))];
+
+    lines.push(paint(DIM, format!("  {}", words::knowledge(pair))));
+    lines.push(wrap(&pair.explanation.conclusion, 4));
+    lines.extend(pair.explanation.findings.iter().map(|finding| wrap(finding, 4)));
+
+    let faults = words::faults_before(trace, pair);
+    if !faults.is_empty() {
+        lines.push(paint(DIM, "  faults until then"));
+    }
+    lines.extend(faults.iter().map(|fault| wrap(&format!("{}: {}", fault.when, fault.what), 4)));
+
+    lines.push(String::new());
+    lines
+}
+
+/// Indents `text`, and breaks it between words. Continuation lines are indented further.
+fn wrap(text: &str, indent: usize) -> String {
+    let mut lines = Vec::new();
+    let mut line = " ".repeat(indent);
+
+    for word in escape(text).split(' ') {
+        if line.chars().count() + word.chars().count() > WIDTH {
+            lines.push(line.trim_end().to_owned());
+            line = " ".repeat(indent + 2);
+        }
+        line += word;
+        line.push(' ');
+    }
+
+    lines.push(line.trim_end().to_owned());
+    lines.join("\n")
 }
 
 /// Lists falsely removed members, followed by members whose views were wrong for longer than the

@@ -2,12 +2,14 @@
 
 use crate::{
     numbers,
-    trace::{Band, SubjectState, Trace},
+    trace::{Band, SubjectState, Trace, WrongPair, WrongPairKind},
 };
 use std::collections::BTreeSet;
 
 /// Maximum number of events described.
 const EVENTS: usize = 12;
+/// Maximum number of faults listed before a wrong view.
+const FAULTS_BEFORE: usize = 5;
 
 /// A sentence about a point or interval in the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,54 @@ pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
     story.push(untimed(accused(trace)));
     story.push(untimed(views(trace)));
     story
+}
+
+/// Says who was wrong about whom, and when.
+pub(super) fn wrong_pair(pair: &WrongPair) -> String {
+    let WrongPair { observer, member, .. } = pair;
+    let since = numbers::seconds(pair.since_s.into());
+    let period = numbers::time_range(pair.since_s.into(), pair.at_s.into());
+    let mistake = if pair.is_listed { "wrongly lists" } else { "does not list" };
+
+    match pair.kind {
+        WrongPairKind::FalseRemoval => {
+            format!(
+                "first false removal: member {observer} reports member {member} down at {since}"
+            )
+        }
+        WrongPairKind::AtTheEnd => {
+            format!("wrong at the end: member {observer} {mistake} member {member}, since {since}")
+        }
+        WrongPairKind::Last => {
+            format!("last wrong view: member {observer} {mistake} member {member}, {period}")
+        }
+        WrongPairKind::Longest => {
+            format!("longest wrong view: member {observer} {mistake} member {member}, {period}")
+        }
+    }
+}
+
+/// Introduces the explanation of a wrong pair.
+pub(super) fn knowledge(pair: &WrongPair) -> String {
+    format!("what member {} knew at {}", pair.observer, numbers::seconds(pair.at_s.into()))
+}
+
+/// Returns the latest faults that began before a pair was explained. Those that struck the pair itself
+/// take priority.
+pub(super) fn faults_before(trace: &Trace, pair: &WrongPair) -> Vec<Sentence> {
+    let is_earlier = |band: &&Band| band.from_s <= pair.at_s.into() && !band.is_workload();
+    let strikes_pair = |band: &Band| {
+        let is_member = |member| band.members.contains(&member);
+        band.members.is_empty() || is_member(pair.observer) || is_member(pair.member)
+    };
+
+    // Bands are in chronological order, and the sort is stable.
+    let mut faults: Vec<_> = trace.bands.iter().filter(is_earlier).collect();
+    faults.sort_by_key(|band| strikes_pair(band));
+    faults.drain(..faults.len().saturating_sub(FAULTS_BEFORE));
+
+    faults.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
+    faults.into_iter().map(|band| event(band, trace.header.until_s)).collect()
 }
 
 fn setting(trace: &Trace) -> String {
@@ -140,6 +190,7 @@ fn views(trace: &Trace) -> String {
     let last = trace
         .bands
         .iter()
+        .filter(|band| !band.is_workload())
         .map(|band| band.until_s.unwrap_or(trace.header.until_s))
         .fold(0.0, f64::max);
     let right = match outcome.converged_at_s {

@@ -82,6 +82,9 @@ impl Trace {
             self.rings.iter().flat_map(|ring| ring.order.iter().copied()),
         )?;
         check_indices("members", members, self.members.iter().map(|summary| summary.member))?;
+        let pair = self.wrong_pair.iter().flat_map(|pair| [pair.observer, pair.member]);
+        check_indices("wrong_pair", members, pair)?;
+
         if !self.samples.is_sorted_by(|a, b| a.at_s < b.at_s) {
             return Err("samples are not in chronological order".into());
         }

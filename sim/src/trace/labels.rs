@@ -31,8 +31,7 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         }
         Action::Certificate { .. } => of("short-lived certificate"),
         Action::Revoke { .. } => of("revocation"),
-        Action::Publish { .. } => of("new values"),
-        Action::Send { .. } => of("messages"),
+        Action::Publish { .. } | Action::Send { .. } => action.name().into(),
     }
 }
 

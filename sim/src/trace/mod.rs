@@ -19,12 +19,15 @@ mod recorder;
 mod removals;
 mod replay;
 mod samples;
+mod workload;
+mod wrong_pairs;
 
 pub use json::ReadError;
 pub use recorder::TraceRecorder;
 pub use replay::{Difference, ReplayResult, rerun};
 
 use crate::run::{Expectation, Outcome, Rates};
+use ifrit_node::Summary;
 use serde::{Deserialize, Serialize};
 
 /// The value of [`Trace::format`].
@@ -63,6 +66,9 @@ pub struct Trace {
     pub rings: Vec<Ring>,
     /// Per-member summaries. In large runs, members with unusual behaviour take priority.
     pub members: Vec<MemberSummary>,
+    /// If the run failed, one wrong view with its explanation. `None` if no view was ever wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wrong_pair: Option<WrongPair>,
     /// Descriptions of the data omitted from this trace.
     pub left_out: Vec<String>,
 }
@@ -116,8 +122,49 @@ pub struct Band {
     pub struck: usize,
 }
 
+impl Band {
+    /// Returns `true` if the band is the application's work, rather than a fault.
+    pub fn is_workload(&self) -> bool {
+        matches!(self.kind.as_str(), "send" | "publish")
+    }
+}
+
 /// Maximum number of members listed in a [`Band`].
 pub const BAND_MEMBERS: usize = 64;
+
+/// An observer that had a member in the wrong state, and what it knew about that member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WrongPair {
+    /// Why this pair was chosen.
+    pub kind: WrongPairKind,
+    /// The member whose view was wrong.
+    pub observer: usize,
+    /// The member about which it was wrong.
+    pub member: usize,
+    /// Whether the observer listed the member although it should not have, rather than the reverse.
+    pub is_listed: bool,
+    /// Time since which the view was wrong. Views are sampled once a second.
+    pub since_s: Seconds,
+    /// Time of the explanation. Unless the pair is a false removal, that is the last sample in which it was wrong.
+    pub at_s: Seconds,
+    /// What `ifrit explain` would have printed on the observer.
+    pub explanation: Summary,
+}
+
+/// The reason a [`WrongPair`] was chosen. The first that applies wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WrongPairKind {
+    /// It is the first false removal.
+    FalseRemoval,
+    /// It is still wrong at the end of the run.
+    AtTheEnd,
+    /// The views converged too late, and it was among the last to be corrected.
+    Last,
+    /// It was wrong for longest.
+    Longest,
+}
 
 /// View statistics for an interval of one or more seconds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -10,6 +10,8 @@ use super::{
     labels,
     removals::{RemovalLog, Report},
     samples,
+    workload::Workload,
+    wrong_pairs::{Pair, WrongPairs},
 };
 use crate::{
     run::{Expectation, Expected, Listener, Outcome},
@@ -40,6 +42,9 @@ pub struct TraceRecorder {
     last_sampled: Mono,
     samples: Bins<Sample>,
     bands: Vec<Band>,
+    /// The application's work, by the name of its action.
+    workloads: BTreeMap<&'static str, Workload>,
+    wrong_pairs: WrongPairs,
     accusations: AccusationLog,
     removals: RemovalLog,
     observers: HeatMapBuilder,
@@ -94,6 +99,8 @@ impl TraceRecorder {
             last_sampled: Mono(0),
             samples: Bins::new(samples::SAMPLES_MAX),
             bands: Vec::new(),
+            workloads: BTreeMap::new(),
+            wrong_pairs: WrongPairs::default(),
             accusations: AccusationLog::default(),
             removals: RemovalLog::default(),
             observers: HeatMapBuilder::new(0),
@@ -112,6 +119,9 @@ impl TraceRecorder {
     /// Builds the trace of a run with the given outcome.
     pub fn finish(mut self, outcome: Outcome) -> Trace {
         let mut left_out = self.left_out;
+        let wrong_pair = self.wrong_pairs.finish(&self.expectations).filter(|_| !outcome.passed());
+
+        self.bands.extend(self.workloads.into_iter().map(|(kind, work)| work.into_band(kind)));
         self.bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
         if self.bands.len() > BANDS {
             left_out.push(format!(
@@ -146,6 +156,7 @@ impl TraceRecorder {
             subjects,
             rings: self.rings,
             members: self.members,
+            wrong_pair,
             left_out,
         }
     }
@@ -193,6 +204,7 @@ impl TraceRecorder {
         views: &Views,
         expected_views: &Expected,
         observers: &[usize],
+        now: Seconds,
     ) -> (Vec<u32>, Vec<u32>) {
         self.wrong.fill(0);
         self.wronged.fill(0);
@@ -204,7 +216,9 @@ impl TraceRecorder {
                 let mut differ = (seen ^ live) & matters;
                 self.wrong[*observer] += differ.count_ones();
                 while differ != 0 {
-                    self.wronged[word * 64 + differ.trailing_zeros() as usize] += 1;
+                    let member = word * 64 + differ.trailing_zeros() as usize;
+                    self.wronged[member] += 1;
+                    self.wrong_pairs.add(Pair { observer: *observer, member }, now);
                     differ &= differ - 1;
                 }
             }
@@ -244,6 +258,11 @@ impl Listener for TraceRecorder {
 
     fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, members: &[usize]) {
         let now_s = self.seconds(snapshot.now()).into();
+        if action.is_workload() {
+            let workload = self.workloads.entry(action.name());
+            return workload.or_insert_with(|| Workload::new(now_s)).add(now_s, members);
+        }
+
         match action {
             Action::Heal {} => self.close("partition", now_s, None),
             Action::Partition { .. } => self.close("partition", now_s, None),
@@ -263,6 +282,8 @@ impl Listener for TraceRecorder {
         if !snapshot.truth.facts[observation.observer].correct {
             return;
         }
+        self.wrong_pairs.record(observation);
+
         let at = self.since_origin(observation.at);
         let key = |accusation: &Accusation| AccusationKey {
             accuser: snapshot.world.index(&accusation.accuser),
@@ -285,6 +306,11 @@ impl Listener for TraceRecorder {
                 let was =
                     subject_state(snapshot.truth, observation.observer, &report, observation.at);
                 self.removals.down(observation.observer, report, was, at.into());
+
+                if was == SubjectState::Healthy {
+                    let pair = Pair { observer: observation.observer, member: report.subject };
+                    self.wrong_pairs.false_removal(snapshot, pair, at.into());
+                }
             }
             Notification::Rebutted { member, epoch }
             | Notification::Updated { member, epoch }
@@ -303,14 +329,17 @@ impl Listener for TraceRecorder {
         self.last_sampled = snapshot.now();
         let observers: Vec<_> =
             (0..self.counts.len()).filter(|member| expected_views.of(*member).is_some()).collect();
-        let (view, expected) = self.compare(snapshot.views, expected_views, &observers);
+        let now = self.seconds(snapshot.now());
+        let (view, expected) = self.compare(snapshot.views, expected_views, &observers, now);
+        self.wrong_pairs.end_sample(snapshot, now);
+
         let runs = |member: &usize| {
             snapshot.truth.facts[*member].correct && snapshot.truth.facts[*member].is_running()
         };
         let sent = |member: usize| snapshot.world.sent(member) - self.counts[member].sent;
         let sent = (0..self.counts.len()).filter(runs).map(sent).collect();
         self.samples.push(Sample {
-            at_s: self.seconds(snapshot.now()).into(),
+            at_s: now.into(),
             view: samples::spread(&view),
             expected: samples::spread(&expected),
             wrong: self.wrong.iter().map(|wrong| u64::from(*wrong)).sum(),

@@ -172,6 +172,48 @@ fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     trace
 }
 
+/// The last crash is too late to be detected, and the workload would fill the list of events.
+const LATE_CRASH: &str = r#"format = 1
+name = "late crash"
+members = 8
+until = "42s"
+[[at]]
+t = "1s"
+every = "1s"
+do = { publish = { members = { count = 2 }, bytes = 10 } }
+[[at]]
+t = "10s"
+do = { crash = { ids = [2] } }
+[[at]]
+t = "40s"
+do = { crash = { ids = [5] } }
+[expect]
+converged_within = "1s"
+"#;
+
+#[test]
+fn failed_run_explains_a_wrong_pair_and_folds_the_workload() {
+    let trace = trace_of("late.toml", LATE_CRASH, 8);
+    assert_eq!(trace.bands.iter().filter(|band| band.is_workload()).count(), 1);
+
+    let summary = anstream::adapter::strip_str(&ifrit_sim::report_summary(&trace)).to_string();
+    for report in [summary, ifrit_sim::report_page(&trace)] {
+        for text in [
+            "wrong at the end: member 0 wrongly lists member 5, since 40 s",
+            "what member 0 knew at 42 s",
+            "member 0 last heard from it",
+            "crash of 1: member 5",
+        ] {
+            assert!(report.contains(text), "missing {text:?} in {report}");
+        }
+    }
+}
+
+#[test]
+fn passed_run_explains_nothing() {
+    assert_eq!(trace_of("partition.toml", PARTITION, 8).wrong_pair, None);
+}
+
 #[test]
 #[ignore = "needs chromium"]
 fn false_accuser_trace_is_accurate() {

@@ -1,11 +1,12 @@
 //! A synthetic trace that exercises every feature of the report.
 
+use ifrit_node::Summary;
 use ifrit_sim::{
     Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict,
     ViewSizes, Violation,
     trace::{
         Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample,
-        Seconds, Spread, SubjectState, TRACE, Trace,
+        Seconds, Spread, SubjectState, TRACE, Trace, WrongPair, WrongPairKind,
     },
 };
 
@@ -47,6 +48,20 @@ pub(crate) fn trace() -> Trace {
             })
             .collect(),
         members: (0..10).map(summary).collect(),
+        wrong_pair: Some(WrongPair {
+            kind: WrongPairKind::FalseRemoval,
+            observer: 1,
+            member: 7,
+            is_listed: false,
+            since_s: Seconds(24_000),
+            at_s: Seconds(24_000),
+            explanation: Summary {
+                conclusion: "member 7 has been down for 0 ms: it answered none of the probes from member 1 after \
+                             an accusation by member 3"
+                    .into(),
+                findings: vec!["accused by <b>member 3</b>: once \u{1b}[2J".into()],
+            },
+        }),
         left_out: vec!["single members".into()],
     }
 }

@@ -17,7 +17,7 @@ Examples:
   ifrit-sim sweep sim/scenarios/*.toml --seeds 256 --members 20
   ifrit-sim sweep --generated --seeds 10000 --shard 0/4 --json > 0.jsonl
   ifrit-sim search --for 5m --seed 1
-  ifrit-sim replay member.trace
+  ifrit-sim replay member.trace --timeline
   ifrit-sim shrink my-scenario.toml --seed 7 --out small.toml
 
 Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
@@ -41,7 +41,7 @@ enum Command {
     Sweep(commands::sweep::Args),
     /// Search for attacks that remove or hide a correct member, or hide a crash or values
     Search(commands::search::Args),
-    /// Replay a recorded run and report the first divergence, or run a scenario
+    /// Replay a recording, and show what happened or where the replay diverges
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),

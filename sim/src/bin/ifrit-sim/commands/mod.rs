@@ -10,6 +10,7 @@ pub(crate) mod run;
 pub(crate) mod search;
 pub(crate) mod shrink;
 pub(crate) mod sweep;
+mod timeline;
 
 /// `Ok` with whether all checks passed, or `Err` with a message if the input is invalid.
 pub(crate) type CommandResult = Result<bool, String>;

@@ -1,12 +1,21 @@
 //! `replay TRACE`: replays a recorded run and compares the result with the recording.
 
-use super::CommandResult;
+use super::{
+    CommandResult,
+    timeline::{self, Selection},
+};
 use ifrit_core::recorder::{self, Ended, ReplayError, Replayed};
 use ifrit_node::pki::RingVerifier;
 use ifrit_sim::trace::{self, ReplayResult, Trace};
 use std::{path::PathBuf, sync::Arc};
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  ifrit-sim replay member.trace
+  ifrit-sim replay member.trace --timeline
+  ifrit-sim replay member.trace --member web-3 --from 60s --until 70s --steps
+  ifrit-sim replay member.trace --timeline --json | jq 'select(.event == \"down\")'")]
 pub(crate) struct Args {
     /// Trace file written by `ifrit agent --record` or `ifrit-sim run --trace`. A scenario is run
     /// instead
@@ -14,35 +23,60 @@ pub(crate) struct Args {
     /// For a scenario, run only this seed
     #[arg(long)]
     seed: Option<u64>,
-    /// Print the result as one JSON line
+    /// Print one JSON line per entry of the timeline, and one for the result
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    if super::run::is_scenario(&args.trace) {
-        return super::run::run(&super::run::Args::new(
-            args.trace.clone(),
-            args.seed,
-            args.json,
-            None,
-        ));
-    }
     let file = args.trace.display();
+    let no_timeline = || {
+        format!(
+            "{file} is not a member's recording, so it has no timeline: for a simulation, use \
+             `ifrit-sim report`"
+        )
+    };
+
+    if super::run::is_scenario(&args.trace) {
+        if args.selection.wants_timeline() {
+            return Err(no_timeline());
+        }
+        let run = super::run::Args::new(args.trace.clone(), args.seed, args.json, None);
+        return super::run::run(&run);
+    }
     if args.seed.is_some() {
         return Err(format!("{file} is not a scenario, so --seed does not apply"));
     }
+
     let bytes = std::fs::read(&args.trace).map_err(|error| format!("{file}: {error}"))?;
-    if bytes.starts_with(&ifrit_core::recorder::MAGIC) {
-        let replayed = recorder::replay(&bytes, Arc::new(RingVerifier));
-        return print_member_result(args, replayed).map_err(|error| format!("{file}: {error}"));
+    if bytes.starts_with(&recorder::MAGIC) {
+        return replay_member(args, &bytes).map_err(|error| format!("{file}: {error}"));
     }
+    if args.selection.wants_timeline() {
+        return Err(no_timeline());
+    }
+
     let text = std::str::from_utf8(&bytes).map_err(|_| {
         format!("{file} is neither a member trace (`ifrit agent --record`) nor a simulation trace (`ifrit-sim run --trace`)")
     })?;
     let trace = Trace::read(text).map_err(|error| format!("{file}: {error}"))?;
     let repeated = trace::rerun(&trace).map_err(|error| error.to_string())?;
     Ok(print_simulation_result(args, &trace, &repeated))
+}
+
+fn replay_member(args: &Args, recording: &[u8]) -> CommandResult {
+    if args.selection.wants_timeline() {
+        let replayed = timeline::print(recording, &args.selection, args.json)?;
+        return print_member_result(args, replayed);
+    }
+
+    let is_equal = print_member_result(args, recorder::replay(recording, Arc::new(RingVerifier)))?;
+    if !args.json {
+        anstream::println!("add --timeline to see what happened");
+    }
+    Ok(is_equal)
 }
 
 /// Prints the result of replaying a real member's trace. Fails only if the file is not a valid
@@ -83,7 +117,8 @@ fn describe(replayed: &Replayed) -> String {
         match replayed.ended {
             Ended::Complete => "the run ended normally",
             Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
-            Ended::Truncated { mid_record: false } => "the trace is truncated at a record boundary",
+            Ended::Truncated { mid_record: false } =>
+                "the recording stops there: the member was killed, or is still running",
             Ended::Truncated { mid_record: true } =>
                 "the trace is truncated in the middle of a record",
         }

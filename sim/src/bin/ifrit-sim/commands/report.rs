@@ -34,7 +34,9 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", args.trace.display());
     let bytes = fs::read(&args.trace).map_err(|error| with_path(&error))?;
     if bytes.starts_with(&ifrit_core::recorder::MAGIC) {
-        return Err(with_path(&"a real member's recording has no report: use `ifrit-sim replay`"));
+        return Err(with_path(
+            &"a real member's recording has no report: use `ifrit-sim replay --timeline`",
+        ));
     }
     let text = std::str::from_utf8(&bytes).map_err(|error| with_path(&error))?;
     let page = ifrit_sim::report_page(&Trace::read(text).map_err(|error| with_path(&error))?);
