@@ -28,6 +28,7 @@ const PAGES: &[&str] = &[
     "deploy/discovery/nginx.conf",
     "deploy/discovery/prometheus.yml",
     "deploy/discovery/resolved.conf",
+    "deploy/prometheus/alerts.yml",
     "deploy/discovery/traefik.yml",
     "deploy/discovery/unbound.conf",
     "deploy/docker/Dockerfile",

@@ -3,7 +3,7 @@
 use crate::common::dns;
 use domain::base::{Rtype, iana::Rcode};
 use ifrit_client::store::load_identity;
-use ifrit_core::records::AccusationFields;
+use ifrit_core::{MemberId, records::AccusationFields};
 use ifrit_node::{Node, pki::Identity};
 use ifrit_tokio::{Client, Context, Handlers, builder};
 use std::{
@@ -13,6 +13,9 @@ use std::{
     time::Duration,
 };
 
+/// A `records` frame that ends in the middle of its first number.
+const TRUNCATED_RECORDS: [u8; 2] = [2, 0xff];
+
 #[derive(clap::Subcommand)]
 pub(crate) enum Child {
     /// Runs a member that broadcasts every request that it receives.
@@ -21,6 +24,9 @@ pub(crate) enum Child {
     /// Runs a member that accuses every member that it may, and tells all but the accused.
     #[command(hide = true)]
     Attacker(Member),
+    /// Runs a member that sends malformed frames.
+    #[command(hide = true)]
+    Garbler(Member),
     /// Prints the service's addresses.
     #[command(hide = true)]
     Resolve,
@@ -52,6 +58,7 @@ impl Child {
                 std::future::pending().await
             }
             Self::Attacker(member) => member.attack().await,
+            Self::Garbler(member) => member.garble().await,
             Self::Resolve => {
                 let answer = dns::tcp(8600, "web.service.ifrit", Rtype::A);
                 assert_eq!(answer.rcode, Rcode::NOERROR);
@@ -70,12 +77,21 @@ impl Member {
         client
     }
 
+    async fn garble(&self) -> ! {
+        let client = self.start(Handlers::new()).await;
+        loop {
+            for to in links(&client).await {
+                client.send_raw(to, TRUNCATED_RECORDS.to_vec()).await.expect("member is running");
+            }
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+    }
+
     async fn attack(&self) -> ! {
         let client = self.start(Handlers::new()).await;
         let Identity { root, mut signer, .. } = load_identity(&self.dir).expect("identity loads");
         loop {
-            let links = |node: &Node| node.view().links().copied().collect::<Vec<_>>();
-            let links = client.query(links).await.expect("member is running");
+            let links = links(&client).await;
             for fields in client.query(accusations).await.expect("member is running") {
                 let accusation = fields.sign(&root.params, &mut signer);
                 for to in links.iter().filter(|to| **to != accusation.accused) {
@@ -85,6 +101,11 @@ impl Member {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
+}
+
+async fn links(client: &Client) -> Vec<MemberId> {
+    let links = |node: &Node| node.view().links().copied().collect();
+    client.query(links).await.expect("member is running")
 }
 
 /// Returns one accusation against each member that `node` monitors.

@@ -9,6 +9,7 @@
 use crate::{
     common::{Agent, Process, World, ifrit, pause},
     hosts::{HUB, Lab},
+    machine::{Disk, ifrit_with_clock, shell, succeed},
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_ca::wall;
@@ -16,9 +17,7 @@ use ifrit_client::store::{ROOT_FILE, load_identity, load_root, write_atomic};
 use ifrit_core::crypto::{P256Signer, Signer};
 use serde_json::json;
 use std::{
-    fs,
     os::unix::net::UnixStream,
-    path::PathBuf,
     process::{Command, ExitCode},
     sync::Mutex,
     thread,
@@ -124,41 +123,13 @@ struct Site {
     agents: Vec<Agent>,
     ca: Option<Process>,
     name_server: Process,
-    _disks: [Disk; 2],
+    /// The disks of the first agent and of the CA.
+    disks: [Disk; 2],
     lab: Lab,
     world: World,
     invite: String,
     is_issuer_down: bool,
     newcomers: usize,
-}
-
-/// A small tmpfs, unmounted on drop.
-struct Disk(PathBuf);
-
-impl Disk {
-    fn mount(path: PathBuf) -> Self {
-        let script =
-            format!("mkdir {0} && mount -t tmpfs -o size=8m,mode=700 tmpfs {0}", path.display());
-        succeed(shell(&script));
-        Self(path)
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
-}
-
-fn shell(script: &str) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-ec", script]);
-    command
-}
-
-fn succeed(mut command: Command) {
-    let output = command.output().expect("failed to run a command");
-    assert!(output.status.success(), "{command:?}: {output:?}");
 }
 
 fn issuer_key() -> P256Signer {
@@ -184,7 +155,7 @@ impl Site {
             agents: Vec::new(),
             ca: None,
             name_server,
-            _disks: disks,
+            disks,
             lab,
             world,
             invite: String::new(),
@@ -254,16 +225,7 @@ impl Site {
 
     /// Returns `ifrit` with the victim's wall clock.
     fn with_clock(&self, victim: Victim) -> Command {
-        let dirs = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
-        let library =
-            dirs.map(|dir| dir.path().join("faketime/libfaketimeMT.so.1")).find(|it| it.exists());
-
-        let mut command = ifrit();
-        command.env("LD_PRELOAD", library.expect("libfaketime is not installed"));
-        command.env("FAKETIME_TIMESTAMP_FILE", self.path(&format!("{victim:?}.clock")));
-        command.env("FAKETIME_CACHE_DURATION", "1");
-        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("DONT_FAKE_MONOTONIC", "1");
-        command
+        ifrit_with_clock(&self.world.path(&format!("{victim:?}.clock")))
     }
 
     fn start_ca(&self) -> Process {
@@ -494,9 +456,8 @@ impl Site {
                     "ip route replace {subnet} src 10.77.0.1; ip addr del 10.77.0.99/32 dev eth0"
                 ),
             ),
-            (_, Fault::DiskFull) => {
-                pick(&format!("cat /dev/zero >{dir}/filler || true"), &format!("rm {dir}/filler"))
-            }
+            (Victim::Agent, Fault::DiskFull) => return self.disks[0].set_full(is_on),
+            (Victim::Ca, Fault::DiskFull) => return self.disks[1].set_full(is_on),
             (_, Fault::DiskReadOnly) => {
                 return succeed(shell(&format!("mount -o remount,{} {dir}", pick("ro", "rw"))));
             }

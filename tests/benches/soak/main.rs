@@ -11,8 +11,9 @@
 //! until all agents saw all members live again, the number of completed rounds of load, and the
 //! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
 //!
-//! `--environment` instead injects faults of the [`environment`].
+//! `--environment` instead injects faults of the [`environment`], and `--alerts` tests the [`alerts`].
 
+mod alerts;
 mod cgroup;
 mod child;
 #[path = "../../../cli/tests/common/mod.rs"]
@@ -21,6 +22,7 @@ mod environment;
 #[path = "../../../cli/tests/namespaces/hosts.rs"]
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
+mod machine;
 #[path = "../../../cli/tests/namespaces/site.rs"]
 #[expect(
     dead_code,
@@ -88,6 +90,9 @@ struct Args {
     /// Inject faults of the environment instead: all, or those whose name contains this text.
     #[arg(long, value_name = "FAULT", num_args = 0..=1, default_missing_value = "")]
     environment: Option<String>,
+    /// Test the Prometheus alerts instead: in all incidents, or in those whose name contains one of these texts.
+    #[arg(long, value_name = "INCIDENTS", num_args = 0..=1, default_missing_value = "")]
+    alerts: Option<String>,
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
@@ -185,6 +190,9 @@ fn main() -> ExitCode {
     let args = Args::parse();
     if let Some(child) = args.child {
         return child.run();
+    }
+    if let Some(filter) = &args.alerts {
+        return alerts::run(filter);
     }
     if let Some(filter) = &args.environment {
         return environment::run(filter);

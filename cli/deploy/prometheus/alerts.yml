@@ -1,0 +1,148 @@
+# Prometheus alerting rules for an Ifrit network. Add this file to `rule_files`, and scrape every agent
+# (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) at least every 30 s.
+#
+# If one Prometheus scrapes several networks, add the label that tells them apart to each `by` and `on`.
+# Each rule is tested with a real Prometheus: it fires in the incident that it names, and clears afterwards.
+groups:
+  - name: ifrit-members
+    rules:
+      # A member that Prometheus can still scrape is running, so that case is a partition. One that has been
+      # down for an hour has probably been replaced, and `ifrit members` omits it too.
+      - alert: IfritMemberDown
+        expr: count by (id, member) (ifrit_member_down_seconds < 3600) unless on (id) ifrit_build_info
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} is down, according to {{ $value }} agents"
+          description: "Check its host. If it will not return, revoke {{ $labels.id }}."
+
+      - alert: IfritPartition
+        expr: count by (id, member) (ifrit_member_down_seconds) and on (id) ifrit_build_info
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.member }} is running, but {{ $value }} agents cannot reach it"
+          description: "Compare `ifrit members` on both sides, and check the routes and firewalls between them."
+
+      # Loss is random, so the diagnosis may end and return.
+      - alert: IfritPacketLoss
+        expr: count by (member) (max_over_time(ifrit_problem{kind="lossy"}[1m]))
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} loses many packets"
+          description: "Check its host's network interface, its link and its load."
+
+      - alert: IfritLinkFailing
+        expr: count by (kind, member) (ifrit_problem{kind=~"no-link|unreachable|values-missing"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} is live, but {{ $value }} agents cannot talk to it ({{ $labels.kind }})"
+          description: "Check the MTU, routes and firewalls. `ifrit members` on those agents gives details."
+
+      - alert: IfritServiceDown
+        expr: max by (service) (ifrit_service_instances{health="passing"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No instance of {{ $labels.service }} passes its health check"
+          description: "`ifrit services` shows the state of each instance."
+
+  - name: ifrit-agents
+    rules:
+      - alert: IfritNotReady
+        expr: ifrit_joined == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The agent on {{ $labels.instance }} is not ready"
+          description: "Its `/readyz` gives the reason. Check its log for seed, certificate and clock errors."
+
+      - alert: IfritUnconfirmed
+        expr: ifrit_unconfirmed == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Too few contacts have confirmed the join of {{ $labels.instance }}"
+          description: "Start the CA, or give the agent more seeds."
+
+      - alert: IfritClockWrong
+        expr: ifrit_problem{kind="clock-wrong"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong"
+          description: "Synchronise it (NTP). The agent recovers by itself."
+
+      - alert: IfritOverloaded
+        expr: max_over_time(ifrit_problem{kind="overloaded"}[1m])
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent on {{ $labels.instance }} is short of CPU time, and detects crashes later"
+          description: "Raise its CPU limit, or check whether the machine is being paused."
+
+      - alert: IfritDiskFailing
+        expr: ifrit_problem{kind="save-failed"}
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent on {{ $labels.instance }} cannot save its state"
+          description: "Check whether its disk is full or read-only."
+
+      - alert: IfritAccusedOften
+        expr: increase(ifrit_rebuttals_made_total[5m]) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent on {{ $labels.instance }} keeps rebutting accusations"
+          description: "Run `ifrit explain` there. Many accusers point to this host, and a single one to that accuser."
+
+      # The counter of a peer appears with its first violation, which `increase` does not count.
+      - alert: IfritProtocolViolation
+        expr: |
+          count by (peer) (
+            increase(ifrit_misbehaviour_total[5m]) > 0
+            or (
+              (ifrit_misbehaviour_total unless ifrit_misbehaviour_total offset 5m)
+              and on (instance) (ifrit_build_info offset 5m)
+            )
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} has violated the protocol"
+          description: "If this recurs, upgrade or revoke that member."
+
+  - name: ifrit-ca
+    rules:
+      - alert: IfritCaUnreachable
+        expr: count(ifrit_problem{kind=~"ca-unreachable|ca-refused"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The check-ins of {{ $value }} agents with the CA fail"
+          description: "Members keep running, but cannot enrol or renew. `ifrit members` shows the error."
+
+      - alert: IfritRenewalFailing
+        expr: ifrit_problem{kind="renewal-failed"}
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent on {{ $labels.instance }} cannot renew its certificate"
+          description: "Its log gives the reason and the time that remains. Check the CA and the token issuer."
+
+      - alert: IfritCaDatabaseFailing
+        expr: min_over_time(ifrit_ca_healthy[1m]) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The CA on {{ $labels.instance }} cannot use its database"
+          description: "Check whether its disk is full or read-only. The CA recovers by itself."
+
+      - alert: IfritCaTrustFailing
+        expr: ifrit_ca_platform_errors > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The CA on {{ $labels.instance }} cannot load its trust rules or an issuer's keys"
+          description: "It keeps using the previous ones. Its log gives the reason."
