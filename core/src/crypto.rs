@@ -3,7 +3,8 @@
 //! All verifiers must accept exactly the same signatures, or views will diverge: 64 bytes r‖s over
 //! SHA-256, with low s only.
 
-use alloc::{boxed::Box, sync::Arc};
+use crate::codes::HASH_RECORD;
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::fmt;
 use p256::ecdsa::{
     Signature as P256Signature, SigningKey, VerifyingKey,
@@ -75,8 +76,8 @@ pub trait Signer: Send + fmt::Debug {
     fn public_key(&self) -> PublicKey;
     /// Takes the signatures created since the last call, in order. Only signers used with a
     /// [recorder](crate::recorder) log their signatures.
-    fn take_log(&mut self) -> alloc::vec::Vec<Signature> {
-        alloc::vec::Vec::new()
+    fn take_log(&mut self) -> Vec<Signature> {
+        Vec::new()
     }
 }
 
@@ -89,6 +90,7 @@ impl Verifier for P256Verifier {
         if !signature.is_low_s() {
             return false;
         }
+
         let Ok(key) = VerifyingKey::from_sec1_bytes(&key.0) else { return false };
         let Ok(signature) = P256Signature::from_slice(&signature.0) else { return false };
         key.verify_prehash(&Sha256::digest(message), &signature).is_ok()
@@ -152,7 +154,7 @@ impl Signed {
 
     /// Signs `body`.
     pub fn sign(body: &[u8], signer: &mut dyn Signer) -> Self {
-        let mut bytes = alloc::vec::Vec::with_capacity(body.len() + Self::SIGNATURE);
+        let mut bytes = Vec::with_capacity(body.len() + Self::SIGNATURE);
         bytes.extend_from_slice(body);
         bytes.extend_from_slice(&signer.sign(body).0);
         Self { bytes: bytes.into() }
@@ -177,7 +179,7 @@ impl Signed {
 
     /// Returns the hash that identifies the record. It covers the body but not the signature.
     pub fn hash(&self) -> Hash {
-        hash(crate::codes::HASH_RECORD, &[self.body()])
+        hash(HASH_RECORD, &[self.body()])
     }
 
     /// Returns `true` if the signature is valid for `key`.

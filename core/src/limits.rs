@@ -76,14 +76,14 @@ pub const LANE_QUEUE_MAX: usize = 256 * 1024;
 /// Maximum number of bytes of undrained actions. Above this limit, packets and commands are
 /// rejected.
 pub(crate) const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
-/// Maximum number of signature verifications per event. The rest are deferred to the next wake,
+/// Maximum number of signature verifications per input. The rest are deferred to the next wake,
 /// which is due immediately.
 pub const VERIFIES_PER_EVENT: u32 = 64;
 /// Number of valid accusations that keep a member skippable (R6), if it has enough rings, so that two
 /// can be invalidated at the same time. One accusation per ring would account for most of the
 /// records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
-/// Maximum number of signatures created per event; the rest are deferred. One is reserved for the
+/// Maximum number of signatures created per input; the rest are deferred. One is reserved for the
 /// local note, so a rebuttal is never delayed.
 pub const SIGNS_PER_EVENT: u32 = 16;
 /// Maximum number of records per link awaiting signature verification. Above this limit, the link's

@@ -1,12 +1,12 @@
 //! Network parameters, and the periods, bounds and quotas derived from them.
 
-use crate::limits::{VALUES_RATE, VALUES_RATE_MAX};
 use crate::{
     NetworkId,
     codes::{BODY_PROBE, BODY_VERSION},
     limits::{
-        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, MISSES_MAX, NOTE_BUCKET,
-        SEARCHES_MAX, TESTS_PER_SECOND, VOLLEY,
+        ALARM_CHECKS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, DETECTION_SLOWDOWN_MAX,
+        MISSES_MAX, NOTE_BUCKET, SEARCHES_MAX, TESTS_PER_SECOND, VALUES_RATE, VALUES_RATE_MAX,
+        VOLLEY,
     },
     util::rate_limit::RateLimit,
 };
@@ -165,11 +165,14 @@ impl NetworkParams {
             Some(rings) => rings,
             None => rings_for(spec.members, spec.byzantine_ppm, spec.epsilon_ppm)?,
         };
-        let lease_s = spec.lease.map_or_else(
-            || u64::from(LEASE_S) * u64::from(spec.members.max(10_000)) / 10_000,
-            |lease| lease.as_secs(),
-        );
         let patience = spec.patience.unwrap_or_else(|| default_patience(spec.members, spec.preset));
+
+        let lease_s = match spec.lease {
+            Some(lease) => lease.as_secs(),
+            None => u64::from(LEASE_S) * u64::from(spec.members.max(10_000)) / 10_000,
+        };
+        let skew_limit_s = u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX);
+
         let params = Self {
             id,
             rings,
@@ -179,8 +182,7 @@ impl NetworkParams {
             preset: spec.preset,
             patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
             lease_s: u32::try_from(lease_s).unwrap_or(u32::MAX),
-            max_clock_skew_s: MAX_CLOCK_SKEW_S
-                .min(u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX)),
+            max_clock_skew_s: MAX_CLOCK_SKEW_S.min(skew_limit_s),
             values_rate: spec.values_rate,
             audits: spec.audits,
         };
@@ -205,6 +207,7 @@ impl NetworkParams {
         if !(VALUES_RATE..=VALUES_RATE_MAX).contains(&self.values_rate) {
             return Err(ParamsError::ValuesRate);
         }
+
         let min = min_patience(self.members, self.preset);
         if !(min..=PATIENCE_MAX).contains(&self.patience()) {
             return Err(ParamsError::Patience { min, members: self.members });
@@ -226,14 +229,16 @@ impl NetworkParams {
     /// # Errors
     /// Returns [`ParamsError::Patience`] if the patience does not suit the preset.
     pub fn with(mut self, change: ParamsChange) -> Result<Self, ParamsError> {
-        let preset = change.preset.filter(|preset| *preset != self.preset);
-        let default = preset.map(|preset| default_patience(self.members, preset));
-        let patience = change.patience.or(default).unwrap_or_else(|| self.patience());
+        let new_preset = change.preset.filter(|preset| *preset != self.preset);
+        let new_default = new_preset.map(|preset| default_patience(self.members, preset));
+        let patience = change.patience.or(new_default).unwrap_or_else(|| self.patience());
 
-        self.preset = preset.unwrap_or(self.preset);
+        self.preset = new_preset.unwrap_or(self.preset);
         self.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
         self.audits = change.audits.unwrap_or(self.audits);
-        self.check().map(|()| self)
+
+        self.check()?;
+        Ok(self)
     }
 
     /// Returns the longest pause that a healthy member can survive without being reported down
@@ -338,17 +343,20 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
     if members == 0 {
         return Err(ParamsError::Zero);
     }
-    let (epsilon, sized_for) = (epsilon(epsilon_ppm), members.max(SIZED_FOR_MIN));
-    let risk = |rings: u8, byzantine| risk(rings, rings / 2, sized_for, byzantine, 0);
-    (1..=RINGS_MAX)
-        .step_by(2)
-        .find(|rings| risk(*rings, byzantine_count(sized_for, byzantine_ppm)) <= epsilon)
-        .ok_or_else(|| {
-            let max = tolerated_byzantine(sized_for, epsilon, |attackers| {
-                risk(RINGS_MAX, attackers.into())
-            });
-            ParamsError::TooManyByzantine { members: sized_for, max }
-        })
+
+    let epsilon = epsilon(epsilon_ppm);
+    let sized_for = members.max(SIZED_FOR_MIN);
+    let byzantine = byzantine_count(sized_for, byzantine_ppm);
+    let risk_with = |rings: u8, attackers: f64| risk(rings, rings / 2, sized_for, attackers, 0);
+
+    let mut candidates = (1..=RINGS_MAX).step_by(2);
+    if let Some(rings) = candidates.find(|rings| risk_with(*rings, byzantine) <= epsilon) {
+        return Ok(rings);
+    }
+
+    let max =
+        tolerated_byzantine(sized_for, epsilon, |attackers| risk_with(RINGS_MAX, attackers.into()));
+    Err(ParamsError::TooManyByzantine { members: sized_for, max })
 }
 
 /// Maximum number of rings, limited by the size of a ring mask.
@@ -359,12 +367,18 @@ fn byzantine_count(members: u32, byzantine_ppm: u32) -> f64 {
     (f64::from(members) * f64::from(byzantine_ppm) / 1e6).max(1.0)
 }
 
+/// Finds the largest number of attackers whose `risk` is at most `epsilon`, by bisection.
 fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) -> u32 {
-    let (mut tolerated, mut too_many) = (0, members.max(1));
+    let mut tolerated = 0;
+    let mut too_many = members.max(1);
+
     while too_many - tolerated > 1 {
         let middle = tolerated + (too_many - tolerated) / 2;
-        let tolerates = risk(middle) <= epsilon;
-        *(if tolerates { &mut tolerated } else { &mut too_many }) = middle;
+        if risk(middle) <= epsilon {
+            tolerated = middle;
+        } else {
+            too_many = middle;
+        }
     }
     tolerated
 }
@@ -380,6 +394,7 @@ fn risk(rings: u8, disabled: u8, members: u32, byzantine: f64, replaced: u32) ->
     if share > 0.5 {
         return 1.0;
     }
+
     let trials =
         f64::from(members) - byzantine + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
     (trials * binomial_tail(rings, share, rings - disabled)).min(1.0)
@@ -390,6 +405,7 @@ fn binomial_tail(k: u8, p: f64, min: u8) -> f64 {
     let q = 1.0 - p;
     let mut term = (0..k).fold(1.0, |product, _| product * q);
     let mut tail = 0.0;
+
     for i in 1..=k {
         term *= f64::from(k - i + 1) / f64::from(i) * (p / q);
         if i >= min {
@@ -559,11 +575,14 @@ impl Params {
     /// Derives all values from the network parameters.
     pub fn derive(network: &NetworkParams) -> Self {
         let times = Timings::of(network.preset);
-        let (patience, rebuttal_timeout, delta) =
-            (network.patience(), network.rebuttal_timeout(), network.delta());
+        let patience = network.patience();
+        let rebuttal_timeout = network.rebuttal_timeout();
+        let delta = network.delta();
+
         // Scale the period down for a short patience, much of which would otherwise elapse before
         // the first ping.
         let ping_period = (patience * 2 / 5).clamp(times.ping_period / 2, times.ping_period);
+
         let params = Self {
             patience,
             rebuttal_timeout,
@@ -593,7 +612,9 @@ impl Params {
             hop: times.hop,
             slowdown: 1,
         };
-        // Once the accusation has spread, each observer waits for a rebuttal and for its other tests.
+
+        // The detection bound depends on the other fields. Once the accusation has spread, each
+        // observer waits for a rebuttal and for its other tests.
         let queue = Duration::from_secs(network.members.into()) / TESTS_PER_SECOND as u32;
         let test = params.push_time + queue + params.test_duration();
         let detection = params.accusation_time() + delta + test;
@@ -613,7 +634,7 @@ impl Params {
 
     /// Slows down a timer that delays an accusation, or what follows from it (R34).
     pub(crate) fn stretch(&self, duration: Duration) -> Duration {
-        duration * self.slowdown.min(crate::limits::DETECTION_SLOWDOWN_MAX)
+        duration * self.slowdown.min(DETECTION_SLOWDOWN_MAX)
     }
 
     /// Returns the longest time from the first probe of a volley until its last answer (R28).
@@ -634,7 +655,8 @@ impl Params {
     /// Returns the time between two audits by one observer (R35): 10 s on a LAN, or 100 s without
     /// [packets](crate::Config::has_packets).
     pub fn audit_period(&self, has_packets: bool) -> Duration {
-        self.ping_period * AUDIT_PING_PERIODS * if has_packets { 1 } else { AUDIT_DIAL_FACTOR }
+        let dial_factor = if has_packets { 1 } else { AUDIT_DIAL_FACTOR };
+        self.ping_period * AUDIT_PING_PERIODS * dial_factor
     }
 
     /// Returns the minimum interval between the checks of one member that alarms cause (R36).
@@ -647,10 +669,10 @@ impl Params {
     /// the others do (R35). That is one lap of audits, and a check that a note restarts. Each time, it may
     /// wait for one other test, and for the searches of all other members.
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
-        let starts = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
+        let queue = Duration::from_secs(members.into()) / TESTS_PER_SECOND as u32;
         let searches = members.div_ceil(SEARCHES_MAX as u32);
         let search = self.patience.max(self.probe_spacing * VOLLEY as u32) * 2 + self.ping_timeout;
-        let check = (starts + self.test_duration()) * 2 + self.slow_rtt() + search * searches;
+        let check = (queue + self.test_duration()) * 2 + self.slow_rtt() + search * searches;
 
         self.audit_period(has_packets) * members + check * 2
     }
@@ -691,28 +713,36 @@ impl Params {
     pub fn misses(&self, loss_ppm: u32) -> u32 {
         const FALSE_POSITIVE_RATE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
         let mut chance: u64 = 1_000_000_000_000;
+
         for misses in 1..MISSES_MAX {
             chance = (u128::from(chance) * u128::from(loss_ppm.min(1_000_000)) / 1_000_000) as u64;
             if chance <= FALSE_POSITIVE_RATE && misses >= 3 {
                 return misses;
             }
         }
-        crate::limits::MISSES_MAX
+        MISSES_MAX
     }
 }
 
 /// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R16), so that ε bounds the risk
 /// across all N joins. In small networks, a majority of the other members suffices.
 fn contacts(network: &NetworkParams) -> usize {
+    const CONTACTS_MAX: usize = 64;
+
     let members = u128::from(network.members);
-    // In units of 10⁻¹⁸.
-    let mut chance = 1_000_000_000_000_000_000u128;
+    let majority = network.members.saturating_sub(1) as usize / 2 + 1;
+
+    // Both probabilities are in units of 10⁻¹⁸.
     let epsilon = u128::from(network.epsilon_ppm) * 1_000_000_000_000;
-    let enough = (1..=64).find(|_| {
+    let mut chance = 1_000_000_000_000_000_000u128;
+
+    for contacts in 1..CONTACTS_MAX {
         chance = chance * u128::from(network.byzantine_ppm) / 1_000_000;
-        chance * members <= epsilon
-    });
-    enough.unwrap_or(64).min(network.members.saturating_sub(1) as usize / 2 + 1)
+        if chance * members <= epsilon {
+            return majority.min(contacts);
+        }
+    }
+    majority.min(CONTACTS_MAX)
 }
 
 #[cfg(test)]

@@ -60,14 +60,16 @@ impl TestNetwork {
 
     /// Returns the certificate and key of member `n`.
     pub fn identity(&self, n: u8) -> LocalIdentity {
-        let uri = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
-        let uri = der(uri, &[member_uri(&self.0.id, &Self::id(n)).as_bytes()]);
+        let uri_tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
+        let uri = der(uri_tag, &[member_uri(&self.0.id, &Self::id(n)).as_bytes()]);
         let name = extension(profile::ALTERNATIVE_NAME, true, &der(Tag::Sequence, &[&uri]));
+
         let key = key([0, n]);
         LocalIdentity { certificate: certificate(b"\x30\0", &key, &name), signer: Box::new(key) }
     }
 }
 
+/// Selects the CA's key. Member `n` uses `[0, n]`.
 const CA: [u8; 2] = [1, 0];
 /// The CA's name, `CN=test`.
 const NAME: &[u8] = b"\x30\x0f\x31\x0d\x30\x0b\x06\x03\x55\x04\x03\x0c\x04test";
@@ -82,9 +84,11 @@ fn key([kind, n]: [u8; 2]) -> P256Signer {
 fn certificate(subject: &[u8], subject_key: &P256Signer, extensions: &[u8]) -> Vec<u8> {
     let tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
     let extensions = der(tag, &[&der(Tag::Sequence, &[extensions])]);
+
     let spki = [profile::KEY_PREFIX, &subject_key.public_key().0].concat();
     let fields = [HEADER, profile::ALGORITHM, NAME, VALIDITY, subject, &spki, &extensions];
     let tbs = der(Tag::Sequence, &fields);
+
     let signature = p256::ecdsa::Signature::from_slice(&key(CA).sign(&tbs).0);
     let signature = signature.expect("the signer's output is valid").to_der();
     let signature = der(Tag::BitString, &[&[0], signature.as_bytes()]);

@@ -77,7 +77,7 @@ pub enum Action {
     },
     /// Notify the application.
     Notify(Notification),
-    /// There is nothing to do until `until` or the next event.
+    /// There is nothing to do until `until` or the next input.
     Wait {
         /// Time at which to send [`Input::Wake`](crate::Input::Wake), or `None` if no timer is
         /// pending.
@@ -365,7 +365,7 @@ pub enum Notification {
     Sent {
         /// The recipient.
         to: MemberId,
-        /// The token of that event.
+        /// The token of that input.
         token: u64,
         /// `Ok` if the recipient's core has delivered the message to its event loop.
         result: Result<(), SendError>,
@@ -442,9 +442,19 @@ impl Notification {
     /// ```
     pub fn liveness(&self) -> Option<(MemberId, bool)> {
         let is_live = matches!(self, Self::Up { .. });
-        let is_gone = matches!(self, Self::Down { .. } | Self::Died { .. } | Self::Left { .. })
-            || matches!(self, Self::Expired { .. } | Self::Revoked { .. });
-        Some((self.subject().filter(|_| is_live || is_gone)?, is_live))
+        let is_gone = matches!(
+            self,
+            Self::Down { .. }
+                | Self::Died { .. }
+                | Self::Left { .. }
+                | Self::Expired { .. }
+                | Self::Revoked { .. }
+        );
+        if !is_live && !is_gone {
+            return None;
+        }
+
+        self.subject().map(|member| (member, is_live))
     }
 
     /// Returns the epoch of the note that this notification refers to, if any.
@@ -452,6 +462,7 @@ impl Notification {
         if let Self::Accused { accusation } = self {
             return Some(accusation.epoch);
         }
+
         let (Self::Up { epoch, .. }
         | Self::Down { epoch, .. }
         | Self::Rebutted { epoch, .. }

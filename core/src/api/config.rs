@@ -79,6 +79,7 @@ impl Config {
         now: Now,
     ) -> Result<(Certificate, RevocationSet), ConfigError> {
         let revoked = stored.revocations(&mut self.root, &*self.verifier, now.wall);
+
         let certificate = Certificate::parse(&me.certificate, &self.root)?;
         if !certificate.verify(&self.root, &*self.verifier) {
             return Err(ConfigError::Certificate(CertificateError::BadSignature));
@@ -89,6 +90,7 @@ impl Config {
         if revoked.contains(&certificate.id) {
             return Err(ConfigError::Revoked(certificate.id));
         }
+
         let max_clock_skew = self.root.params.max_clock_skew();
         if now.wall > certificate.not_after + max_clock_skew {
             return Err(ConfigError::Expired { now: now.wall, until: certificate.not_after });
@@ -96,6 +98,7 @@ impl Config {
         if now.wall + max_clock_skew < certificate.not_before {
             return Err(ConfigError::NotYetValid { now: now.wall, from: certificate.not_before });
         }
+
         if self.addrs.len() > ADDRS_MAX {
             return Err(ConfigError::TooManyAddrs);
         }
@@ -103,7 +106,8 @@ impl Config {
         if self.tags.len() > TAGS_MAX {
             return Err(ConfigError::TagsTooLong);
         }
-        // R15: the highest possible epoch may already have been used.
+
+        // Epochs never repeat, and the highest one may already have been used (R15).
         if stored.epoch_ceiling == u64::MAX {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
@@ -113,7 +117,9 @@ impl Config {
 
 /// Converts IPv4-mapped addresses, which a peer with an IPv4 socket could not dial, to IPv4.
 pub(crate) fn canonicalise(addrs: &mut [SocketAddr]) {
-    addrs.iter_mut().for_each(|addr| addr.set_ip(addr.ip().to_canonical()));
+    for addr in addrs {
+        addr.set_ip(addr.ip().to_canonical());
+    }
 }
 
 /// This member's certificate and key.
@@ -145,8 +151,9 @@ impl PersistedState {
     ) -> RevocationSet {
         let mut revoked = RevocationSet::default();
         let max_clock_skew = root.params.max_clock_skew();
-        for bytes in Frame::decode_saved(&self.records).map(|saved| saved.lists).unwrap_or_default()
-        {
+        let lists = Frame::decode_saved(&self.records).map(|saved| saved.lists).unwrap_or_default();
+
+        for bytes in lists {
             let Ok(list) = Revocations::parse(bytes, &root.params) else { continue };
             if let Some(next) = list.root_after(root, verifier) {
                 if next.key != root.key {
@@ -168,7 +175,7 @@ impl PersistedState {
 pub enum ConfigError {
     /// The certificate is invalid or belongs to another network.
     #[error("invalid certificate: {0}")]
-    Certificate(#[from] crate::certificate::CertificateError),
+    Certificate(#[from] CertificateError),
     /// The key does not match the certificate.
     #[error("key does not match the certificate of {0}")]
     WrongKey(MemberId),

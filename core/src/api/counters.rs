@@ -59,7 +59,7 @@ pub struct Counters {
     pub rebuttals: u64,
     /// Synchronisations started (R13).
     pub syncs: u64,
-    /// Events rejected because of back-pressure.
+    /// Inputs rejected because of back-pressure.
     pub refused: u64,
     /// Frames dropped because a lane was full. Synchronisation delivers their records later.
     pub dropped: u64,
@@ -182,7 +182,8 @@ counts! {
 impl Traffic {
     pub(crate) fn datagram(&mut self, bytes: &[u8]) {
         let is_probe = bytes.first() == Some(&codes::DATAGRAM_PACKET);
-        *(if is_probe { &mut self.probes } else { &mut self.pings }) += bytes.len() as u64;
+        let sum = if is_probe { &mut self.probes } else { &mut self.pings };
+        *sum += bytes.len() as u64;
     }
 
     pub(crate) fn frame(&mut self, bytes: &[u8]) {

@@ -54,7 +54,7 @@ pub enum Input<'a> {
         /// verifies it again.
         certificate: &'a [u8],
     },
-    /// A requested dial has started or is already in progress. Its timeout runs from this event,
+    /// A requested dial has started or is already in progress. Its timeout runs from this input,
     /// which excludes time spent queued behind other dials (R5). Never rejected.
     Dialing {
         /// The member being dialled.
@@ -165,7 +165,7 @@ pub enum Input<'a> {
 }
 
 impl Input<'_> {
-    /// Copies the event and its bytes, so that it can be queued.
+    /// Copies the input and its bytes, so that it can be queued.
     pub fn into_owned(self) -> OwnedInput {
         OwnedInput(postcard::to_allocvec(&self).expect("events are serialisable"))
     }
@@ -176,7 +176,7 @@ impl Input<'_> {
 pub struct OwnedInput(Vec<u8>);
 
 impl OwnedInput {
-    /// Returns the event, for [`Protocol::handle`](crate::Protocol::handle).
+    /// Returns the input, for [`Protocol::handle`](crate::Protocol::handle).
     pub fn as_input(&self) -> Input<'_> {
         postcard::from_bytes(&self.0).expect("the bytes are a serialised event")
     }
@@ -251,7 +251,7 @@ pub struct SetValue {
     pub is_withdrawable: bool,
 }
 
-/// The reason an event was rejected. The member's state is unchanged.
+/// The reason an input was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from

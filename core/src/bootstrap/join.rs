@@ -4,10 +4,10 @@
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
 //! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Substitutes.** If none of its contacts responds, a member falls back on any peer with a link: those
-//! that dialled it, and the members of its view that answered a probe. This helps if all members in its saved view
-//! have since left, or if its seed crashes during the first exchange. Substitutes are treated like
-//! referred members, so the join stays unconfirmed.
+//! **Substitutes.** If none of its contacts responds, a member falls back on any peer with a link:
+//! those that dialled it, and the members of its view that answered a probe. This helps if all
+//! members in its saved view have since left, or if its seed crashes during the first exchange.
+//! Substitutes are treated like referred members, so the join stays unconfirmed.
 
 use super::{Bootstrap, DIAL_DELTAS, Known};
 use crate::{
@@ -96,11 +96,13 @@ impl Bootstrap {
     pub(crate) fn poll_sync(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let has_tried_all = || !self.is_stuck() && self.is_settled(exchange, now);
         let delta = exchange.members.slow_delta();
+
         // Contacts that crash or stall, and are then dialled again, must not hold back the view.
         let is_overdue = self.first_synced.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS);
         if !self.has_enough_contacts() && !is_overdue && !has_tried_all() {
             return false;
         }
+
         if self.phase == Phase::Syncing {
             self.phase = Phase::Settling { since: now };
         }
@@ -118,12 +120,16 @@ impl Bootstrap {
         self.phase = Phase::Joined { at: now };
         self.is_confirmed = is_first;
         self.poll_confirmation();
+
         match (is_first, self.is_confirmed) {
             (true, _) => mark!(R16Alone),
             (false, true) => mark!(R16Confirmed),
             (false, false) => mark!(R16Unconfirmed),
         }
-        self.pool.take_if(|_| self.is_confirmed);
+
+        if self.is_confirmed {
+            self.pool = None;
+        }
         self.is_confirmed
     }
 
@@ -144,10 +150,12 @@ impl Bootstrap {
     fn has_enough_contacts(&self) -> bool {
         planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
+
         // Ignore the member count if it is below the number of synced contacts, since it must be
         // stale.
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
-        synced >= others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1))
+        let needed = others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1));
+        synced >= needed
     }
 
     /// Returns `true` if every contact has been tried, and the view has been synced with all that
@@ -159,6 +167,7 @@ impl Bootstrap {
     /// other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let delta = exchange.members.slow_delta();
+
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
         let waits_for = |member: &MemberId| {
@@ -166,11 +175,13 @@ impl Bootstrap {
                 && !has_substitute(member)
                 && !self.synced.contains(member)
         };
+
         let was_tried = |member: &MemberId, known: &Known| {
             known.was_tried
-                || known.first_dialed.is_some_and(|asked| now.since(asked) >= delta * DIAL_DELTAS)
+                || known.first_dialed.is_some_and(|at| now.since(at) >= delta * DIAL_DELTAS)
                 || self.synced.contains(member)
         };
+
         self.seeds.is_settled(waits_for, delta, now)
             && self
                 .known
@@ -199,10 +210,10 @@ impl Bootstrap {
         now: Mono,
     ) -> Option<ContactStep> {
         let is_substitute = !self.is_direct_contact(contact);
-        if self.synced.contains(contact) || is_substitute && self.referred.is_synced(contact) {
+        if self.synced.contains(contact) || (is_substitute && self.referred.is_synced(contact)) {
             return None;
         }
-        let delta = exchange.members.slow_delta();
+
         if exchange.is_done(contact) {
             if is_substitute {
                 self.referred.on_synced(contact);
@@ -213,19 +224,23 @@ impl Bootstrap {
             }
             return None;
         }
+
         // Giving up on the only contact gains little, and costs a busy seed another handshake.
         let is_only = self.seeds.is_only(contact) && self.known.is_empty();
-        let timeout = delta * if is_only { KEEP_DELTAS } else { 2 };
+        let delta = exchange.members.slow_delta();
+        let timeout = if is_only { delta * KEEP_DELTAS } else { delta * 2 };
         let is_useless = exchange.links.unproductive_for(contact, now) > timeout;
         planted!(StallerKept => let is_useless = false);
         if is_useless {
             return Some(ContactStep::Disconnect);
         }
+
         let is_other_running = now.since(self.sync_started) < delta / 4
             && exchange.links.peers().any(|id| self.is_contact(id) && exchange.is_running(id));
         if !exchange.is_idle(contact) || is_other_running {
             return None;
         }
+
         self.on_sync(now);
         Some(ContactStep::Compare)
     }
@@ -245,6 +260,7 @@ impl Bootstrap {
         let is_candidate = |id: &MemberId| !self.is_direct_contact(id);
         let substitutes: Vec<MemberId> =
             exchange.links.peers().copied().filter(is_candidate).collect();
+
         self.referred.retry();
         for id in &substitutes {
             self.referred.add(*id, id.prefix());
@@ -263,6 +279,7 @@ impl Bootstrap {
         if self.pool.is_none() {
             return false;
         }
+
         if self.is_settled(exchange, now) {
             self.sample_contacts(self.contacts, rng);
         }

@@ -84,14 +84,19 @@ struct Pool {
 impl Pool {
     /// Picks a random member, other than `me`, that has not been sampled yet.
     fn sample(&mut self, me: &MemberId, rng: &mut Rng) -> Option<MemberId> {
-        let Self { view, sampled: drawn, remaining: left } = self;
-        *left -= 1;
-        // Nearly every slot holds a member that is neither skippable nor sampled, so the search is short.
-        let (from, slots) = (rng.below(u64::from(view.index_bound())) as Ix, view.index_bound());
-        let at = |ix: Ix| Some((ix, *view.non_skippable(ix).filter(|id| *id != me)?));
-        let (ix, id) =
-            (from..slots).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
-        drawn.insert(ix);
+        self.remaining -= 1;
+        let slots = self.view.index_bound();
+        let start = rng.below(u64::from(slots)) as Ix;
+
+        // Nearly every slot holds a member that is neither skippable nor sampled, so the search is
+        // short.
+        let mut unsampled = (start..slots).chain(0..start).filter(|ix| !self.sampled.contains(ix));
+        let (ix, id) = unsampled.find_map(|ix| {
+            let id = self.view.non_skippable(ix).filter(|id| *id != me)?;
+            Some((ix, *id))
+        })?;
+
+        self.sampled.insert(ix);
         Some(id)
     }
 }
@@ -124,23 +129,26 @@ impl Bootstrap {
     pub(crate) fn remember(&mut self, members: &Membership, restored: &Restored, rng: &mut Rng) {
         let run = restored.run;
         let is_confirmed = run.is_confirmed;
+        self.is_confirmed = is_confirmed;
         self.has_left_peers = run.has_left_peers;
+
         let others = members.non_skippable().saturating_sub(1); // excluding this member
         if others > 0 || run.has_left_peers || !restored.skippable.is_empty() {
             // The previous run had peers, so this is not the first member even if no seeds were
             // given. If that run knew all other members, its count is as reliable as the CA's.
             self.others = (is_confirmed && others > 0).then_some(others as u32);
         }
-        self.is_confirmed = is_confirmed;
 
         self.next_sample = self.next_sample + members.delta() * 2;
         if is_confirmed {
-            // R13: try the suppliers first. They are as random as any other members, and attackers
-            // cannot exhaust this member's quota with them.
-            let drawn = BTreeSet::from_iter(members.suppliers(&self.me));
-            self.known.extend(drawn.iter().map(|ix| (members.id(*ix), Known::default())));
+            // Try the suppliers first. They are as random as any other members, and attackers
+            // cannot exhaust this member's quota with them (R13).
+            let suppliers = BTreeSet::from_iter(members.suppliers(&self.me));
+            self.known.extend(suppliers.iter().map(|ix| (members.id(*ix), Known::default())));
+
             let view = Snapshot::of(members, run);
-            self.pool = Some(Pool { view, remaining: others - drawn.len(), sampled: drawn });
+            let remaining = others - suppliers.len();
+            self.pool = Some(Pool { view, sampled: suppliers, remaining });
             self.sample_contacts(self.contacts - self.known.len(), rng);
         }
     }
@@ -153,6 +161,7 @@ impl Bootstrap {
                 self.known.insert(id, Known::default());
             }
         }
+
         if pool.remaining == 0 {
             self.pool = None;
         }
@@ -183,7 +192,8 @@ impl Bootstrap {
 
     /// Discards the number of other members and the confirmation, which are stale after an absence.
     pub(crate) fn start_rejoin(&mut self) {
-        (self.others, self.is_confirmed) = (None, false);
+        self.others = None;
+        self.is_confirmed = false;
         self.synced.clear();
     }
 
@@ -269,6 +279,7 @@ impl Bootstrap {
         if !self.seeds.exists(seed) {
             return false;
         }
+
         let is_me = member == self.me;
         self.seeds.on_up(seed, member, is_me);
         self.wake(now);
@@ -293,13 +304,16 @@ impl Bootstrap {
         if !self.seeds.exists(seed) {
             return false;
         }
+
         let backoff = self.seed_backoff(members);
-        let is_last = self.seeds.on_down(seed, backoff, rng, now) && links.is_empty();
-        if is_last {
+        let are_all_down = self.seeds.on_down(seed, backoff, rng, now);
+        let should_report = are_all_down && links.is_empty();
+        if should_report {
             self.seeds.on_reported();
         }
+
         self.wake(now);
-        is_last
+        should_report
     }
 
     /// Dials the seeds that are due, and returns the time at which the next seed is due. A seed that is
@@ -317,6 +331,7 @@ impl Bootstrap {
         };
         let backoff = self.seed_backoff(members);
         let (due, next) = self.seeds.poll(is_found, backoff, rng, now);
+
         for seed in due {
             out.push(Action::DialSeed { seed });
         }
@@ -349,6 +364,7 @@ impl Bootstrap {
             if out.is_connected(member) || self.synced.contains(member) {
                 continue;
             }
+
             // Do not wait for a contact that has no address or whose lease has expired: it cannot
             // respond.
             known.was_tried = members.by_id(member).is_none_or(|peer| peer.note.addrs().is_empty());
@@ -382,13 +398,16 @@ impl Bootstrap {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
+
         // A seed that is known and not skippable counts as found without a link, unless its view is still
         // needed for the join.
         let is_present = members.ix(member).is_some_and(|ix| !members.is_skippable(ix));
-        if !(self.has_joined() && is_present && (self.is_confirmed || self.synced.contains(member)))
-        {
+        let needs_view =
+            !self.has_joined() || (!self.is_confirmed && !self.synced.contains(member));
+        if !is_present || needs_view {
             self.seeds.on_lost(member, self.seed_backoff(members), rng, now);
         }
+
         self.wake(now);
     }
 }

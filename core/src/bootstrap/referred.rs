@@ -34,7 +34,9 @@ impl Referred {
     pub(super) fn add(&mut self, by: MemberId, named: IdPrefix) {
         let count = self.members.values().filter(|status| status.by == by).count();
         let has_capacity = count < INTRODUCED_MAX && self.members.len() < INTRODUCED_ALL_MAX;
-        if has_capacity && !self.members.values().any(|status| status.by.prefix() == named) {
+        let is_referrer = self.members.values().any(|status| status.by.prefix() == named);
+
+        if has_capacity && !is_referrer {
             self.members.entry(named).or_insert(Status { by, was_tried: false, is_synced: false });
         }
     }

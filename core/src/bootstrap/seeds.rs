@@ -100,12 +100,13 @@ impl Seeds {
     ) -> bool {
         let seed = &mut self.seeds[usize::from(seed)];
         seed.is_me = false;
+
         // The failed dial has been sending packets all along, so its duration counts as backoff.
         seed.schedule_retry(backoff, rng, seed.dialed);
         seed.next = seed.next.max(now);
 
-        self.seeds.iter().all(|seed| seed.was_tried && !matches!(seed.state, State::Up(_)))
-            && !self.is_reported
+        let is_down = |seed: &Seed| seed.was_tried && !matches!(seed.state, State::Up(_));
+        self.seeds.iter().all(is_down) && !self.is_reported
     }
 
     pub(super) fn on_reported(&mut self) {
@@ -140,9 +141,12 @@ impl Seeds {
         rng: &mut Rng,
         now: Mono,
     ) -> (Vec<u16>, Option<Mono>) {
-        let (mut due, mut next) = (Vec::new(), None);
+        let mut due = Vec::new();
+        let mut next: Option<Mono> = None;
+
         for (at, seed) in self.seeds.iter_mut().enumerate() {
-            // The seed went down, its link was refused locally, or its name may have other addresses by now.
+            // Retry if the seed went down or its link was refused locally. A seed that led to the
+            // local member is retried too, because its name may have other addresses by now.
             if matches!(&seed.state, State::Up(member) if seed.is_me || !is_found(member)) {
                 seed.schedule_retry(backoff, rng, now);
             }
@@ -152,6 +156,7 @@ impl Seeds {
             if seed.state != State::Idle {
                 continue;
             }
+
             if seed.next <= now {
                 if seed.was_tried {
                     mark!(R16Seed);
@@ -161,9 +166,10 @@ impl Seeds {
                 seed.backoff = seed.backoff.max(backoff.first);
                 due.push(at as u16);
             } else {
-                next = Some(next.map_or(seed.next, |next: Mono| next.min(seed.next)));
+                next = Some(next.map_or(seed.next, |next| next.min(seed.next)));
             }
         }
+
         (due, next)
     }
 

@@ -39,8 +39,8 @@ pub struct Grant {
     /// Identifies the last change of the roles, or 0 if there was none. Only the CA sets it; see
     /// [`RoleChange`](crate::records::RoleChange).
     pub revision: u64,
-    /// The roles that were granted again after a withdrawal, or added to those of a trust rule, each with its
-    /// revision. Only the CA sets it.
+    /// The roles that were granted again after a withdrawal, or added to those of a trust rule,
+    /// each with its revision. Only the CA sets it.
     pub regranted: BTreeMap<String, u64>,
     /// For a member that enrolled with a platform's token: a hash of the issuer, rule and namespace.
     /// Only the CA sets it.
@@ -104,38 +104,52 @@ impl Grant {
         if let Some(role) = self.roles.iter().find(|role| !is_role(role)) {
             return Err(GrantError::Role(role.clone()));
         }
+
         let name = self.name.iter().map(|name| format!("name={name}\n"));
         let roles = self.roles.iter().map(|role| format!("role={role}\n"));
         let ephemeral = self.ephemeral.then(|| "ephemeral=true\n".into());
-        let again = self.regranted.iter().map(|(role, at)| format!("again={role}:{at}\n"));
-        let text: String = name.chain(roles).chain(ephemeral).chain(again).collect();
+        let regranted =
+            self.regranted.iter().map(|(role, revision)| format!("again={role}:{revision}\n"));
+        let mut text: String = name.chain(roles).chain(ephemeral).chain(regranted).collect();
         if text.len() > GRANT_MAX {
             return Err(GrantError::TooLong(text.len()));
         }
-        // These lines do not count, so that a role can always be withdrawn.
-        let revision = (self.revision > 0).then(|| format!("revision={}\n", self.revision));
-        let scope = self.scope.map(|scope| format!("scope={scope}\n"));
-        Ok(String::from_iter([text].into_iter().chain(revision).chain(scope)).into())
+
+        // These lines do not count towards the limit, so that a role can always be withdrawn.
+        if self.revision > 0 {
+            text.push_str(&format!("revision={}\n", self.revision));
+        }
+        if let Some(scope) = self.scope {
+            text.push_str(&format!("scope={scope}\n"));
+        }
+        Ok(text.into_bytes())
     }
 
     /// Decodes a grant, skipping unknown keys. Returns `None` if it is malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let text = core::str::from_utf8(bytes).ok()?;
-        text.lines().try_fold(Self::default(), |mut grant, line| match line.split_once('=')? {
-            ("name", name) => {
-                (grant.name.is_none() && is_member_name(name)).then(|| grant.with_name(name))
+        let mut grant = Self::default();
+
+        for line in text.lines() {
+            match line.split_once('=')? {
+                ("name", name) if grant.name.is_none() && is_member_name(name) => {
+                    grant.name = Some(name.into());
+                }
+                ("role", role) if is_role(role) => {
+                    grant.roles.insert(role.into());
+                }
+                ("name" | "role", _) => return None,
+                ("ephemeral", "true") => grant.ephemeral = true,
+                ("revision", number) => grant.revision = number.parse().ok()?,
+                ("scope", number) => grant.scope = Some(number.parse().ok()?),
+                ("again", value) => {
+                    let (role, revision) = value.split_once(':')?;
+                    grant.regranted.insert(role.into(), revision.parse().ok()?);
+                }
+                _ => {}
             }
-            ("role", role) => is_role(role).then(|| grant.with_role(role)),
-            ("ephemeral", "true") => Some(grant.ephemeral()),
-            ("revision", number) => Some(Self { revision: number.parse().ok()?, ..grant }),
-            ("scope", number) => Some(Self { scope: Some(number.parse().ok()?), ..grant }),
-            ("again", text) => {
-                let (role, revision) = text.split_once(':')?;
-                grant.regranted.insert(role.into(), revision.parse().ok()?);
-                Some(grant)
-            }
-            _ => Some(grant),
-        })
+        }
+        Some(grant)
     }
 }
 
@@ -144,7 +158,7 @@ impl Grant {
 /// print names and ids in the same position.
 pub fn is_member_name(text: &str) -> bool {
     (1..=MEMBER_NAME_MAX).contains(&text.len())
-        && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
         && !matches!(text.as_bytes(), [b'm' | b'M', b'-', ..])
 }
 
@@ -152,9 +166,10 @@ pub fn is_member_name(text: &str) -> bool {
 /// inner hyphens, which makes it a DNS label.
 pub fn is_role(text: &str) -> bool {
     let is_word = |word: &str| {
-        !word.is_empty() && word.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
+        !word.is_empty()
+            && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
     };
-    text == "*" || text.len() <= ROLE_MAX && text.split('-').all(is_word)
+    text == "*" || (text.len() <= ROLE_MAX && text.split('-').all(is_word))
 }
 
 #[cfg(test)]

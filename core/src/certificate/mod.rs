@@ -51,7 +51,8 @@ pub struct Root {
     pub params: NetworkParams,
     /// The CA's public key.
     pub key: PublicKey,
-    /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a network from 1.
+    /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a network
+    /// from 1.
     pub generation: u64,
     /// Start of the validity period.
     pub not_before: Wall,
@@ -135,6 +136,7 @@ impl Root {
     fn unverified(der: &[u8]) -> Result<(Self, Envelope), CertificateError> {
         let envelope = Envelope::open(der)?;
         let fields = profile::root(envelope.tbs(der))?;
+
         let root = Self {
             params: fields.params,
             key: fields.key,
@@ -175,6 +177,7 @@ impl Certificate {
     pub fn parse(der: &[u8], root: &Root) -> Result<Self, CertificateError> {
         let envelope = Envelope::open(der)?;
         let fields = profile::member(envelope.tbs(der), root)?;
+
         let certificate = Self {
             id: fields.id,
             not_before: fields.not_before,
@@ -186,6 +189,7 @@ impl Certificate {
             grant_at: (offset_of(der, &fields.grant)?, fields.grant.len() as u16),
             by_former: false,
         };
+
         Ok(match root.former() {
             Some(former) if fields.by_former => certificate.with_former_issuer(former.until),
             _ => certificate,
@@ -245,7 +249,8 @@ impl Certificate {
     /// Returns the name and roles that the CA attests. A malformed grant is treated as empty, so
     /// that members of different versions still agree that the certificate is valid.
     ///
-    /// To authorise a member, use [`View::grant`](crate::view::View::grant), which omits withdrawn roles.
+    /// To authorise a member, use [`View::grant`](crate::view::View::grant), which omits withdrawn
+    /// roles.
     pub fn grant(&self) -> Grant {
         let (at, len) = self.grant_at;
         Grant::decode(&self.der[at.into()..][..len.into()]).unwrap_or_default()

@@ -23,8 +23,8 @@ pub const OPEN_SERIAL: u8 = 2;
 
 /// Derives the root signing key of an open network.
 pub fn open_signer(network: &NetworkId) -> P256Signer {
-    let scalar = |n: u8| hash(HASH_OPEN, &[&network.0, &[n]]);
-    let key = (0..=u8::MAX).find_map(|n| P256Signer::from_scalar(&scalar(n)));
+    let scalar = |attempt: u8| hash(HASH_OPEN, &[&network.0, &[attempt]]);
+    let key = (0..=u8::MAX).find_map(|attempt| P256Signer::from_scalar(&scalar(attempt)));
     key.expect("each hash is a valid scalar except with probability 2⁻³²")
 }
 

@@ -23,6 +23,7 @@ impl NetworkParams {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut put = |field: &[u8]| bytes.extend_from_slice(field);
+
         put(&[VERSION]);
         put(&self.id.0);
         put(&[self.rings]);
@@ -33,6 +34,7 @@ impl NetworkParams {
         put(&self.patience_ms.to_be_bytes());
         put(&self.lease_s.to_be_bytes());
         put(&self.max_clock_skew_s.to_be_bytes());
+
         // Version 0.2.0 refuses trailing bytes, and could not enforce another rate anyway.
         if self.values_rate != VALUES_RATE {
             put(&self.values_rate.to_be_bytes());
@@ -40,35 +42,41 @@ impl NetworkParams {
         bytes
     }
 
-    /// Decodes the output of [`NetworkParams::encode`], with audits disabled. Returns `None` if the input is malformed or
-    /// [`NetworkParams::check`] fails.
+    /// Decodes the output of [`NetworkParams::encode`], with audits disabled. Returns `None` if the
+    /// input is malformed or [`NetworkParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
             return None;
         }
+
         let params = Self {
             id: NetworkId(reader.array()?),
             rings: reader.u8()?,
-            members: u32(&mut reader)?,
-            byzantine_ppm: u32(&mut reader)?,
-            epsilon_ppm: u32(&mut reader)?,
+            members: read_u32(&mut reader)?,
+            byzantine_ppm: read_u32(&mut reader)?,
+            epsilon_ppm: read_u32(&mut reader)?,
             preset: preset(reader.u8()?)?,
-            patience_ms: u32(&mut reader)?,
-            lease_s: u32(&mut reader)?,
-            max_clock_skew_s: u32(&mut reader)?,
-            values_rate: match reader.rest() {
-                [] => VALUES_RATE,
-                rest => Some(u32::from_be_bytes(rest.try_into().ok()?))
-                    .filter(|rate| *rate != VALUES_RATE)?,
-            },
+            patience_ms: read_u32(&mut reader)?,
+            lease_s: read_u32(&mut reader)?,
+            max_clock_skew_s: read_u32(&mut reader)?,
+            values_rate: decode_values_rate(reader.rest())?,
             audits: false,
         };
         params.check().is_ok().then_some(params)
     }
 }
 
-fn u32(reader: &mut Reader<'_>) -> Option<u32> {
+/// Decodes the optional last field. The default rate must be omitted, so that it has one encoding.
+fn decode_values_rate(bytes: &[u8]) -> Option<u32> {
+    if bytes.is_empty() {
+        return Some(VALUES_RATE);
+    }
+    let rate = u32::from_be_bytes(bytes.try_into().ok()?);
+    (rate != VALUES_RATE).then_some(rate)
+}
+
+fn read_u32(reader: &mut Reader<'_>) -> Option<u32> {
     reader.array().map(u32::from_be_bytes)
 }
 

@@ -8,7 +8,7 @@ use crate::{
     params::NetworkParams,
 };
 use CertificateError::{Malformed, NewerVersion, OtherNetwork, Profile, UnknownRoot};
-use alloc::sync::Arc;
+use alloc::{sync::Arc, vec::Vec};
 use der::{
     Decode, Encode, Header, Reader, SliceReader, Tag,
     asn1::{ObjectIdentifier, OctetStringRef},
@@ -61,11 +61,13 @@ impl Envelope {
         if der.len() > CERTIFICATE_MAX {
             return Err(Malformed);
         }
+
         let envelope = Self::frame(der).map_err(|_| Malformed)?;
         let rest = &der[usize::from(envelope.tbs_end)..];
         let Some(signature) = rest.strip_prefix(ALGORITHM) else {
             return Err(Profile("signature algorithm is not ecdsa-with-SHA256"));
         };
+
         let signature = decode_signature(signature).ok_or(Malformed)?;
         if !signature.is_low_s() {
             return Err(Profile(
@@ -82,6 +84,7 @@ impl Envelope {
         Some((first, &ders[first.len()..]))
     }
 
+    /// Locates the TBS, and checks that the outer SEQUENCE spans all of `der`.
     fn frame(der: &[u8]) -> der::Result<Self> {
         let mut reader = SliceReader::new(der)?;
         let outer = Header::decode(&mut reader)?;
@@ -89,6 +92,7 @@ impl Envelope {
         if u32::from(outer.length()) != u32::from(reader.remaining_len()) {
             return Err(Tag::Sequence.length_error().into());
         }
+
         let tbs_start = u32::from(reader.position()) as u16;
         let tbs_len = reader.tlv_bytes()?.len() as u16;
         Ok(Self { tbs_start, tbs_end: tbs_start + tbs_len })
@@ -110,6 +114,7 @@ fn decode_signature(bit_string: &[u8]) -> Option<Signature> {
     if tag != 0x03 || usize::from(len) != der.len() + 1 || unused != 0 {
         return None;
     }
+
     let signature = P256Signature::from_der(der).ok()?;
     // The parser may be lenient, so require the canonical encoding.
     (signature.to_der().as_bytes() == der).then(|| Signature(signature.to_bytes().into()))
@@ -125,45 +130,56 @@ pub(super) struct RootFields {
     pub(super) subject: Arc<[u8]>,
 }
 
+/// Parses a root certificate.
 pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     let tbs = Tbs::parse(tbs)?;
     let subject = encode(tbs.0.subject())?;
     if encode(tbs.0.issuer())? != subject {
         return Err(Profile("root is not self-issued"));
     }
-    let (mut params, mut is_ca, mut signs) = (None, false, false);
+
+    let mut is_ca = false;
+    let mut signs_certificates = false;
+    let mut params = None;
     let mut audits = false;
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
             BASIC_CONSTRAINTS => is_ca = extension.critical && value == IS_CA,
-            KEY_USAGE => signs = extension.critical && value == SIGNS_CERTIFICATES,
+            KEY_USAGE => signs_certificates = extension.critical && value == SIGNS_CERTIFICATES,
             EXTENDED_KEY_USAGE | ALTERNATIVE_NAME => {
                 return Err(Profile("root has a member-only extension"));
             }
-            oid if is_params(oid) => params = Some(network_params(value)?),
+            oid if oid.arcs().eq(PARAMS_OID) => params = Some(network_params(value)?),
             oid if oid.arcs().eq(AUDITS_OID) => audits = true,
             _ => reject_if_critical(extension)?,
         }
     }
-    if !is_ca || !signs {
+    if !is_ca || !signs_certificates {
         return Err(Profile("root is not marked as a certificate-signing CA"));
     }
+
     let (not_before, not_after) = tbs.dates()?;
     let params = params.ok_or(Profile("root has no network parameters"))?;
-    let params = NetworkParams { audits, ..params };
-    let (validity, generation) = (tbs.validity()?.into(), tbs.serial());
-    let (key, subject) = (tbs.key()?, subject.into());
-    Ok(RootFields { generation, params, key, not_before, not_after, validity, subject })
+    Ok(RootFields {
+        params: NetworkParams { audits, ..params },
+        validity: tbs.validity()?.into(),
+        generation: tbs.serial(),
+        key: tbs.key()?,
+        subject: subject.into(),
+        not_before,
+        not_after,
+    })
 }
 
 pub(super) fn not_after(tbs: &[u8]) -> Result<Wall, CertificateError> {
-    Ok(Tbs::parse(tbs)?.dates()?.1)
+    let (_, not_after) = Tbs::parse(tbs)?.dates()?;
+    Ok(not_after)
 }
 
 pub(super) struct CrossFields {
-    pub(super) issuer: alloc::vec::Vec<u8>,
-    pub(super) subject: alloc::vec::Vec<u8>,
+    pub(super) issuer: Vec<u8>,
+    pub(super) subject: Vec<u8>,
     pub(super) key: PublicKey,
     pub(super) not_after: Wall,
 }
@@ -171,41 +187,50 @@ pub(super) struct CrossFields {
 /// Parses a cross certificate, which one root issues for another.
 pub(super) fn cross(tbs: &[u8]) -> Result<CrossFields, CertificateError> {
     let tbs = Tbs::parse(tbs)?;
-    let (mut is_ca, mut signs) = (false, false);
+
+    let mut is_ca = false;
+    let mut signs_certificates = false;
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
             BASIC_CONSTRAINTS => is_ca = extension.critical && value == IS_CA,
-            KEY_USAGE => signs = extension.critical && value == SIGNS_CERTIFICATES,
+            KEY_USAGE => signs_certificates = extension.critical && value == SIGNS_CERTIFICATES,
             EXTENDED_KEY_USAGE | ALTERNATIVE_NAME => {
                 return Err(Profile("cross certificate has a member-only extension"));
             }
             _ => reject_if_critical(extension)?,
         }
     }
-    if !is_ca || !signs {
+    if !is_ca || !signs_certificates {
         return Err(Profile("cross certificate is not marked as a certificate-signing CA"));
     }
-    let (issuer, subject) = (encode(tbs.0.issuer())?, encode(tbs.0.subject())?);
-    Ok(CrossFields { issuer, subject, key: tbs.key()?, not_after: tbs.dates()?.1 })
+
+    let issuer = encode(tbs.0.issuer())?;
+    let subject = encode(tbs.0.subject())?;
+    let key = tbs.key()?;
+    let (_, not_after) = tbs.dates()?;
+    Ok(CrossFields { issuer, subject, key, not_after })
 }
 
 pub(super) struct MemberFields {
     /// Whether the certificate was issued by the former root.
     pub(super) by_former: bool,
     /// The encoded grant, or nothing.
-    pub(super) grant: alloc::vec::Vec<u8>,
+    pub(super) grant: Vec<u8>,
     pub(super) id: MemberId,
     pub(super) key: PublicKey,
     pub(super) not_before: Wall,
     pub(super) not_after: Wall,
 }
 
+/// Parses a member certificate, whose issuer must be `root` or its former root.
 pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, CertificateError> {
     let tbs = Tbs::parse(tbs)?;
     let issuer = encode(tbs.0.issuer())?;
     let by_former = root.former().is_some_and(|former| issuer == *former.root.subject);
-    let (mut id, mut grant) = (None, &[][..]);
+
+    let mut id = None;
+    let mut grant: &[u8] = &[];
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
@@ -227,16 +252,20 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
             _ => reject_if_critical(extension)?,
         }
     }
+
     let (not_before, not_after) = tbs.dates()?;
     let id = id.ok_or(Profile("missing member URI"))?;
     if issuer != *root.subject && !by_former {
         return Err(UnknownRoot);
     }
+
     let key = tbs.key()?;
     if let Some(validity) = &root.open {
         let has_root_dates = tbs.validity()? == **validity;
-        super::open::check(&id, &key, has_root_dates, tbs.is_plain(super::OPEN_SERIAL)?)?;
+        let is_plain = tbs.is_plain(super::OPEN_SERIAL)?;
+        super::open::check(&id, &key, has_root_dates, is_plain)?;
     }
+
     Ok(MemberFields { by_former, grant: grant.to_vec(), id, key, not_before, not_after })
 }
 
@@ -250,6 +279,7 @@ pub(super) fn claimed_id(tbs: &[u8], root: &Root) -> Option<MemberId> {
 fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
     const INVALID_SAN: CertificateError =
         Profile("subject alternative name must be a single `ifrit://NETWORK/ID` URI");
+
     // A valid URI is 77 bytes long, so both headers use the short length form.
     let (&[0x30, outer, 0x86, inner], uri) = value.split_first_chunk().ok_or(INVALID_SAN)? else {
         return Err(INVALID_SAN);
@@ -257,15 +287,18 @@ fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
     if usize::from(inner) != uri.len() || usize::from(outer) != uri.len() + 2 {
         return Err(INVALID_SAN);
     }
+
     let uri = core::str::from_utf8(uri).map_err(|_| INVALID_SAN)?;
-    let (network, id) =
-        uri.strip_prefix(SCHEME).and_then(|path| path.split_once('/')).ok_or(INVALID_SAN)?;
+    let path = uri.strip_prefix(SCHEME).ok_or(INVALID_SAN)?;
+    let (network, id) = path.split_once('/').ok_or(INVALID_SAN)?;
     let id = MemberId::from_base32(id).map_err(|_| INVALID_SAN)?;
     if uri == super::member_uri(&root.params.id, &id) {
         return Ok(id);
     }
-    let is_network =
-        network.len() == 16 && network.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+
+    // Only a URI that is otherwise canonical counts as that of another network.
+    let is_network = network.len() == 16
+        && network.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     Err(if is_network && uri.ends_with(&id.base32()) { OtherNetwork } else { INVALID_SAN })
 }
 
@@ -275,17 +308,13 @@ fn network_params(value: &[u8]) -> Result<NetworkParams, CertificateError> {
     NetworkParams::decode(octets.as_bytes()).ok_or(Profile("invalid network parameters"))
 }
 
-fn is_params(oid: ObjectIdentifier) -> bool {
-    oid.arcs().eq(PARAMS_OID)
-}
-
 /// Rejects an unknown extension if it is critical. Later versions mark an extension as critical if
 /// older members must not ignore it.
 fn reject_if_critical(extension: &Extension) -> Result<(), CertificateError> {
     if extension.critical { Err(NewerVersion) } else { Ok(()) }
 }
 
-fn encode(value: &impl Encode) -> Result<alloc::vec::Vec<u8>, CertificateError> {
+fn encode(value: &impl Encode) -> Result<Vec<u8>, CertificateError> {
     value.to_der().map_err(|_| Malformed)
 }
 
@@ -295,6 +324,7 @@ pub(super) struct Tbs(TbsCertificate);
 impl Tbs {
     fn parse(bytes: &[u8]) -> Result<Self, CertificateError> {
         let tbs = TbsCertificate::from_der(bytes).map_err(|_| Malformed)?;
+
         if encode(&tbs)? != bytes {
             return Err(Profile("non-canonical DER encoding"));
         }
@@ -307,11 +337,9 @@ impl Tbs {
         if tbs.issuer_unique_id().is_some() || tbs.subject_unique_id().is_some() {
             return Err(Profile("unique identifiers are not allowed"));
         }
+
         let tbs = Self(tbs);
-        let is_duplicate = |(i, a): (usize, &Extension)| {
-            tbs.extensions()[..i].iter().any(|b| a.extn_id == b.extn_id)
-        };
-        if tbs.extensions().iter().enumerate().any(is_duplicate) {
+        if tbs.has_duplicate_extension() {
             return Err(Profile("duplicate extension"));
         }
         Ok(tbs)
@@ -319,6 +347,13 @@ impl Tbs {
 
     fn extensions(&self) -> &[Extension] {
         self.0.extensions().map_or(&[], |extensions| extensions)
+    }
+
+    fn has_duplicate_extension(&self) -> bool {
+        let extensions = self.extensions();
+        extensions.iter().enumerate().any(|(i, extension)| {
+            extensions[..i].iter().any(|earlier| earlier.extn_id == extension.extn_id)
+        })
     }
 
     fn key(&self) -> Result<PublicKey, CertificateError> {
@@ -333,11 +368,11 @@ impl Tbs {
         if bytes.len() > 8 {
             0
         } else {
-            bytes.iter().fold(0, |serial, byte| serial << 8 | u64::from(*byte))
+            bytes.iter().fold(0, |serial, byte| (serial << 8) | u64::from(*byte))
         }
     }
 
-    pub(super) fn validity(&self) -> Result<alloc::vec::Vec<u8>, CertificateError> {
+    pub(super) fn validity(&self) -> Result<Vec<u8>, CertificateError> {
         encode(self.0.validity())
     }
 
@@ -345,20 +380,25 @@ impl Tbs {
     /// the two standard member extensions.
     pub(super) fn is_plain(&self, serial: u8) -> Result<bool, CertificateError> {
         let [name, usage] = self.extensions() else { return Ok(false) };
-        let ids = (name.extn_id, name.critical, usage.extn_id, usage.critical);
-        Ok(ids == (ALTERNATIVE_NAME, true, EXTENDED_KEY_USAGE, false)
+        let is_standard_name = name.extn_id == ALTERNATIVE_NAME && name.critical;
+        let is_standard_usage = usage.extn_id == EXTENDED_KEY_USAGE && !usage.critical;
+
+        Ok(is_standard_name
+            && is_standard_usage
             && self.0.serial_number().as_bytes() == [serial]
             && encode(self.0.subject())? == EMPTY_NAME)
     }
 
+    /// Returns the start and end of the validity period.
     fn dates(&self) -> Result<(Wall, Wall), CertificateError> {
         let validity = self.0.validity();
         let wall = |time: x509_cert::time::Time| Wall::default() + time.to_unix_duration();
-        let (from, until) = (wall(validity.not_before), wall(validity.not_after));
-        if from > until {
-            Err(Profile("validity period ends before it starts"))
-        } else {
-            Ok((from, until))
+        let not_before = wall(validity.not_before);
+        let not_after = wall(validity.not_after);
+
+        if not_before > not_after {
+            return Err(Profile("validity period ends before it starts"));
         }
+        Ok((not_before, not_after))
     }
 }

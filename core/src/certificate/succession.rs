@@ -59,12 +59,16 @@ impl Root {
         if bytes.len() > BUNDLE_MAX {
             return Err(Malformed);
         }
+
         let (root, rest) = Envelope::split(bytes).ok_or(Malformed)?;
         if rest.is_empty() {
             return Self::parse(root, verifier);
         }
+
         let (former, cross) = Envelope::split(rest).ok_or(Malformed)?;
-        Self::parse(root, verifier)?.with_former(Self::parse(former, verifier)?, cross, verifier)
+        let root = Self::parse(root, verifier)?;
+        let former = Self::parse(former, verifier)?;
+        root.with_former(former, cross, verifier)
     }
 
     /// Returns the DER encoding of this root, followed by the former root and the cross
@@ -112,6 +116,7 @@ impl Root {
         if former.subject == self.subject || former.key == self.key {
             return Err(Profile("successor root must have a new name and a new key"));
         }
+
         let envelope = Envelope::open(cross)?;
         let fields = profile::cross(envelope.tbs(cross))?;
         if fields.issuer != *former.subject
@@ -123,6 +128,7 @@ impl Root {
         if !verifier.verify(&former.key, envelope.tbs(cross), &envelope.signature(cross)) {
             return Err(BadSignature);
         }
+
         // The root before the former one is no longer trusted.
         let root = Self { former: None, ..former };
         let former = FormerRoot { root, until: fields.not_after, cross: cross.into() };
@@ -136,11 +142,13 @@ impl Root {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
         planted!(AnySuccessor => return Self::from_bundle(bundle, verifier).ok());
+
         let is_other_issue =
             || Self::parse(former, verifier).is_ok_and(|root| root.key == self.key);
         if *former != *self.der && !is_other_issue() {
             return None;
         }
+
         let (root, envelope) = Self::unverified(root).ok()?;
         let root = root.with_former(self.clone(), cross, verifier).ok()?;
         root.is_signed(&envelope, verifier).then_some(root)
@@ -149,29 +157,32 @@ impl Root {
     /// Returns `true` if this root cross-signed a successor that requires a later version. Peers
     /// that present such a bundle are not misbehaving.
     pub(crate) fn has_later_successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> bool {
-        let signed = || {
-            let (root, rest) = Envelope::split(bundle)?;
-            let (former, cross) = Envelope::split(rest)?;
-            if !self.has_key_of(former) || !matches!(Self::unverified(root), Err(NewerVersion)) {
-                return None;
-            }
-            let envelope = Envelope::open(cross).ok()?;
-            profile::cross(envelope.tbs(cross)).ok()?;
-            Some(verifier.verify(&self.key, envelope.tbs(cross), &envelope.signature(cross)))
-        };
-        signed() == Some(true)
+        let Some((root, rest)) = Envelope::split(bundle) else { return false };
+        let Some((former, cross)) = Envelope::split(rest) else { return false };
+        if !self.has_key_of(former) || !matches!(Self::unverified(root), Err(NewerVersion)) {
+            return false;
+        }
+
+        let Ok(envelope) = Envelope::open(cross) else { return false };
+        let tbs = envelope.tbs(cross);
+        profile::cross(tbs).is_ok() && verifier.verify(&self.key, tbs, &envelope.signature(cross))
     }
 
     /// Returns the first certificate in `bundle` if it is a later issue of this root. The former
     /// root is kept, because the rest of the bundle is not authenticated.
     pub fn reissue(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
-        let (root, envelope) = Self::unverified(Envelope::split(bundle)?.0).ok()?;
+        let (der, _) = Envelope::split(bundle)?;
+        let (root, envelope) = Self::unverified(der).ok()?;
+
         let is_reissue = root.supersedes(self)
             && root.subject == self.subject
             && root.params.can_replace(&self.params)
             && !self.is_open();
-        (is_reissue && root.is_signed(&envelope, verifier))
-            .then(|| Self { former: self.former.clone(), ..root })
+        if !is_reissue || !root.is_signed(&envelope, verifier) {
+            return None;
+        }
+
+        Some(Self { former: self.former.clone(), ..root })
     }
 
     /// Returns `true` if both roots have the same key, and this one is the later issue.
@@ -192,14 +203,18 @@ impl Root {
         if bundle == self.bundle() {
             return Some(self.clone());
         }
-        if !self.has_key_of(Envelope::split(bundle)?.0) {
+
+        let (first, _) = Envelope::split(bundle)?;
+        if !self.has_key_of(first) {
             return self.successor(bundle, verifier);
         }
+
         let mut root = self.reissue(bundle, verifier).unwrap_or_else(|| self.clone());
-        match (Self::from_bundle(bundle, verifier).ok()?.former, self.former()) {
-            (Some(theirs), Some(known)) if theirs.root.key != known.root.key => return None,
-            (Some(theirs), known) if known.is_none_or(|known| known.cross != theirs.cross) => {
-                root.former = Some(theirs);
+        let bundled = Self::from_bundle(bundle, verifier).ok()?;
+        match (bundled.former, self.former()) {
+            (Some(offered), Some(known)) if offered.root.key != known.root.key => return None,
+            (Some(offered), known) if known.is_none_or(|known| known.cross != offered.cross) => {
+                root.former = Some(offered);
             }
             _ => {}
         }

@@ -368,6 +368,7 @@ fn r14_root_requiring_newer_version_is_not_misbehaviour() {
         fields.extensions.push(extension(&[0x2a, 3], is_critical, b"a later rule"));
         [&fields.signed(4)[..], &root_fields().signed(1), &cross_fields().signed(cross_by)].concat()
     };
+
     let mut trust = Trust::new(root(), Arc::new(P256Verifier), Arc::new(NoInterning));
     let mut receive = |succession: Vec<u8>| {
         let fields = revocation::RevocationFields { sequence: 1, entries: vec![], succession };
@@ -375,6 +376,7 @@ fn r14_root_requiring_newer_version_is_not_misbehaviour() {
             &fields.sign(&network_params(), &mut signer(4)).expect("list is within limits"),
         )
     };
+
     assert!(
         receive(bundle(false, 1)).is_ok_and(|root| root.is_some()),
         "non-critical extensions are ignored"
@@ -390,10 +392,12 @@ fn successor_root() -> Root {
 
 #[test]
 fn r14_former_root_is_trusted_until_cross_certificate_expires() {
-    let (root, until) = (successor_root(), Wall(1_782_864_000_000));
+    let root = successor_root();
+    let until = Wall(1_782_864_000_000);
     let former = root.former().expect("has a former root");
     assert_eq!((former.root.der(), former.until), (self::root().der(), until));
     assert_eq!(Root::from_bundle(&root.bundle(), &P256Verifier).as_ref(), Ok(&root));
+
     let alone = self::root();
     assert_eq!(
         Root::from_bundle(&alone.bundle(), &P256Verifier).as_ref(),
@@ -408,9 +412,11 @@ fn r14_former_root_is_trusted_until_cross_certificate_expires() {
     let old = Certificate::parse(&member().signed(1), &root).expect("issued by the former root");
     assert!(old.is_issued_by_former() && old.verify(&root, &P256Verifier));
     assert_eq!(old.not_after, until, "expiry is capped by the cross certificate");
+
     let short = Fields { until: tlv(0x17, b"260301000000Z"), ..member() };
     let short = Certificate::parse(&short.signed(1), &root).expect("issued by the former root");
     assert_eq!(short.not_after, Wall(1_772_323_200_000), "an earlier expiry is preserved");
+
     let late = Fields { from: tlv(0x17, b"260701000001Z"), ..member() };
     let late = Certificate::parse(&late.signed(1), &root).expect("issued by the former root");
     assert!(late.verify(&root, &P256Verifier));
@@ -418,31 +424,37 @@ fn r14_former_root_is_trusted_until_cross_certificate_expires() {
         !late.is_current(until, Duration::from_secs(600)),
         "an inverted validity period is never current"
     );
+
     let renewed = Fields { issuer: SUCCESSOR_NAME, ..member() };
     let new = Certificate::parse(&renewed.signed(4), &root).expect("issued by the current root");
     assert!(!new.is_issued_by_former() && new.verify(&root, &P256Verifier));
     assert_eq!(new.not_after, Wall(1_798_761_600_000));
+
     // Each key is only valid for its own issuer name.
     for (fields, key) in [(member(), 4), (renewed.clone(), 1)] {
         let forged =
             Certificate::parse(&fields.signed(key), &root).expect("well-formed certificate");
         assert!(!forged.verify(&root, &P256Verifier));
     }
+
     assert_eq!(Certificate::parse(&renewed.signed(4), &alone), Err(CertificateError::UnknownRoot));
     assert_eq!(expiry_of(&renewed.signed(4)), Ok(new.not_after));
 }
 
 #[test]
 fn r14_successor_requires_matching_cross_certificate() {
-    let (root, former, cross) =
-        (successor_fields().signed(4), root_fields().signed(1), cross_fields().signed(1));
+    let root = successor_fields().signed(4);
+    let former = root_fields().signed(1);
+    let cross = cross_fields().signed(1);
     assert!(bundle(&root, &former, &cross).is_ok());
+
     let cross_with = |change: &dyn Fn(&mut Fields), by| {
         let mut fields = cross_fields();
         change(&mut fields);
         bundle(&root, &former, &fields.signed(by))
     };
     assert_eq!(cross_with(&|_| {}, 4), Err(CertificateError::BadSignature), "self-signed");
+
     type Change = fn(&mut Fields);
     let changes: [(&str, Change); 8] = [
         ("wrong key", |f| f.key = spki(&signer(5).public_key())),
@@ -461,6 +473,7 @@ fn r14_successor_requires_matching_cross_certificate() {
             "{case}: {error:?}"
         );
     }
+
     // A member certificate cannot serve as a cross certificate, regardless of its key.
     assert!(bundle(&root, &former, &member().signed(1)).is_err());
 
@@ -472,6 +485,7 @@ fn r14_successor_requires_matching_cross_certificate() {
     .expect("default spec is valid");
     other.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
     assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherNetwork));
+
     assert!(
         matches!(bundle(&former, &former, &cross), Err(CertificateError::Profile(_))),
         "a root cannot succeed itself"
@@ -486,9 +500,11 @@ fn r14_successor_requires_matching_cross_certificate() {
 
 #[test]
 fn r14_trust_extends_only_to_cross_signed_successor() {
-    let (old, new) = (root(), successor_root());
+    let old = root();
+    let new = successor_root();
     let alone = Root::parse(&successor_fields().signed(4), &P256Verifier).expect("valid root");
     let bundle = new.bundle();
+
     assert_eq!(old.apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
     assert_eq!(old.successor(&bundle, &P256Verifier).as_ref(), Some(&new));
     assert_eq!(alone.successor(&bundle, &P256Verifier), None, "a root is not its own successor");
@@ -498,6 +514,7 @@ fn r14_trust_extends_only_to_cross_signed_successor() {
         "the bundle supplies the former root"
     );
     assert_eq!(new.apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
+
     // A genuine root bundled with a former root forged by an attacker.
     let attacker = Fields { key: spki(&signer(6).public_key()), ..root_fields() };
     let forged =
@@ -510,6 +527,7 @@ fn r14_trust_extends_only_to_cross_signed_successor() {
     assert_eq!(new.apply_bundle(&forged, &P256Verifier), None);
     assert_eq!(old.apply_bundle(&forged, &P256Verifier), None);
     assert_eq!(new.apply_bundle(&old.bundle(), &P256Verifier), None, "rollback is rejected");
+
     // The old key can sign a different expiry, but the bundle signed by the new root takes
     // precedence.
     let other = Fields { until: tlv(0x17, b"261201000000Z"), ..cross_fields() }.signed(1);
@@ -533,16 +551,17 @@ impl Verifier for CountingVerifier {
 
 #[test]
 fn r14_forged_succession_costs_one_signature_check() {
-    let count = |root: u8, cross: u8| {
+    let count = |root_by: u8, cross_by: u8| {
         let counting = CountingVerifier::default();
         let bundle = [
-            successor_fields().signed(root),
+            successor_fields().signed(root_by),
             root_fields().signed(1),
-            cross_fields().signed(cross),
+            cross_fields().signed(cross_by),
         ]
         .concat();
         (self::root().successor(&bundle, &counting).is_some(), counting.0.into_inner())
     };
+
     assert_eq!(count(4, 5), (false, 1), "the cross signature is checked first");
     assert_eq!(count(5, 1), (false, 2));
     assert_eq!(count(4, 1), (true, 2), "the trusted root is not verified again");
@@ -553,10 +572,12 @@ fn r14_current_root_takes_precedence_over_former_root() {
     let root = successor_root();
     let new = Fields { issuer: SUCCESSOR_NAME, ..member() }.signed(4);
     let new = Certificate::parse(&new, &root).expect("issued by the current root");
+
     // Issued with the stolen former key. If it took precedence, the member would expire with the
     // former root.
     let forged = Fields { from: tlv(0x17, b"260501000000Z"), ..member() }.signed(1);
     let forged = Certificate::parse(&forged, &root).expect("issued by the former root");
+
     assert!(forged.not_before > new.not_before);
     assert!(new.supersedes(&forged) && !forged.supersedes(&new));
 }
@@ -567,6 +588,7 @@ fn r14_certificates_are_ordered_by_start_date_then_hash() {
     let later = Fields { from: tlv(0x17, b"260102000000Z"), ..member() };
     let new = parse(&later).expect("valid certificate");
     assert!(new.supersedes(&old) && !old.supersedes(&new) && !old.supersedes(&old));
+
     let twin = parse(&Fields { subject: name("twin"), ..member() }).expect("valid certificate");
     assert_eq!(old.supersedes(&twin), old.hash < twin.hash);
     assert_ne!(old.supersedes(&twin), twin.supersedes(&old));

@@ -22,6 +22,7 @@ impl Backoff {
         let decayed = now.since(self.raised).as_millis() * params.patience.as_millis()
             / BACKOFF_DECAY.as_millis();
         let decayed = Duration::from_millis(u64::try_from(decayed).unwrap_or(u64::MAX));
+
         // The patience may have been lowered since the last increase.
         self.delay.min(params.patience).saturating_sub(decayed)
     }
@@ -40,15 +41,18 @@ mod tests {
 
     #[test]
     fn r5_backoff_is_capped_at_patience_and_decays() {
-        let (params, mut backoff) = (Params::derive(&network(RINGS)), Backoff::default());
+        let params = Params::derive(&network(RINGS));
+        let mut backoff = Backoff::default();
         for _ in 0..100 {
             backoff.raise(params.patience / 2, &params, Mono(0));
         }
+
         let after = |span| backoff.delay(&params, Mono(0) + span);
         assert_eq!(
             [0, 1, 2].map(|halves| after(BACKOFF_DECAY / 2 * halves)),
             [2, 1, 0].map(|halves| params.patience / 2 * halves)
         );
+
         let shorter = Params { patience: params.patience / 4, ..params };
         assert_eq!(backoff.delay(&shorter, Mono(0) + BACKOFF_DECAY), Duration::ZERO);
     }

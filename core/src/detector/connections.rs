@@ -55,10 +55,12 @@ impl Detector {
 
     /// Returns the next time to dial missing ring neighbours, or `None` if all of them have links.
     pub(crate) fn next_dial(&mut self, out: &Outbox) -> Option<Mono> {
-        if core::mem::take(&mut self.schedule.is_stale) {
+        if self.schedule.is_stale {
+            self.schedule.is_stale = false;
             let is_missing = self.missing_links(out).next().is_some();
             self.schedule.is_missing = is_missing;
         }
+
         debug_assert!(
             self.schedule.is_missing == self.missing_links(out).next().is_some(),
             "links changed without invalidating the dial schedule"
@@ -73,7 +75,7 @@ impl Detector {
         wanted.iter().filter(move |id| !out.is_connected(id))
     }
 
-    /// R5: dials the successors that have no link. During a burst of new members, dialling is
+    /// Dials the successors that have no link (R5). During a burst of new members, dialling is
     /// deferred for up to 4Δ (R16): few successors in a partial view remain successors in the full
     /// view, and a handshake costs as much as the records of eight members.
     pub(crate) fn connect(
@@ -84,26 +86,28 @@ impl Detector {
         out: &mut Outbox,
         now: Mono,
     ) {
-        if core::mem::take(&mut self.has_new_successors) {
+        if self.has_new_successors {
+            self.has_new_successors = false;
             self.schedule.next = now;
             self.ping_unmeasured(out, now);
         }
         if self.schedule.next > now {
             return;
         }
-        let ends = burst.ends(members.slow_delta());
-        if burst.is_bulk(BULK) && ends > now {
+
+        let burst_ends = burst.ends(members.slow_delta());
+        if burst.is_bulk(BULK) && burst_ends > now {
             // The slowdown may fall before then.
-            self.schedule.next = ends.min(now + members.delta());
+            self.schedule.next = burst_ends.min(now + members.delta());
             return;
         }
         self.schedule.next = now + members.delta();
+
         // Start with the ids above the local id. Otherwise, members that start together would all
         // dial the lowest ids first.
-        let (mut missing, before): (Vec<MemberId>, Vec<MemberId>) =
+        let (above, below): (Vec<MemberId>, Vec<MemberId>) =
             self.missing_links(out).partition(|id| **id > self.me);
-        missing.extend(before);
-        for member in missing {
+        for member in above.into_iter().chain(below) {
             if dialer.queued() >= DIALS_AHEAD {
                 break;
             }
@@ -120,12 +124,13 @@ impl Detector {
             .filter(|(_, target)| target.round_trip.count == 0 && target.misses == 0);
         let linked: Vec<MemberId> =
             unmeasured.map(|(id, _)| *id).filter(|id| out.is_connected(id)).collect();
+
         for id in &linked {
             self.update_target(id, |target| target.next = target.next.min(now));
         }
     }
 
-    /// R5: dials a neighbour. If two members are each other's successors on different rings, both
+    /// Dials a neighbour (R5). If two members are each other's successors on different rings, both
     /// need the link. The member with the lower id dials first, and the other dials after Δ if
     /// there is still no link.
     fn dial_neighbour(
@@ -139,14 +144,14 @@ impl Detector {
         if dialer.queued() >= DIALS_AHEAD {
             return false;
         }
+
         let is_new = dialer.next(&member).is_none();
-        if is_new
-            && member < self.me
-            && self.schedule.is_reachable
-            && self.follows(&member, members)
-        {
+        let peer_dials_first =
+            member < self.me && self.schedule.is_reachable && self.follows(&member, members);
+        if is_new && peer_dials_first {
             dialer.let_peer_dial(member, now + members.params().stretch(members.delta()));
         }
+
         dialer.dial(member, members, out, now)
     }
 
@@ -155,7 +160,7 @@ impl Detector {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
 
-    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out
+    /// Dials a member that is due for a ping but has no link (R5). A dial that fails or times out
     /// counts as a miss. A rate-limited (R12) or queued dial does not, unless the previous dial has
     /// just failed; otherwise a crashed member would stay live for longer if another process
     /// responded at its address. Dials started before the member's latest note do not count.
@@ -176,45 +181,74 @@ impl Detector {
         planted!(NoLinkNoMiss => dialer.dial(member, members, out, now));
         planted!(NoLinkNoMiss => self.on_withheld(&member, now + timeout));
         planted!(NoLinkNoMiss => return false);
+
         if let Some(started) = dialer.running_since(&member) {
             self.await_dial(&member, started, params, now);
-        } else if dialer.has_just_failed(&member, now) {
+            return false;
+        }
+        if dialer.has_just_failed(&member, now) {
             self.on_sent(&member, now, timeout);
-        } else if dialer.is_queued(&member)
-            || self.dial_neighbour(member, dialer, members, out, now)
-        {
+            return false;
+        }
+
+        let is_requested =
+            dialer.is_queued(&member) || self.dial_neighbour(member, dialer, members, out, now);
+        if is_requested {
             // The timeout starts when the dial does.
             self.on_withheld(&member, now + members.delta());
-        } else if members.by_id(&member).is_some_and(|peer| peer.note.addrs().is_empty()) {
-            // A member without an address has to dial in, and would otherwise never miss a ping.
-            // Allow it as much time as any other dial.
+            return false;
+        }
+
+        // A member without an address has to dial in, and would otherwise never miss a ping. Allow
+        // it as much time as any other dial.
+        if members.by_id(&member).is_some_and(|peer| peer.note.addrs().is_empty()) {
             if self.is_silent(&member) {
                 self.on_sent(&member, now, timeout);
             } else {
                 self.await_dial(&member, now, params, now);
             }
-        } else {
-            mark!(R12Withheld);
-            let allowed = dialer.next(&member).unwrap_or_else(|| now + members.delta());
-            let Some(target) = self.targets.get_mut(&member) else { return false };
-            let was_tried = !target.missed.is_empty() || target.round_trip.count > 0;
-            // A dial from before the latest note also prevents another, for as long as it runs.
-            let is_limited =
-                dialer.is_backing_off(&member, now) || was_tried && dialer.queued() < DIALS_AHEAD;
-            if is_limited {
-                target.rate_limited = Some(now);
-            }
-            let due = target.accuse_by(params);
-            // The slowdown may fall before then.
-            let is_final = due > now && params.slowdown == 1;
-            let retry_at = allowed.min(if is_final { due } else { now + members.delta() });
-            self.on_withheld(&member, retry_at.max(now + timeout));
-            return due <= now && is_limited;
+            return false;
         }
-        false
+
+        self.postpone_dial(member, dialer, members, now)
     }
 
-    /// R5: handles the start of a requested dial. Time spent in the dial queue is not held against
+    /// Schedules another attempt at a dial that is not allowed yet (R12). Returns `true` if the
+    /// member must be accused without it.
+    fn postpone_dial(
+        &mut self,
+        member: MemberId,
+        dialer: &Dialer,
+        members: &Membership,
+        now: Mono,
+    ) -> bool {
+        mark!(R12Withheld);
+        let params = members.params();
+        let Some(target) = self.targets.get_mut(&member) else { return false };
+
+        // A dial from before the latest note also prevents another, for as long as it runs.
+        let was_tried = !target.missed.is_empty() || target.round_trip.count > 0;
+        let is_limited =
+            dialer.is_backing_off(&member, now) || (was_tried && dialer.queued() < DIALS_AHEAD);
+        if is_limited {
+            target.rate_limited = Some(now);
+        }
+
+        // The accusation becomes due sooner if the slowdown falls, so a slow monitor checks again
+        // after Δ.
+        let due = target.accuse_by(params);
+        let is_final = due > now && params.slowdown == 1;
+        let check_at = if is_final { due } else { now + members.delta() };
+
+        let allowed_at = dialer.next(&member).unwrap_or_else(|| now + members.delta());
+        let timeout = params.stretch(params.ping_timeout);
+        let retry_at = allowed_at.min(check_at).max(now + timeout);
+        self.on_withheld(&member, retry_at);
+
+        due <= now && is_limited
+    }
+
+    /// Handles the start of a requested dial (R5). Time spent in the dial queue is not held against
     /// the member.
     pub(crate) fn on_dialing(
         &mut self,

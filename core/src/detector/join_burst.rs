@@ -24,6 +24,7 @@ impl JoinBurst {
             self.first = now;
             self.count = 0;
         }
+
         self.last = now;
         self.count = self.count.saturating_add(1);
     }
@@ -56,12 +57,15 @@ mod tests {
     fn r16_burst_ends_after_pause_or_four_delta() {
         let mut burst = JoinBurst::default();
         assert_eq!(burst.ends(DELTA), Mono(0), "no burst has started");
+
         burst.on_new_member(at(1_000), DELTA);
         burst.on_new_member(at(1_050), DELTA);
         assert_eq!(burst.ends(DELTA), at(1_150));
         assert!(burst.is_bulk(2) && !burst.is_bulk(3));
+
         burst.on_new_member(at(1_150), DELTA);
         assert!(!burst.is_bulk(2), "a pause should start a new burst");
+
         for ms in (1_150..9_000).step_by(50) {
             burst.on_new_member(at(ms), DELTA);
         }

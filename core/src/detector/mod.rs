@@ -56,7 +56,7 @@ use alloc::{
 use backoff::Backoff;
 use connections::Schedule;
 use core::time::Duration;
-use survey::Survey;
+use survey::{Assignment, Survey};
 use turns::next_turn;
 
 /// Weight of a new sample in a loss estimate: 1/16.
@@ -119,8 +119,8 @@ struct Target {
     /// Counts the turns, from an arbitrary start.
     turns: u8,
     pending: Option<Pending>,
-    /// Token and send time of each missed ping whose pong may still arrive.
-    missed: VecDeque<(u64, Mono)>,
+    /// The missed pings whose pongs may still arrive.
+    missed: VecDeque<MissedPing>,
     /// Token of the last ping that was acknowledged before any pong for it arrived.
     acked: Option<u64>,
     misses: u32,
@@ -155,6 +155,13 @@ struct Pending {
     is_alive: bool,
 }
 
+/// A ping that has timed out.
+#[derive(Clone, Copy, Debug)]
+struct MissedPing {
+    token: u64,
+    sent: Mono,
+}
+
 impl Detector {
     pub(crate) fn new(me: MemberId, is_reachable: bool, now: Mono) -> Self {
         Self {
@@ -182,8 +189,8 @@ impl Detector {
 
     // ---- monitored members ----
 
-    /// Returns the gossip peers: the closest predecessor and successor on each ring that are not skippable, and any
-    /// accused members in between.
+    /// Returns the gossip peers: the closest predecessor and successor on each ring that are not
+    /// skippable, and any accused members in between.
     pub(crate) fn neighbours(&self) -> &IdSet {
         &self.neighbours
     }
@@ -197,44 +204,52 @@ impl Detector {
         let suspects = members.suspects().len();
         self.has_many_suspects =
             suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.non_skippable();
-        if changes.any_of(&self.visited) {
-            let survey = Survey::new(members, &self.me);
-            self.neighbours = survey.neighbours.iter().map(|ix| members.id(*ix)).collect();
-            self.successors = survey.successors.iter().map(|ix| members.id(*ix)).collect();
-            self.has_new_successors = true;
-            self.on_links_changed();
-            self.update_targets(members, &survey.monitored, now);
-            self.visited = survey.visited;
-            self.pending_accusations = survey.pending_accusations;
-            self.predecessors = survey.predecessors;
-        } else {
+
+        if !changes.any_of(&self.visited) {
             debug_assert!(self.is_current(members), "untracked change invalidated the survey");
+            return;
         }
+
+        let survey = Survey::new(members, &self.me);
+        self.neighbours = survey.neighbours.iter().map(|ix| members.id(*ix)).collect();
+        self.successors = survey.successors.iter().map(|ix| members.id(*ix)).collect();
+        self.has_new_successors = true;
+        self.on_links_changed();
+
+        self.update_targets(members, &survey.monitored, now);
+        self.visited = survey.visited;
+        self.pending_accusations = survey.pending_accusations;
+        self.predecessors = survey.predecessors;
     }
 
     /// Returns `true` if a new survey would give the same result.
     fn is_current(&self, members: &Membership) -> bool {
         let survey = Survey::new(members, &self.me);
-        let is_monitored = |(ix, (rings, _)): (&Ix, &(Mask, bool))| {
+
+        let is_monitored = |(ix, assignment): (&Ix, &Assignment)| {
             let note = &members.peer(*ix).note;
             self.targets.get(&note.id()).is_some_and(|target| {
-                (target.rings, target.enabled, target.epoch) == (*rings, note.mask(), note.epoch())
+                target.rings == assignment.rings
+                    && target.enabled == note.mask()
+                    && target.epoch == note.epoch()
             })
         };
-        let same = |seen: &[Ix], stored: &IdSet| {
+        let is_same = |seen: &[Ix], stored: &IdSet| {
             seen.len() == stored.len() && seen.iter().all(|ix| stored.contains(&members.id(*ix)))
         };
-        same(&survey.neighbours, &self.neighbours)
-            && same(&survey.successors, &self.successors)
+
+        is_same(&survey.neighbours, &self.neighbours)
+            && is_same(&survey.successors, &self.successors)
             && survey.predecessors == self.predecessors
             && survey.monitored.len() == self.targets.len()
             && survey.monitored.iter().all(is_monitored)
     }
 
+    /// Adds, updates and removes targets to match a survey.
     fn update_targets(
         &mut self,
         members: &Membership,
-        monitored: &BTreeMap<Ix, (Mask, bool)>,
+        monitored: &BTreeMap<Ix, Assignment>,
         now: Now,
     ) {
         let ids: BTreeSet<MemberId> = monitored.keys().map(|ix| members.id(*ix)).collect();
@@ -244,54 +259,67 @@ impl Detector {
             let target = self.targets.remove(&id).expect("id was collected from `targets` above");
             self.queue.remove(&(target.deadline(), id));
         }
-        for (ix, (rings, behind)) in monitored {
-            let (id, note) = (members.id(*ix), &members.peer(*ix).note);
-            let (rings, enabled) = (*rings, note.mask());
-            let turn = || next_turn(members.params(), &id, rings, enabled, now);
-            let fresh = || Target {
-                epoch: note.epoch(),
-                rings,
-                enabled,
-                // If the preceding member is accused, this target may be unmonitored, so ping it
-                // immediately.
-                next: if *behind { now.mono } else { turn() },
-                turn: turn(),
-                turns: id.0[4] ^ self.me.0[4],
-                pending: None,
-                missed: VecDeque::new(),
-                acked: None,
-                misses: 0,
-                first_miss: now.mono,
-                pinged: now.mono,
-                heard: now.mono,
-                rate_limited: None,
-                loss: None,
-                is_escalated: false,
-                in_time: None,
-                round_trip: RoundTrip::default(),
-                recent: RecentPings::default(),
-            };
-            let target = self.targets.get_or_insert_with(id, fresh);
-            let before = target.deadline();
-            if target.epoch != note.epoch() {
-                target.epoch = note.epoch();
-                target.heard = now.mono;
-                target.misses = 0;
-                if target.is_escalated {
-                    target.in_time = Some(false); // the member is alive; only its link was unresponsive
-                }
-            }
-            if (target.rings, target.enabled) != (rings, enabled) {
-                target.rings = rings;
-                target.enabled = enabled;
-                target.turn = target.turn.min(turn());
-                target.next = target.next.min(turn());
-            }
-            if target.deadline() != before {
-                self.queue.remove(&(before, id));
-            }
-            self.queue.insert((target.deadline(), id));
+
+        for (ix, assignment) in monitored {
+            self.monitor(*ix, *assignment, members, now);
         }
+    }
+
+    /// Starts to monitor a member, or updates its target with its current note and rings.
+    fn monitor(&mut self, ix: Ix, assignment: Assignment, members: &Membership, now: Now) {
+        let id = members.id(ix);
+        let note = &members.peer(ix).note;
+        let rings = assignment.rings;
+        let enabled = note.mask();
+        let turn = || next_turn(members.params(), &id, rings, enabled, now);
+
+        let new_target = || Target {
+            epoch: note.epoch(),
+            rings,
+            enabled,
+            // If the preceding member is accused, this target may be unmonitored, so ping it
+            // immediately.
+            next: if assignment.follows_suspect { now.mono } else { turn() },
+            turn: turn(),
+            turns: id.0[4] ^ self.me.0[4],
+            pending: None,
+            missed: VecDeque::new(),
+            acked: None,
+            misses: 0,
+            first_miss: now.mono,
+            pinged: now.mono,
+            heard: now.mono,
+            rate_limited: None,
+            loss: None,
+            is_escalated: false,
+            in_time: None,
+            round_trip: RoundTrip::default(),
+            recent: RecentPings::default(),
+        };
+        let target = self.targets.get_or_insert_with(id, new_target);
+        let old_deadline = target.deadline();
+
+        if target.epoch != note.epoch() {
+            target.epoch = note.epoch();
+            target.heard = now.mono;
+            target.misses = 0;
+            if target.is_escalated {
+                // The member is alive; only its link was unresponsive.
+                target.in_time = Some(false);
+            }
+        }
+
+        if target.rings != rings || target.enabled != enabled {
+            target.rings = rings;
+            target.enabled = enabled;
+            target.turn = target.turn.min(turn());
+            target.next = target.next.min(turn());
+        }
+
+        if target.deadline() != old_deadline {
+            self.queue.remove(&(old_deadline, id));
+        }
+        self.queue.insert((target.deadline(), id));
     }
 
     // ---- pings and misses ----
@@ -307,38 +335,51 @@ impl Detector {
         loop {
             let (at, id) = self.queue.first().copied().filter(|(at, _)| *at <= now.mono)?;
             self.queue.remove(&(at, id));
+
             let step = self.poll_target(&id, params, now);
             let target = self.targets.get(&id)?;
             self.queue.insert((target.deadline(), id));
+
             if step.is_some() {
                 return step;
             }
         }
     }
 
+    /// Handles a target's deadline: its next ping is due, or its outstanding ping has timed out.
     fn poll_target(&mut self, id: &MemberId, params: &Params, now: Now) -> Option<Step> {
         let target = self.targets.get_mut(id)?;
         let Some(pending) = target.pending.take() else {
-            if target.next == target.turn && target.skips_turn(params) {
-                target.await_turn(id, params, now);
-                return None;
+            if target.next == target.turn {
+                target.turns = target.turns.wrapping_add(1);
+                if target.skips_turn(params) {
+                    target.await_turn(id, params, now);
+                    return None;
+                }
             }
+
             target.next = now.mono + params.ping_timeout;
             return Some(Step::Ping(*id));
         };
-        // R34: a dial gets longer only for as long as the slowdown lasts.
-        let timeout = params.stretch(params.ping_timeout * DIAL_PINGS);
-        let is_overdue = target.overdue_at(params).is_some_and(|at| at <= now.mono);
-        let end = pending.dialed.map(|at| at + timeout);
-        if let Some(end) = end.filter(|end| *end > now.mono && !is_overdue) {
+
+        // A dial's timeout is recomputed, so that it is extended only while the slowdown lasts
+        // (R34).
+        let dial_timeout = params.stretch(params.ping_timeout * DIAL_PINGS);
+        let dial_ends = pending.dialed.map(|at| at + dial_timeout);
+        if let Some(end) = dial_ends
+            && end > now.mono
+            && !target.is_overdue(params, now.mono)
+        {
             let missed_at = end.min(now.mono + params.delta);
             target.pending = Some(Pending { missed_at, ..pending });
             return None;
         }
-        target.missed.push_back((pending.token, pending.sent));
+
+        target.missed.push_back(MissedPing { token: pending.token, sent: pending.sent });
         if target.missed.len() > LATE_PONGS_MAX {
             target.missed.pop_front();
         }
+
         if pending.is_alive {
             target.misses = 0;
             target.is_escalated = false;
@@ -347,65 +388,64 @@ impl Detector {
             self.add_sample(id, true, params);
             return None;
         }
+
         mark!(R5Miss);
         self.missed += 1;
-        if target.misses == 0 {
-            target.first_miss = now.mono;
-        }
-        // A slow monitor cannot tell a lost response from one that it has not read yet.
-        if !target.is_escalated && params.slowdown == 1 {
-            target.recent.add(true);
-        }
-        target.misses += 1;
-        target.is_escalated = true;
-        target.in_time = target.in_time.filter(|in_time| !in_time);
+        target.count_miss(params, now.mono);
         self.on_miss(id, params, now.mono)
     }
 
-    /// R5: handles a miss by retrying the ping, delaying, or accusing the member.
+    /// Handles a miss by retrying the ping, delaying, or accusing the member (R5).
     fn on_miss(&mut self, id: &MemberId, params: &Params, now: Mono) -> Option<Step> {
-        let timeout = self.ping_timeout(id, params);
         // Cap the retries so that, in total, they take no longer for a distant member than for a
         // nearby one.
-        let max_misses =
-            params.stretch(params.ping_timeout * MISSES_MAX).as_nanos() / timeout.as_nanos().max(1);
-        let needed =
-            self.misses_needed(id, params).min(u32::try_from(max_misses).unwrap_or(u32::MAX));
+        let timeout = self.ping_timeout(id, params);
+        let retry_time = params.stretch(params.ping_timeout * MISSES_MAX);
+        let max_misses = retry_time.as_nanos() / timeout.as_nanos().max(1);
+        let max_misses = u32::try_from(max_misses).unwrap_or(u32::MAX);
+        let needed = self.misses_needed(id, params).min(max_misses);
         self.add_sample(id, true, params);
+
+        // Witnesses are pinged ahead of the accusation, because their silence delays it.
         let target = self.targets.get(id)?;
         if target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX) {
             self.ping_witnesses(params, now);
         }
+
         let delay = params.stretch(self.accusation_delay(id, params, now));
         let target = self.targets.get_mut(id)?;
-        let is_overdue = target.overdue_at(params).is_some_and(|at| at <= now);
+        let is_overdue = target.is_overdue(params, now);
         if target.misses < needed && !is_overdue {
             target.next = now + params.ping_timeout;
             return Some(Step::Ping(*id));
         }
+
         // Ping the member again later, whether or not it is accused now. One more miss then reaches
         // the threshold again.
         target.misses = needed.saturating_sub(1).max(1);
         target.next = now + params.stretch(params.ping_timeout * 4);
+
         let due = target.first_miss + delay;
         if now < due && !is_overdue {
             mark!(R5Delayed);
             target.next = target.next.min(due - timeout).max(now);
             return None;
         }
+
         Some(Step::Accuse(*id))
     }
 
     /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ,
     /// unless none of them responds.
     fn ping_witnesses(&mut self, params: &Params, now: Mono) {
-        if self
+        let has_recent_witness = self
             .last_witness_ping
-            .is_some_and(|at| now < at + params.stretch(params.delta) && self.last_response > at)
-        {
+            .is_some_and(|at| now < at + params.stretch(params.delta) && self.last_response > at);
+        if has_recent_witness {
             return;
         }
         self.last_witness_ping = Some(now);
+
         let is_idle = |target: &Target| {
             target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0
         };
@@ -413,13 +453,13 @@ impl Detector {
         let mut idle: Vec<(Mono, MemberId)> =
             idle.map(|(id, target)| (target.pinged, *id)).collect();
         idle.sort_unstable();
+
         for (_, id) in idle.into_iter().take(WITNESSES) {
             self.update_target(&id, |target| target.next = now);
         }
     }
 
-    /// R5: returns the delay between the first miss and an accusation, which is at most the
-    /// patience.
+    /// Returns the delay between the first miss and an accusation, at most the patience (R5).
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         planted!(NoBackoff => return Duration::ZERO);
         let others = self.targets.iter().filter(|(id, _)| *id != accused);
@@ -427,33 +467,38 @@ impl Detector {
         if silent >= WITNESSES_SILENT || self.has_many_suspects {
             return params.patience;
         }
+
         self.backoff.delay(params, now)
     }
 
-    /// R5: raises the backoff, because a rebuttal has shown an accusation to be false.
+    /// Raises the backoff, because a rebuttal has shown an accusation to be false (R5).
     pub(crate) fn on_rebuttal(&mut self, params: &Params, now: Mono) {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
-    /// R5: returns the number of consecutive misses required for an accusation. It is derived from
+    /// Returns the number of consecutive misses required for an accusation (R5). It is derived from
     /// the median loss to all *other* monitored members, never from the loss to the accused.
     fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
         planted!(OwnLoss => return params.misses(self.loss_of(accused).unwrap_or(params.loss_ppm)));
         let others = self.targets.iter().filter(|(id, _)| *id != accused);
-        let others: Vec<u32> = others.filter_map(|(_, target)| target.loss).collect();
-        if others.len() < MEDIAN_OTHERS_MIN {
+        let losses: Vec<u32> = others.filter_map(|(_, target)| target.loss).collect();
+        if losses.len() < MEDIAN_OTHERS_MIN {
             return params.misses(params.loss_ppm);
         }
+
         mark!(R5Median);
-        params.misses(median(others).unwrap_or_default().max(params.loss_ppm))
+        params.misses(median(losses).unwrap_or_default().max(params.loss_ppm))
     }
 
-    /// R5: returns the ping timeout for a member, derived from the median of the latest round-trip
+    /// Returns the ping timeout for a member (R5), derived from the median of the latest round-trip
     /// times to all *other* monitored members. If most of them respond late or not at all, the
     /// problem is probably local and the maximum timeout applies. The bounds are fixed, so a few
     /// attackers have little influence even if few other members are monitored. The timeout is
     /// extended, up to Δ/2, if the member's own latest round-trip time requires it.
     fn ping_timeout(&self, pinged: &MemberId, params: &Params) -> Duration {
+        let min = params.stretch(params.ping_timeout_min);
+        let max = params.stretch(params.ping_timeout);
+
         let is_other =
             |(id, target): &(&MemberId, &Target)| *id != pinged && target.round_trip.count > 0;
         let rtt = |target: &Target| match target.in_time {
@@ -461,20 +506,22 @@ impl Detector {
             _ => params.ping_timeout,
         };
         let others = self.targets.iter().filter(is_other).map(|(_, target)| rtt(target));
-        let usual = median(others.collect()).map(|usual| usual * RTT_MULTIPLIER);
-        let (min, max) =
-            (params.stretch(params.ping_timeout_min), params.stretch(params.ping_timeout));
-        let usual = usual.map_or(max, |usual| usual.clamp(min, max));
+        let median_rtt = median(others.collect());
+        let usual_timeout = median_rtt.map_or(max, |rtt| (rtt * RTT_MULTIPLIER).clamp(min, max));
+
         let own =
             self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
-        usual.max(own.map_or(max, |own| (own.last * 3 / 2).min(params.slow_rtt())))
+        let own_timeout = own.map_or(max, |own| (own.last * 3 / 2).min(params.slow_rtt()));
+
+        usual_timeout.max(own_timeout)
     }
 
+    /// Updates the moving average of a member's ping loss.
     fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
         let Some(target) = self.targets.get_mut(id) else { return };
         let loss = target.loss.get_or_insert(params.loss_ppm);
-        let new = if is_lost { 1_000_000 } else { 0 };
-        *loss = *loss - (*loss >> LOSS_SHIFT) + (new >> LOSS_SHIFT);
+        let sample_ppm = if is_lost { 1_000_000 } else { 0 };
+        *loss = *loss - (*loss >> LOSS_SHIFT) + (sample_ppm >> LOSS_SHIFT);
     }
 
     /// Records that a ping was sent, and returns its token.
@@ -486,13 +533,15 @@ impl Detector {
     /// its token.
     fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
-        let (token, missed_at) = (self.token, now + timeout);
+        let token = self.token;
+
+        let missed_at = now + timeout;
         let pending = Pending { token, sent: now, missed_at, dialed: None, is_alive: false };
         self.update_target(id, |target| {
             target.pending = Some(pending);
             target.pinged = now;
         });
-        self.token
+        token
     }
 
     /// Waits for a dial in place of a ping, which may have `started` earlier.
@@ -501,7 +550,8 @@ impl Detector {
         let overdue_at = self.targets.get(id).and_then(|target| target.overdue_at(params));
         let remaining = overdue_at.map_or(end, |at| at.min(end)).since(now);
         self.on_sent(id, now, remaining.max(params.stretch(params.ping_timeout)));
-        if let Some(pending) = self.targets.get_mut(id).and_then(|it| it.pending.as_mut()) {
+
+        if let Some(pending) = self.targets.get_mut(id).and_then(|target| target.pending.as_mut()) {
             pending.dialed = Some(started);
         }
     }
@@ -525,8 +575,8 @@ impl Detector {
     pub(crate) fn on_unsent(&mut self, token: u64, now: Mono, params: &Params) {
         let has_token =
             |target: &Target| target.pending.is_some_and(|pending| pending.token == token);
-        let hit = self.targets.iter().find(|(_, target)| has_token(target)).map(|(id, _)| *id);
-        if let Some(id) = hit {
+        let pinged = self.targets.iter().find(|(_, target)| has_token(target)).map(|(id, _)| *id);
+        if let Some(id) = pinged {
             self.on_withheld(&id, now + params.ping_timeout);
         }
     }
@@ -541,21 +591,25 @@ impl Detector {
         params: &Params,
     ) -> (bool, Option<Duration>) {
         let Some(target) = self.targets.get_mut(id) else { return (false, None) };
-        if let Some(at) = target.missed.iter().position(|(missed, _)| *missed == token) {
-            let rtt = target.missed.remove(at).map(|(_, sent)| now.mono.since(sent));
-            if let Some(rtt) = rtt {
-                target.round_trip.add(rtt);
-            }
+
+        if let Some(missed) = target.take_missed(token) {
+            let rtt = now.mono.since(missed.sent);
+            target.round_trip.add(rtt);
+
             // An on-path attacker may have withheld an old pong in order to release it after a
             // crash.
-            if rtt.is_some_and(|rtt| rtt <= params.stretch(params.rebuttal_timeout)) {
+            if rtt <= params.stretch(params.rebuttal_timeout) {
                 self.on_late_response(id);
             }
-            return (true, rtt);
+            return (true, Some(rtt));
         }
-        if target.acked.take_if(|acked| *acked == token).is_some() {
+
+        // The acknowledgement has already counted as the response.
+        if target.acked == Some(token) {
+            target.acked = None;
             return (true, None);
         }
+
         let Some(pending) = target.pending.filter(|pending| pending.token == token) else {
             return (false, None);
         };
@@ -579,6 +633,7 @@ impl Detector {
             self.on_late_response(id);
             return false;
         };
+
         mark!(R5AckedOnly);
         target.acked = Some(pending.token);
         self.on_response(id, rtt, now, params);
@@ -598,11 +653,13 @@ impl Detector {
             target.pending = None;
             target.heard = now.mono;
             target.misses = 0;
+
             if !target.is_escalated && params.slowdown == 1 {
                 target.recent.add(false);
             }
             target.in_time = Some(!target.is_escalated);
             target.is_escalated = false;
+
             target.await_turn(id, params, now);
             target.round_trip.add(rtt);
         });
@@ -621,12 +678,13 @@ impl Detector {
         }
     }
 
-    /// R5: pings the successors of `accused`, which may have crashed and missed its turn to ping
-    /// them. Only the monitor whose turn is next does so. If all of their monitors did, too many
+    /// Pings the successors of `accused`, which may have crashed and missed its turn to ping them
+    /// (R5). Only the monitor whose turn is next does so. If all of their monitors did, too many
     /// would accuse them at the same time, and no accusation would reach every member.
     pub(crate) fn on_accused(&mut self, accused: &MemberId, members: &Membership, now: Now) {
         let params = members.params();
         let next_turns = now.mono + params.ping_timeout + params.ping_period;
+
         for ring in 0..params.rings {
             let monitored = members.successor(ring, accused);
             let Some(id) = monitored.map(|ix| members.id(ix)) else { continue };
@@ -645,7 +703,8 @@ impl Detector {
             target.pending = None;
             target.misses = 0;
             target.is_escalated = false;
-            (target.next, target.heard) = (now, now);
+            target.next = now;
+            target.heard = now;
             target.missed.clear();
         });
     }
@@ -660,8 +719,8 @@ impl Detector {
 
     // ---- accusations ----
 
-    /// R5: returns the rings on which to accuse an unresponsive member: those on which this member
-    /// is its closest predecessor that is not skippable.
+    /// Returns the rings on which to accuse an unresponsive member: those on which this member is
+    /// its closest predecessor that is not skippable (R5).
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
         let is_mine = |ring: &u8| {
@@ -684,14 +743,19 @@ impl Detector {
     }
 }
 
-/// Returns the median (the upper median for an even count), or `None` if `all` is empty.
-fn median<T: Copy + Ord>(mut all: Vec<T>) -> Option<T> {
-    let middle = all.len() / 2;
-    (!all.is_empty()).then(|| *all.select_nth_unstable(middle).1)
+/// Returns the median (the upper median for an even count), or `None` if `samples` is empty.
+fn median<T: Copy + Ord>(mut samples: Vec<T>) -> Option<T> {
+    if samples.is_empty() {
+        return None;
+    }
+
+    let middle = samples.len() / 2;
+    let (_, median, _) = samples.select_nth_unstable(middle);
+    Some(*median)
 }
 
 impl Target {
-    /// R5: returns the time by which the detection bound requires an accusation. The latest note
+    /// Returns the time by which the detection bound requires an accusation (R5). The latest note
     /// may have been on its way for Δ.
     fn accuse_by(&self, params: &Params) -> Mono {
         self.heard + params.stretch(params.accusation_time() - params.delta)
@@ -702,20 +766,52 @@ impl Target {
         (self.rate_limited >= Some(self.heard)).then(|| self.accuse_by(params))
     }
 
+    /// Returns `true` if a rate limit has delayed the dial, and the accusation can wait no longer.
+    fn is_overdue(&self, params: &Params, now: Mono) -> bool {
+        self.overdue_at(params).is_some_and(|at| at <= now)
+    }
+
+    /// Records a ping that has timed out without any sign of life.
+    fn count_miss(&mut self, params: &Params, now: Mono) {
+        if self.misses == 0 {
+            self.first_miss = now;
+        }
+
+        // A slow monitor cannot tell a lost response from one that it has not read yet.
+        if !self.is_escalated && params.slowdown == 1 {
+            self.recent.add(true);
+        }
+
+        self.misses += 1;
+        self.is_escalated = true;
+        if self.in_time == Some(true) {
+            self.in_time = None;
+        }
+    }
+
+    /// Removes and returns the missed ping with this token.
+    fn take_missed(&mut self, token: u64) -> Option<MissedPing> {
+        let at = self.missed.iter().position(|missed| missed.token == token)?;
+        self.missed.remove(at)
+    }
+
     fn await_turn(&mut self, id: &MemberId, params: &Params, now: Now) {
         self.turn = next_turn(params, id, self.rings, self.enabled, now);
         self.next = self.turn;
     }
 
-    /// R34: a slow monitor takes only one turn in 2, 4 or 8. Once the member has responded, it skips
-    /// at most every other turn, and only if the link stays open for that long.
-    fn skips_turn(&mut self, params: &Params) -> bool {
-        self.turns = self.turns.wrapping_add(1);
-        let max = match self.round_trip.count {
-            0 => DETECTION_SLOWDOWN_MAX,
-            _ => 1 + u32::from(params.ping_interval() <= PATIENCE_MAX),
+    /// Returns `true` if the current turn is skipped. A slow monitor takes only one turn in 2, 4 or
+    /// 8 (R34). Once the member has responded, it skips at most every other turn, and only if the
+    /// link stays open for that long.
+    fn skips_turn(&self, params: &Params) -> bool {
+        let max_stride = if self.round_trip.count == 0 {
+            DETECTION_SLOWDOWN_MAX
+        } else if params.ping_interval() <= PATIENCE_MAX {
+            2
+        } else {
+            1
         };
-        self.turns.trailing_zeros() < params.slowdown.min(max).ilog2()
+        self.turns.trailing_zeros() < params.slowdown.min(max_stride).ilog2()
     }
 
     /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the

@@ -31,6 +31,7 @@ impl RoundTrip {
         if self.count == 0 {
             *self = Self { count: 0, last: rtt, mean: rtt, min: rtt, max: rtt };
         }
+
         self.count += 1;
         self.last = rtt;
         self.mean = self.mean - self.mean / 8 + rtt / 8;
@@ -113,13 +114,16 @@ impl Detector {
         if rtt > params.slow_rtt() * params.slowdown {
             return true;
         }
-        self.is_distant(id, params) && !core::mem::replace(&mut self.has_distant_member, true)
+
+        let is_first_distant = self.is_distant(id, params) && !self.has_distant_member;
+        self.has_distant_member |= is_first_distant;
+        is_first_distant
     }
 
     /// Returns `true` if the round trips to a member are steady, and all too slow for the preset.
     pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
-        let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
-        all.is_steady() && all.min > params.ping_timeout * params.slowdown
+        let round_trip = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
+        round_trip.is_steady() && round_trip.min > params.ping_timeout * params.slowdown
     }
 
     pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {

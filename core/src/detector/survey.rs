@@ -11,10 +11,9 @@ use alloc::{collections::BTreeMap, vec::Vec};
 /// The result of scanning all rings.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The members to monitor, each with its rings and a flag that is set if it follows an accused
-    /// or skippable member.
-    pub(super) monitored: BTreeMap<Ix, (Mask, bool)>,
-    /// R6: accusations that this member must sign, as (accused, ring) pairs.
+    /// The members to monitor.
+    pub(super) monitored: BTreeMap<Ix, Assignment>,
+    /// The accusations that this member must sign (R6), as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
     /// The closest predecessors and successors that are not skippable, and any accused members in
     /// between, sorted.
@@ -27,6 +26,15 @@ pub(super) struct Survey {
     pub(super) visited: Vec<Ix>,
 }
 
+/// How the local member must monitor another member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Assignment {
+    /// The enabled rings on which the member is monitored.
+    pub(super) rings: Mask,
+    /// Whether it follows an accused or skippable member on one of those rings.
+    pub(super) follows_suspect: bool,
+}
+
 impl Survey {
     /// Scans each ring in both directions, up to the first member that is neither skippable nor accused.
     pub(super) fn new(members: &Membership, me: &MemberId) -> Self {
@@ -35,6 +43,7 @@ impl Survey {
             survey.scan_successors(members, me, ring);
             survey.scan_predecessors(members, me, ring);
         }
+
         for list in [&mut survey.neighbours, &mut survey.successors, &mut survey.visited] {
             list.sort_unstable();
             list.dedup();
@@ -43,63 +52,70 @@ impl Survey {
     }
 
     fn scan_successors(&mut self, members: &Membership, me: &MemberId, ring: u8) {
-        // Whether an accused or skippable member has been passed, and whether the local member is
-        // still the closest predecessor that is not skippable.
-        let (mut behind, mut closest) = (false, true);
+        let is_gossip_ring = ring < members.params().gossip_rings();
+        // Whether an accused or skippable member has been passed.
+        let mut follows_suspect = false;
+        // Whether the local member is still the closest predecessor that is not skippable.
+        let mut is_closest = true;
+
         for ix in members.successors(ring, me) {
             self.visited.push(ix);
-            if !members.is_skippable(ix) {
-                self.neighbours.push(ix);
-                self.successors.extend((ring < members.params().gossip_rings()).then_some(ix));
-                if members.peer(ix).note.mask().enabled(ring) {
-                    self.monitor(ix, ring, behind);
-                } else {
-                    // Pings also carry the digests and keep the link open.
-                    self.monitored.entry(ix).or_default();
+            if members.is_skippable(ix) {
+                if is_closest && needs_accusation(members, ix, ring) {
+                    self.pending_accusations.push((ix, ring));
                 }
-                // R5: if a member is accused, also ping the next member immediately.
-                if !members.is_suspected(ix) {
-                    return;
-                }
-                mark!(R5Past);
-                behind = true;
-                closest = false;
+                follows_suspect = true;
                 continue;
             }
-            if closest && needs_accusation(members, ix, ring) {
-                self.pending_accusations.push((ix, ring));
+
+            self.neighbours.push(ix);
+            if is_gossip_ring {
+                self.successors.push(ix);
             }
-            behind = true;
+
+            // The member is pinged even on a disabled ring, because pings also carry the digests
+            // and keep the link open.
+            let assignment = self.monitored.entry(ix).or_default();
+            if members.peer(ix).note.mask().enabled(ring) {
+                assignment.rings.enable(ring);
+                assignment.follows_suspect |= follows_suspect;
+            }
+
+            // If a member is accused, the next one is also pinged immediately (R5).
+            if !members.is_suspected(ix) {
+                return;
+            }
+            mark!(R5Past);
+            follows_suspect = true;
+            is_closest = false;
         }
     }
 
     fn scan_predecessors(&mut self, members: &Membership, me: &MemberId, ring: u8) {
-        let mut is_closest = ring < members.params().gossip_rings();
+        let is_gossip_ring = ring < members.params().gossip_rings();
+        let mut is_closest = true;
+
         for ix in members.predecessors(ring, me) {
             self.visited.push(ix);
             if members.is_skippable(ix) {
                 continue;
             }
 
-            if core::mem::take(&mut is_closest) {
+            if is_gossip_ring && is_closest {
                 self.predecessors.push(ix);
             }
+            is_closest = false;
+
             self.neighbours.push(ix);
             if !members.is_suspected(ix) {
                 return;
             }
         }
     }
-
-    fn monitor(&mut self, ix: Ix, ring: u8, behind: bool) {
-        let (rings, is_behind) = self.monitored.entry(ix).or_default();
-        rings.enable(ring);
-        *is_behind |= behind;
-    }
 }
 
-/// R6: returns `true` if a member must be accused on `ring` by its monitor. If a
-/// member is skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
+/// Returns `true` if a member must be accused on `ring` by its monitor (R6). If a member is
+/// skippable and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the
 /// first enabled rings that have none.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
@@ -108,11 +124,12 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     if !suspicion.is_timed_out() || !mask.enabled(ring) {
         return false;
     }
+
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);
     let valid = suspicion.slots.iter().filter(|slot| slot.valid).count();
-    let before =
+    let missing_before =
         mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
-    !is_valid(ring) && valid + before < SUPPORTS
+    !is_valid(ring) && valid + missing_before < SUPPORTS
 }
 
 #[cfg(test)]
@@ -122,16 +139,22 @@ mod tests {
 
     #[test]
     fn r5_successor_of_accused_member_is_also_monitored() {
-        let (network, me) = (network(RINGS), id(0));
+        let network = network(RINGS);
+        let me = id(0);
         let mut members = world(&network);
+
         let after: Vec<Ix> = members.successors(0, &me).take(2).collect();
         let monitored = |members: &Membership| {
             let survey = Survey::new(members, &me);
             [0, 1].map(|at| {
-                survey.monitored.get(&after[at]).is_some_and(|(rings, _)| rings.enabled(0))
+                survey
+                    .monitored
+                    .get(&after[at])
+                    .is_some_and(|assignment| assignment.rings.enabled(0))
             })
         };
         assert_eq!(monitored(&members), [true, false]);
+
         let next = members.id(after[0]).0[0];
         members.accuse(accuse(&network, 0, next, 0, 1), now(1).mono);
         assert_eq!(monitored(&members), [true, true]);

@@ -6,9 +6,11 @@ use crate::membership::fixture::{RINGS, id, network, now, world};
 #[test]
 fn r5_acknowledged_ping_is_not_missed() {
     let members = world(&network(RINGS));
-    let (params, mut pings) = (members.params(), 0);
+    let params = members.params();
     let mut detector = Detector::new(id(0), true, Mono(0));
     detector.on_changes(&Touched::all(), &members, now(0));
+
+    let mut pings = 0;
     for at in (0..60_000).step_by(50).map(now) {
         while let Some(step) = detector.poll(params, at) {
             let Step::Ping(member) = step else {
@@ -19,11 +21,13 @@ fn r5_acknowledged_ping_is_not_missed() {
                 pings > 0,
                 "only the first ping should request a pong"
             );
+
             detector.on_ping(&member, at.mono, params);
             assert!(detector.on_acked(&member, Duration::ZERO, at, params));
             pings += 1;
         }
     }
+
     assert!(pings > 0 && detector.missed() == 0);
 }
 
@@ -62,9 +66,11 @@ fn r5_withheld_pong_does_not_prove_liveness() {
         detector.on_changes(&Touched::all(), &members, now(0));
         let member =
             *detector.targets.keys().next().expect("at least one member should be monitored");
+
         let token = detector.on_ping(&member, Mono(0), params);
         while detector.poll(params, now(200)).is_some() {}
         assert!(detector.is_silent(&member));
+
         detector.on_pong(&member, token, now(delay), params);
         assert_eq!(!detector.is_silent(&member), is_alive, "after {delay} ms");
     }

@@ -24,17 +24,20 @@ pub(super) fn next_turn(
 ) -> Mono {
     let period = params.ping_period.as_millis() as u64;
     let cycle = period * u64::from(enabled.count().max(1));
+
     // Ids are random, so the cycles of different members start at different times.
-    let begin =
-        u64::from_le_bytes([id.0[0], id.0[1], id.0[2], id.0[3], 0, 0, 0, 0]) * period / PHASES;
+    let phase = u64::from_le_bytes([id.0[0], id.0[1], id.0[2], id.0[3], 0, 0, 0, 0]);
+    let cycle_start = phase * period / PHASES;
+
     // Leave enough time for each ping to complete or time out before the next turn.
     let pause = params.ping_timeout.as_millis() as u64;
-    let from = now.wall.0.wrapping_add(pause);
-    let wait = |ring: u8| {
+    let earliest = now.wall.0.wrapping_add(pause);
+
+    let wait_for_turn = |ring: u8| {
         let turn = enabled.rings().take_while(|other| *other < ring).count() as u64;
-        (begin + turn * period + cycle - from % cycle) % cycle
+        (cycle_start + turn * period + cycle - earliest % cycle) % cycle
     };
-    let wait = rings.rings().map(wait).min().unwrap_or(cycle);
+    let wait = rings.rings().map(wait_for_turn).min().unwrap_or(cycle);
     now.mono + Duration::from_millis(pause + wait)
 }
 
@@ -53,9 +56,12 @@ mod tests {
         fn r5_monitors_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
             let spec = NetworkSpec { rings: Some(23), ..NetworkSpec::default() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid network parameters");
-            let (params, id) = (Params::derive(&network), MemberId(id));
+            let params = Params::derive(&network);
+            let id = MemberId(id);
+
             let mut enabled = Mask::all(23);
             for ring in 0..off { enabled.disable(ring * 2); }
+
             let now = Now { mono: Mono(5), wall: Wall(wall) };
             let mut turns: Vec<Mono> = enabled
                 .rings()
@@ -66,6 +72,7 @@ mod tests {
                 })
                 .collect();
             turns.sort();
+
             let first = turns[0].since(now.mono);
             prop_assert!(first >= params.ping_timeout && first < params.ping_timeout + params.ping_period);
             for pair in turns.windows(2) {

@@ -28,7 +28,17 @@ pub(crate) struct Announcements {
     /// Deferred announcements for members accused on additional rings, so that all accusations
     /// against a member are announced together.
     later: BTreeSet<(Mono, MemberId)>,
+    /// The members in `later`.
     scheduled: BTreeSet<MemberId>,
+}
+
+/// A changed member, ready to be announced.
+struct Update {
+    /// The peer that sent the change.
+    from: Option<MemberId>,
+    summary: Summary,
+    /// Estimated size of the records that a peer will request.
+    len: usize,
 }
 
 impl Announcements {
@@ -57,7 +67,7 @@ impl Announcements {
 
     /// Schedules the announcement of a received accusation, before it is stored.
     ///
-    /// R7: the first accusation is pushed. Later ones were already delayed by their accusers.
+    /// The first accusation is pushed (R7). Later ones were already delayed by their accusers.
     /// Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would
     /// deliver them at several times the cost.
     pub(crate) fn on_accusation(&mut self, accused: MemberId, members: &Membership, now: Mono) {
@@ -71,7 +81,9 @@ impl Announcements {
     /// Queues the deferred announcements that are due, unless a newer note has invalidated the
     /// accusations.
     pub(crate) fn poll(&mut self, members: &Membership, now: Mono) {
-        while let Some((at, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some(&(at, id)) = self.later.first()
+            && at <= now
+        {
             self.later.remove(&(at, id));
             self.scheduled.remove(&id);
             if members.ix(&id).is_some_and(|ix| members.suspicion(ix).is_some()) {
@@ -86,11 +98,10 @@ impl Announcements {
     }
 
     fn due(&self) -> Option<Mono> {
-        (!self.changed.is_empty()).then_some(if self.is_urgent {
-            self.next
-        } else {
-            self.next_batch
-        })
+        if self.changed.is_empty() {
+            return None;
+        }
+        Some(if self.is_urgent { self.next } else { self.next_batch })
     }
 
     /// Sends the announcements and starts a pause during which further changes are collected: one
@@ -105,6 +116,7 @@ impl Announcements {
         now: Mono,
     ) {
         let changed = core::mem::take(&mut self.changed);
+
         let params = members.params();
         let pause = match changed.len() {
             1 => params.batch_window,
@@ -114,15 +126,21 @@ impl Announcements {
         self.next = now + pause * params.slowdown;
         self.next_batch = now + members.slow_delta() / 8;
         self.is_urgent = false;
-        let known = changed.into_iter().filter_map(|(id, from)| Some((from, members.ix(&id)?)));
-        let changed: Vec<_> = known
-            .map(|(from, ix)| (from, summary(members, ix), announced_len(members, ix, now)))
-            .collect();
+
+        let mut updates = Vec::new();
+        for (id, from) in changed {
+            let Some(ix) = members.ix(&id) else { continue };
+            let len = announced_len(members, ix, now);
+            updates.push(Update { from, summary: summary(members, ix), len });
+        }
+
         for peer in to {
-            let updates = changed.iter().filter(|(from, ..)| *from != Some(peer));
-            out.quota().offer(peer, updates.clone().map(|(.., len)| len).sum(), now);
-            let updates: Vec<Summary> = updates.map(|(_, summary, _)| *summary).collect();
-            for chunk in updates.chunks(ANNOUNCE_MAX) {
+            let for_peer = updates.iter().filter(|update| update.from != Some(peer));
+            // A peer may fetch what was announced to it, whatever else it has used (R13).
+            out.quota().offer(peer, for_peer.clone().map(|update| update.len).sum(), now);
+
+            let summaries: Vec<Summary> = for_peer.map(|update| update.summary).collect();
+            for chunk in summaries.chunks(ANNOUNCE_MAX) {
                 out.send(peer, Lane::Records, Frame::Announce(chunk.to_vec()).encode());
             }
         }
@@ -142,9 +160,12 @@ mod tests {
     #[test]
     fn r7_changes_after_announcement_are_batched() {
         let members = world(&network(RINGS));
-        let (mut announcements, at) = (Announcements::default(), now(1_000).mono);
+        let mut announcements = Announcements::default();
+        let at = now(1_000).mono;
+
         announcements.add(id(1), None);
         assert!(announcements.is_due(at), "a single change should be announced immediately");
+
         announcements.send(Vec::new(), &members, &mut Outbox::default(), at);
         announcements.add(id(2), None);
         assert!(
@@ -158,13 +179,17 @@ mod tests {
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];
         members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
-        let (mut announcements, at, delta) =
-            (Announcements::default(), now(1).mono, members.delta());
+
+        let mut announcements = Announcements::default();
+        let at = now(1).mono;
+        let delta = members.delta();
         for accused in [0, 1] {
             announcements.add_later(id(accused), delta, at);
         }
+
         announcements.poll(&members, at + delta / 2);
         assert!(announcements.changed.is_empty());
+
         announcements.poll(&members, at + delta * 2);
         assert_eq!(announcements.changed.into_keys().collect::<Vec<_>>(), [id(0)]);
     }

@@ -20,7 +20,9 @@ pub(crate) fn respond(
     out: &mut Outbox,
     now: Mono,
 ) -> bool {
-    let (mut wants, mut unchanged) = (wants.iter(), Vec::new());
+    let mut wants = wants.iter();
+    let mut unchanged = Vec::new();
+
     loop {
         let capacity = out.quota().remaining(&to, Purpose::Other, now).min(PAGE as u64) as usize;
         let page = frames::next_page(members, &mut wants, capacity, &mut unchanged, now);
@@ -30,6 +32,7 @@ pub(crate) fn respond(
         out.quota().spend(to, page.bytes, now);
         out.send(to, Lane::Records, pack(Frame::Records(page.bundles).encode()));
     }
+
     if !unchanged.is_empty() {
         out.send(to, Lane::Records, Frame::UpToDate(unchanged).encode());
     }

@@ -38,6 +38,7 @@ pub(crate) fn bundle<'a>(
     }
 }
 
+/// Estimates the encoded size of a bundle.
 fn len(bundle: &Bundle<'_>) -> usize {
     const HEAD: usize = 40;
     HEAD + bundle.certificate.map_or(0, <[u8]>::len)
@@ -58,45 +59,47 @@ pub(crate) fn note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
     Frame::Records(alloc::vec![bundle(members, ix, certificate, true, &[])]).encode()
 }
 
-/// R7: encodes a frame with an accusation, preceded by the records that it depends on. Records
+/// Encodes a frame with an accusation, preceded by the records that it depends on (R7). Records
 /// older than the rebuttal timeout are omitted: all members already have them, and when many
 /// members are down they would make up nearly all of the records.
+///
+/// `is_thorough` is for a recipient that may have missed earlier records. It adds the notes of both
+/// parties, and the certificates of the accuser and of the included skipped members.
 pub(crate) fn accusation(
     members: &Membership,
     accusation: &Accusation,
-    certificates: bool,
+    is_thorough: bool,
     now: Mono,
 ) -> Vec<u8> {
-    let may_lack = |ix: &Ix| {
-        certificates
-            || has_new_certificate(members, *ix, now)
-            || now.since(members.peer(*ix).note_since) < members.params().rebuttal_timeout
+    let needs_certificate = |ix: Ix| is_thorough || has_new_certificate(members, ix, now);
+    let needs_note = |ix: Ix| {
+        needs_certificate(ix)
+            || now.since(members.peer(ix).note_since) < members.params().rebuttal_timeout
     };
+
+    // The accusation is valid only if the members that it skips are skippable (R1).
     let mut bundles = Vec::new();
     for ix in members.between(accusation).filter(|ix| !members.is_accusation_propagated(*ix, now)) {
         let suspicion = members.suspicion(ix);
-        let stored =
+        let slot =
             suspicion.and_then(|suspicion| suspicion.oldest().or_else(|| suspicion.slots.first()));
-        let stored: Vec<&Accusation> = stored.map(|slot| &*slot.accusation).into_iter().collect();
-        let certificate = certificates || has_new_certificate(members, ix, now);
-        bundles.push(bundle(members, ix, certificate, true, &stored));
+        let stored = slot.map(|slot| &*slot.accusation);
+        bundles.push(bundle(members, ix, needs_certificate(ix), true, stored.as_slice()));
         if bundles.iter().map(len).sum::<usize>() > PAGE {
             break; // anti-entropy delivers the rest
         }
     }
-    if let Some(ix) = members.ix(&accusation.accuser).filter(may_lack) {
-        let certificate = certificates || has_new_certificate(members, ix, now);
-        bundles.push(bundle(members, ix, certificate, true, &[]));
+
+    if let Some(ix) = members.ix(&accusation.accuser)
+        && needs_note(ix)
+    {
+        bundles.push(bundle(members, ix, needs_certificate(ix), true, &[]));
     }
     if let Some(ix) = members.ix(&accusation.accused) {
-        bundles.push(bundle(
-            members,
-            ix,
-            has_new_certificate(members, ix, now),
-            may_lack(&ix),
-            &[accusation],
-        ));
+        let certificate = has_new_certificate(members, ix, now);
+        bundles.push(bundle(members, ix, certificate, needs_note(ix), &[accusation]));
     }
+
     planted!(AccusationsFirst => bundles.reverse());
     Frame::Records(bundles).encode()
 }
@@ -119,15 +122,15 @@ pub(crate) fn summaries<'a>(
 /// request.
 pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
-    let (id, epoch) = (&peer.certificate.id, peer.note.epoch());
     let [a, b, c, d, e, f, g, h, ..] = *peer.note.hash();
     let accusations = members
         .valid_accusations(ix)
         .map(|accusation| accusation_hash(accusation.hash()))
         .collect();
+
     Want {
-        id: id.prefix(),
-        epoch,
+        id: peer.certificate.id.prefix(),
+        epoch: peer.note.epoch(),
         note: [a, b, c, d, e, f, g, h],
         certificate: false,
         accusations: Some(accusations),
@@ -165,33 +168,43 @@ pub(crate) fn next_page<'a>(
     page
 }
 
+/// Bundles the records that `want` asks for. Returns `None` if it gets no response at all.
 fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Option<Bundle<'a>> {
     let ix = members.ix_by_prefix(&want.id)?;
     let note = &members.peer(ix).note;
     let is_newer = want.lacks(note.epoch(), note.hash());
-    let accusations: Vec<&Accusation> = match &want.accusations {
-        Some(known) if note.epoch() >= want.epoch => {
-            let is_same = note.epoch() == want.epoch;
-            let lacks = |accusation: &&Accusation| {
-                !is_same || !known.contains(&accusation_hash(accusation.hash()))
-            };
-            members.valid_accusations(ix).filter(lacks).collect()
-        }
-        Some(_) | None => Vec::new(),
-    };
+    let accusations = requested_accusations(members, ix, want);
+
     // An empty bundle still informs a peer that is waiting for a response that there are no
     // updates.
     if accusations.is_empty() && !is_newer && !want.certificate && want.accusations.is_none() {
         return None;
     }
-    // R14: if the peer already has the note and accusations, it may be missing a renewed
-    // certificate. This member cannot tell if the renewal predates its own start, but if nothing
-    // else differs, the certificate must be the reason for the request.
+
+    // A peer that already has the note and accusations may lack a renewed certificate (R14). This
+    // member cannot tell if the renewal predates its own start, but if nothing else differs, the
+    // certificate must be the reason for the request.
     let is_rest_equal = want.epoch == note.epoch()
         && want.accusations.as_ref().map(Vec::len) == Some(members.valid_accusations(ix).count());
     let is_renewed =
         accusations.is_empty() && !is_newer && (members.peer(ix).renewed || is_rest_equal);
+
     let certificate =
-        want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
+        want.certificate || is_renewed || (is_newer && has_new_certificate(members, ix, now));
     Some(bundle(members, ix, certificate, is_newer || want.certificate, &accusations))
+}
+
+/// Returns the valid accusations that `want` asks for and that its sender lacks.
+fn requested_accusations<'a>(members: &'a Membership, ix: Ix, want: &Want) -> Vec<&'a Accusation> {
+    let Some(known) = &want.accusations else { return Vec::new() };
+    let epoch = members.peer(ix).note.epoch();
+    if epoch < want.epoch {
+        // The sender's newer note invalidates all of them.
+        return Vec::new();
+    }
+
+    let lacks = |accusation: &&Accusation| {
+        epoch > want.epoch || !known.contains(&accusation_hash(accusation.hash()))
+    };
+    members.valid_accusations(ix).filter(lacks).collect()
 }

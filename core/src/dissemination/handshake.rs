@@ -87,24 +87,26 @@ impl Handshakes {
         self.peers.remove(peer);
     }
 
-    /// Sends the first frame on a link, which states whether the peer is skippable in the local view.
+    /// Sends the first frame on a link, which tells the peer whether it is skippable locally.
     pub(crate) fn send_hello(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let is_later = self.speaks_later_version();
         let skippable_at = skippable_at(&peer, members);
         let hello = Hello { minor: self.minor, features: u64::from(is_later), skippable_at };
-        let mut hello = Frame::Hello(hello).encode();
+
+        let mut frame = Frame::Hello(hello).encode();
         if is_later {
-            hello.extend([0xff; 4]); // simulates fields appended by a later version
+            frame.extend([0xff; 4]); // simulates fields appended by a later version
         }
-        out.send(peer, Lane::Urgent, hello);
+        out.send(peer, Lane::Urgent, frame);
+
         if is_later {
             out.send(peer, Lane::Urgent, alloc::vec![FRAME_LATER; 16]);
         }
     }
 
     /// Sends the local member's records after the hello, followed by any accusations against the
-    /// peer, which it could not receive while it was disconnected (R3). A peer that is already skippable
-    /// needs no accusations, because it reacts to the hello.
+    /// peer, which it could not receive while it was disconnected (R3). A peer that is already
+    /// skippable needs no accusations, because it reacts to the hello.
     pub(crate) fn send_records(
         &mut self,
         peer: MemberId,
@@ -116,6 +118,7 @@ impl Handshakes {
         // The TLS handshake already presented the certificate, unless it has been renewed since.
         let mine = frames::bundle(members, me, self.is_renewed, true, &[]);
         out.send(peer, Lane::Urgent, Frame::Records(alloc::vec![mine]).encode());
+
         let skippable_at = skippable_at(&peer, members);
         match self.peers.get_mut(&peer) {
             Some(known) if skippable_at > 0 => {
@@ -143,32 +146,29 @@ impl Handshakes {
         let stored: Vec<Arc<Accusation>> =
             suspicion.slots.iter().map(|slot| Arc::clone(&slot.accusation)).collect();
         let hashes: Vec<&[u8]> = stored.iter().map(|stored| &stored.hash()[..]).collect();
-        let all = crypto::hash(HASH_CHARGES, &hashes).into();
-        let Some(known) =
-            self.peers.get_mut(&peer).filter(|known| known.sent_accusations != Some(all))
-        else {
+        let digest: ShortHash = crypto::hash(HASH_CHARGES, &hashes).into();
+
+        let Some(known) = self.peers.get_mut(&peer) else { return };
+        if known.sent_accusations == Some(digest) {
             return;
-        };
+        }
+
         for accusation in stored {
-            // R13: prevents a peer that is skippable from downloading all accusations again on every new
-            // link.
+            // The quota keeps a skippable peer from downloading all accusations again on every new
+            // link (R13).
             if out.is_quota_exhausted(&peer, now) {
                 return;
             }
-            out.upload(
-                peer,
-                Lane::Urgent,
-                frames::accusation(members, &accusation, true, now),
-                now,
-            );
+            let frame = frames::accusation(members, &accusation, true, now);
+            out.upload(peer, Lane::Urgent, frame, now);
         }
-        known.sent_accusations = Some(all);
+        known.sent_accusations = Some(digest);
     }
 
-    /// Notifies a peer that is skippable in the local view but still sends pings or pongs, at most once
-    /// per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations
-    /// against it. The accusations themselves, up to a page per ring, are sent only if no such note
-    /// arrives. Returns `true` if the peer was notified.
+    /// Notifies a peer that is skippable in the local view but still sends pings or pongs, at most
+    /// once per Δ (R3). This heals partitions, because the peer's next note supersedes all
+    /// accusations against it. The accusations themselves, up to a page per ring, are sent only if
+    /// no such note arrives. Returns `true` if the peer was notified.
     pub(crate) fn notify_skippable(
         &mut self,
         peer: MemberId,
@@ -181,15 +181,19 @@ impl Handshakes {
         if skippable_at == 0 || !self.try_acquire_notice(&peer, members, now) {
             return false;
         }
+
         self.send_hello(peer, members, out);
-        let known = self.peers.get_mut(&peer);
-        let reported = known.map(|known| core::mem::replace(&mut known.notified_at, skippable_at));
-        if reported == Some(skippable_at) {
-            self.send_accusations(peer, members, out, now);
+        if let Some(known) = self.peers.get_mut(&peer) {
+            let is_repeat = known.notified_at == skippable_at;
+            known.notified_at = skippable_at;
+            if is_repeat {
+                self.send_accusations(peer, members, out, now);
+            }
         }
         true
     }
 
+    /// Uses up the one notice per Δ that a peer may be sent. Returns `false` if it is too early.
     fn try_acquire_notice(&mut self, peer: &MemberId, members: &Membership, now: Mono) -> bool {
         let Some(known) = self.peers.get_mut(peer) else { return false };
         let is_allowed = known.next_notice <= now;
@@ -220,9 +224,9 @@ impl Handshakes {
         }
     }
 
-    /// Sends the new note directly to all peers that consider this member skippable at `epoch`. Those
-    /// peers may be skippable in the local view too, and pushes skip members that are skippable. The note
-    /// counts against their quotas (R13).
+    /// Sends the new note directly to all peers that consider this member skippable at `epoch`.
+    /// Those peers may be skippable in the local view too, in which case pushes pass over them. The
+    /// note counts against their quotas (R13).
     pub(crate) fn send_note_to_all(
         &self,
         epoch: u64,
@@ -339,6 +343,7 @@ mod tests {
             handshakes.send_records(id(PEER), ix(&members, ME), &members, &mut out, now(ms).mono);
             drain_sent(&mut out).0
         };
+
         assert_eq!((greet(2), greet(3)), (1, 0));
     }
 
@@ -346,15 +351,17 @@ mod tests {
     fn r3_skippable_peer_is_notified_before_accusations_are_sent() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
-        let down = members.next_timer().expect("peer should be accused");
-        members.on_timeout(ix(&members, PEER), down);
+        let timeout = members.next_timer().expect("peer should be accused");
+        members.on_timeout(ix(&members, PEER), timeout);
+
         let mut notify = |at| {
             handshakes.notify_skippable(id(PEER), &members, &mut out, at);
             drain_sent(&mut out)
         };
-        assert_eq!(notify(down), (0, Some(1)));
-        assert_eq!(notify(down + delta / 2), (0, None));
-        assert_eq!(notify(down + delta), (1, Some(1)), "peer has not sent a rebuttal");
+
+        assert_eq!(notify(timeout), (0, Some(1)));
+        assert_eq!(notify(timeout + delta / 2), (0, None));
+        assert_eq!(notify(timeout + delta), (1, Some(1)), "peer has not sent a rebuttal");
     }
 
     #[test]
@@ -367,6 +374,7 @@ mod tests {
             core::iter::from_fn(|| matches!(out.pop(), Some(Action::Frame { .. })).then_some(()))
                 .count()
         };
+
         assert_eq!((notes(0), notes(6), notes(7)), (0, 0, 1));
     }
 }

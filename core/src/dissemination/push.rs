@@ -70,6 +70,7 @@ impl Push<'_> {
         } else {
             self.targets(note.hash(), from)
         };
+
         for peer in to {
             self.out.send(peer, Lane::Urgent, frame.clone());
         }
@@ -79,8 +80,9 @@ impl Push<'_> {
     fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
         let to = self.targets(accusation.hash(), None);
-        // R3: the accuser may not be connected to the accused, so some connected members also send
-        // it to the accused.
+
+        // The accused must hear of the accusation to rebut it (R3). The accuser may have no link to
+        // it, so some of the members that have one forward the accusation.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
             let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
@@ -89,6 +91,7 @@ impl Push<'_> {
                 self.send_to_accused(accusation, now);
             }
         }
+
         for peer in to {
             self.out.send(peer, Lane::Urgent, frame.clone());
         }
@@ -101,6 +104,7 @@ impl Push<'_> {
         let to = accusation.accused;
         let has_quota = self.out.quota().remaining(&to, Purpose::NewSync, now) > PAGE as u64;
         let frame = frames::accusation(self.members, accusation, has_quota, now);
+
         if has_quota && self.out.is_connected(&to) {
             self.out.quota().spend(to, frame.len(), now);
         }
@@ -108,8 +112,8 @@ impl Push<'_> {
     }
 
     /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor
-    /// on one gossip ring, plus random neighbours, excluding the sender `from`. The record's hash selects
-    /// the ring, so all members use the same one.
+    /// on one gossip ring, plus random neighbours, excluding the sender `from`. The record's hash
+    /// selects the ring, so all members use the same one.
     ///
     /// With random targets alone, one member in fifty would be missed and would receive the record
     /// only after the next pings. Pushing along a ring reaches every member, except where the ring
@@ -120,10 +124,12 @@ impl Push<'_> {
         let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && !members.is_skippable(*ix);
         let after = members.successors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let before = members.predecessors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
+
         let mut targets: Vec<MemberId> =
             after.into_iter().chain(before).map(|ix| members.id(ix)).collect();
         targets.dedup();
         targets.retain(|id| Some(*id) != from);
+
         for peer in self.random_neighbours(from) {
             if targets.len() < members.params().fan_out && !targets.contains(&peer) {
                 targets.push(peer);
@@ -137,14 +143,23 @@ impl Push<'_> {
     pub(crate) fn random_neighbours(&mut self, from: Option<MemberId>) -> Vec<MemberId> {
         let fan_out = self.members.params().fan_out;
         let mut candidates: Vec<MemberId> = self.detector.neighbours().iter().copied().collect();
-        let (mut chosen, mut unhealthy) = (Vec::new(), Vec::new());
+
+        let mut chosen = Vec::new();
+        let mut unhealthy = Vec::new();
         while chosen.len() < fan_out && !candidates.is_empty() {
-            let peer = candidates.swap_remove(self.rng.below(candidates.len() as u64) as usize);
-            if Some(peer) != from && self.out.is_connected(&peer) {
-                if self.is_healthy(&peer) { chosen.push(peer) } else { unhealthy.push(peer) }
+            let index = self.rng.below(candidates.len() as u64) as usize;
+            let peer = candidates.swap_remove(index);
+            if Some(peer) == from || !self.out.is_connected(&peer) {
+                continue;
+            }
+            if self.is_healthy(&peer) {
+                chosen.push(peer);
+            } else {
+                unhealthy.push(peer);
             }
         }
         chosen.extend(unhealthy);
+
         if chosen.is_empty() {
             // Until a member has joined, its only peers are contacts.
             chosen = self.out.peers().filter(|id| Some(**id) != from).copied().collect();

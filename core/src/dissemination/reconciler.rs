@@ -14,7 +14,7 @@ use crate::{
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{WalkRequest, WalkResponse},
+        walk::{Differences, WalkRequest, WalkResponse},
     },
     types::id::IdPrefix,
     wire::{Datagram, Frame, Summary, Want},
@@ -31,6 +31,7 @@ pub(crate) struct Reconciler {
     digest_since: Mono,
     /// Number of new records seen so far. A sync during which it stays the same was unproductive.
     new_records: u64,
+    /// Number of syncs started so far.
     syncs: u64,
 }
 
@@ -105,7 +106,7 @@ impl Reconcile<'_> {
     /// any.
     pub(crate) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
         if self.out.is_connected(&from) {
-            let is_neighbour = || self.detector.is_none_or(|it| it.is_neighbour(&from));
+            let is_neighbour = || self.detector.is_none_or(|detector| detector.is_neighbour(&from));
             self.state.requests.add(from, is_neighbour, want, advertised, self.members);
         }
     }
@@ -116,38 +117,45 @@ impl Reconcile<'_> {
         for peer in self.state.requests.poll(&mut requester, self.now) {
             self.state.sync.on_unanswered(&peer);
         }
+
         self.state.sync.poll(self.members.slow_delta(), self.now);
         self.sync_next_peer();
     }
 
     /// Starts a sync with the next queued peer, if one is due.
     fn sync_next_peer(&mut self) {
-        let (digest, delta) = (self.state.digest.into(), self.members.slow_delta());
-        while let Some(peer) = self.state.sync.next_peer(
-            digest,
-            !self.state.requests.is_empty(),
-            self.state.new_records,
-            delta,
-            self.now,
-        ) {
+        let digest = self.state.digest.into();
+        let delta = self.members.slow_delta();
+        let is_fetching = !self.state.requests.is_empty();
+        let new_records = self.state.new_records;
+
+        while let Some(peer) =
+            self.state.sync.next_peer(digest, is_fetching, new_records, delta, self.now)
+        {
             self.start_sync(peer);
         }
     }
 
     /// Starts a sync with a peer, unless recent syncs with it were unproductive.
     pub(crate) fn start_sync(&mut self, peer: MemberId) {
-        if self.state.requests.is_idle(&peer)
-            && self.state.sync.start(peer, self.state.new_records, self.now)
-        {
-            self.state.syncs += 1;
-            self.lists.advertise(peer, self.members, self.out);
-            let nodes = alloc::vec![(Prefix::ROOT, self.members.tree_root())];
-            self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
+        if !self.state.requests.is_idle(&peer) {
+            return;
         }
+        let has_started = self.state.sync.start(peer, self.state.new_records, self.now);
+        if !has_started {
+            return;
+        }
+        self.state.syncs += 1;
+
+        // The digest also covers the revocation lists, which are not in the tree.
+        self.lists.advertise(peer, self.members, self.out);
+        let nodes = alloc::vec![(Prefix::ROOT, self.members.tree_root())];
+        self.out.send(peer, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
     }
 
     /// Returns `true` if the response completes the sync.
     pub(crate) fn on_sync_response(&mut self, from: MemberId, response: &WalkResponse) -> bool {
+        // A response without nodes means that the peer is busy.
         if response.nodes.is_empty() {
             self.state.requests.give_up_on(&from);
             self.state.sync.on_busy(&from, self.members.slow_delta(), self.now);
@@ -156,39 +164,51 @@ impl Reconcile<'_> {
         if !self.state.sync.on_response(&from) {
             return false;
         }
+
         let differences = self.members.compare(response);
-        let mut local = Vec::new();
-        for id in &differences.members {
-            let want = match self.members.ix(id) {
-                Some(ix) => {
-                    local.push(*id);
-                    if differences.local_only.binary_search(id).is_ok() {
-                        continue;
-                    }
-                    want_newer(self.members, ix)
-                }
-                None => Want::unknown_member(id.prefix(), true),
-            };
-            self.want(from, want, None);
-        }
-        for chunk in local.chunks(ANNOUNCE_MAX) {
-            // A short response can claim that the peer lacks thousands of members.
-            if self.out.quota().remaining(&from, Purpose::Other, self.now) > 0 {
-                let frame = Frame::Redirect(summaries(self.members, chunk)).encode();
-                self.out.upload(from, Lane::Sync, frame, self.now);
-            }
-        }
+        self.request_members(from, &differences);
+        self.offer_members(from, &differences);
+
         match self.state.sync.advance(&from, differences.deeper, self.now) {
             Some(SyncStep::Request(nodes)) => {
-                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode())
+                self.out.send(from, Lane::Sync, Frame::WalkRequest(WalkRequest { nodes }).encode());
+                false
             }
-            Some(SyncStep::Done) => return true,
-            None => {}
+            Some(SyncStep::Done) => true,
+            None => false,
         }
-        false
     }
 
-    /// Handles a solicited pong. If the views differ, the member that sent the ping starts the sync.
+    /// Requests the records of the differing members that the peer has.
+    fn request_members(&mut self, peer: MemberId, differences: &Differences) {
+        for id in &differences.members {
+            let want = match self.members.ix(id) {
+                Some(_) if differences.local_only.binary_search(id).is_ok() => continue,
+                Some(ix) => want_newer(self.members, ix),
+                None => Want::unknown_member(id.prefix(), true),
+            };
+            self.want(peer, want, None);
+        }
+    }
+
+    /// Lists the differing members that are known locally, so that the peer can request them.
+    fn offer_members(&mut self, peer: MemberId, differences: &Differences) {
+        let known: Vec<MemberId> = differences
+            .members
+            .iter()
+            .copied()
+            .filter(|id| self.members.ix(id).is_some())
+            .collect();
+        for chunk in known.chunks(ANNOUNCE_MAX) {
+            // A short response can claim that the peer lacks thousands of members.
+            if self.out.quota().remaining(&peer, Purpose::Other, self.now) > 0 {
+                let frame = Frame::Redirect(summaries(self.members, chunk)).encode();
+                self.out.upload(peer, Lane::Sync, frame, self.now);
+            }
+        }
+    }
+
+    /// Handles a solicited pong. If the views differ, the sender of the ping starts the sync.
     pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram) {
         if pong.digest != self.state.digest.into() {
             self.state.sync.on_difference(from, self.now);
@@ -199,15 +219,17 @@ impl Reconcile<'_> {
     /// Handles the response to a request. Returns `true` if it was the last one pending at `from`.
     pub(crate) fn on_response(&mut self, id: &IdPrefix, from: &MemberId) -> bool {
         let Self { state: Reconciler { requests, .. }, members, out, rng, now, .. } = self;
-        requests.on_response(id, from, Requester { members, out, rng }, *now)
-            && requests.is_idle(from)
+        let was_requested = requests.on_response(id, from, Requester { members, out, rng }, *now);
+        was_requested && requests.is_idle(from)
     }
 
     /// Sends the requests of this turn, and updates the digest.
     pub(crate) fn flush(&mut self) {
         self.state.requests.flush(self.members, self.out, self.now);
+
         let digest = self.members.digest();
-        if core::mem::replace(&mut self.state.digest, digest) != digest {
+        if digest != self.state.digest {
+            self.state.digest = digest;
             self.state.digest_since = self.now;
         }
     }
@@ -223,11 +245,14 @@ mod tests {
 
     #[test]
     fn r7_only_differing_records_of_other_members_are_requested() {
-        let (mut members, mut out) = (world(&network(RINGS)), Outbox::default());
+        let mut members = world(&network(RINGS));
+        let mut out = Outbox::default();
         out.link_up(id(1));
         members.digest();
+
         let [mine, same, other] = [0, 2, 3].map(|member| summary(&members, ix(&members, member)));
-        let [mine, other] = [mine, other].map(|it| Summary { leaf: [0; 8], ..it });
+        let [mine, other] = [mine, other].map(|stored| Summary { leaf: [0; 8], ..stored });
+
         let mut reconcile = Reconcile {
             state: &mut Reconciler::default(),
             me: id(0),
@@ -238,6 +263,7 @@ mod tests {
             rng: &mut RngSeed([0; 32]).rng(),
             now: Mono(0),
         };
+
         reconcile.request_differing(id(1), &[mine, same, other]);
         reconcile.flush();
         assert_eq!(reconcile.state.requests().pending(), 1);

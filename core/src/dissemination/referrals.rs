@@ -41,6 +41,7 @@ impl Referrals {
         if self.peers.get(&peer).is_some_and(is_throttled) || !out.is_connected(&peer) {
             return false;
         }
+
         self.peers.insert(peer, now);
         true
     }
@@ -74,10 +75,11 @@ impl Referrals {
         if !self.may_refer(peer, members, out, now) {
             return;
         }
+
         let others = members.suppliers(&peer).into_iter().map(|ix| members.id(ix));
         let mut others: Vec<MemberId> = others.filter(|id| id != me).collect();
-        let take = INTRODUCED_MAX.min(others.len());
-        rng.sample(&mut others, take);
+        rng.sample(&mut others, INTRODUCED_MAX);
+
         // Send the full records before the referral, so that the peer no longer needs this link.
         let known = others.iter().filter_map(|id| members.ix(id));
         let records = known.map(|ix| bundle(members, ix, true, true, &[])).collect();

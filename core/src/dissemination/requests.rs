@@ -42,6 +42,18 @@ struct Queue {
     in_flight: BTreeSet<IdPrefix>,
 }
 
+impl Queue {
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.waiting.is_empty()
+    }
+
+    /// Returns `true` if another request may be in flight.
+    fn has_capacity(&self) -> bool {
+        self.in_flight.len() < ASKED_MAX as usize
+    }
+}
+
+/// A request that is in flight.
 #[derive(Debug)]
 struct Pending {
     from: MemberId,
@@ -49,6 +61,15 @@ struct Pending {
     sent: Mono,
     /// Other peers that have the records, with the hashes they advertised.
     fallbacks: BTreeMap<MemberId, Option<IdPrefix>>,
+}
+
+impl Pending {
+    /// Returns `true` if the wait for the response is over. It is shorter if there is a fallback.
+    fn is_overdue(&self, members: &Membership, now: Mono) -> bool {
+        let wait =
+            if self.fallbacks.is_empty() { request_timeout(members) } else { retry_delay(members) };
+        now.since(self.sent) >= wait
+    }
 }
 
 /// Returns the time after which a request is abandoned: 2Δ.
@@ -64,10 +85,11 @@ fn retry_delay(members: &Membership) -> Duration {
 /// Returns `true` if the records arrived from another source: the hashes now match, or an unknown
 /// member is now known.
 fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) -> bool {
-    let stored = members.ix_by_prefix(&want.id);
-    stored.is_some_and(|ix| {
-        advertised.map_or(want.certificate, |advertised| advertised == summary(members, ix).leaf)
-    })
+    let Some(ix) = members.ix_by_prefix(&want.id) else { return false };
+    match advertised {
+        Some(advertised) => advertised == summary(members, ix).leaf,
+        None => want.certificate,
+    }
 }
 
 impl Requests {
@@ -85,19 +107,21 @@ impl Requests {
         advertised: Option<IdPrefix>,
         members: &Membership,
     ) {
-        // R14: the peer may not know about the revocation yet.
+        // The peer may not know about the revocation yet (R14).
         if members.revocations().contains_prefix(&want.id) {
             return;
         }
+
         if let Some(pending) = self.pending.get_mut(&want.id) {
             if pending.from != from && is_neighbour() {
                 pending.fallbacks.insert(from, advertised);
             }
             return;
         }
+
         let queue = self.peers.entry(from).or_default();
-        let mut last = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
-        if queue.waiting.len() < WANTS_WAITING && !last.any(|(queued, _)| queued.id == want.id) {
+        let mut recent = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
+        if queue.waiting.len() < WANTS_WAITING && !recent.any(|(queued, _)| queued.id == want.id) {
             queue.waiting.push_back((want, advertised));
             self.needs_flush = true;
             self.is_waiting = true;
@@ -106,9 +130,7 @@ impl Requests {
 
     /// Returns `true` if there are no queued or in-flight requests for this peer.
     pub(crate) fn is_idle(&self, peer: &MemberId) -> bool {
-        self.peers
-            .get(peer)
-            .is_none_or(|queue| queue.in_flight.is_empty() && queue.waiting.is_empty())
+        self.peers.get(peer).is_none_or(Queue::is_idle)
     }
 
     /// Returns `true` if a request to this peer is awaiting a response.
@@ -142,15 +164,20 @@ impl Requests {
 
     /// Sends queued requests to peers that have spare capacity.
     pub(crate) fn flush(&mut self, members: &Membership, out: &mut Outbox, now: Mono) {
-        if !core::mem::take(&mut self.needs_flush) {
+        if !self.needs_flush {
             return;
         }
-        self.peers.retain(|_, queue| !queue.in_flight.is_empty() || !queue.waiting.is_empty());
+        self.needs_flush = false;
+
+        self.peers.retain(|_, queue| !queue.is_idle());
         self.is_waiting = self.peers.values().any(|queue| !queue.waiting.is_empty());
-        let is_ready = |(_, queue): &(&MemberId, &Queue)| {
-            !queue.waiting.is_empty() && queue.in_flight.len() < ASKED_MAX as usize
-        };
-        let ready: Vec<MemberId> = self.peers.iter().filter(is_ready).map(|(id, _)| *id).collect();
+
+        let ready: Vec<MemberId> = self
+            .peers
+            .iter()
+            .filter(|(_, queue)| !queue.waiting.is_empty() && queue.has_capacity())
+            .map(|(id, _)| *id)
+            .collect();
         for peer in ready {
             for chunk in self.take_next(peer, members, now).chunks(WANT_MAX) {
                 out.send(peer, Lane::Records, pack(Frame::Want(chunk.to_vec()).encode()));
@@ -158,15 +185,17 @@ impl Requests {
         }
     }
 
+    /// Marks as many of a peer's queued requests as possible as in flight, and returns them.
     fn take_next(&mut self, peer: MemberId, members: &Membership, now: Mono) -> Vec<Want> {
         let mut wants = Vec::new();
         let Some(queue) = self.peers.get_mut(&peer) else { return wants };
-        while queue.in_flight.len() < ASKED_MAX as usize
+
+        while queue.has_capacity()
             && let Some((want, advertised)) = queue.waiting.pop_front()
         {
             if let Some(pending) = self.pending.get_mut(&want.id) {
-                // R16: a sync is not complete until the records of the unknown members it found
-                // have arrived.
+                // A sync is not complete until the records of the unknown members that it found
+                // have arrived (R16).
                 if want.certificate && advertised.is_none() && pending.from != peer {
                     pending.fallbacks.insert(peer, None);
                 }
@@ -175,12 +204,14 @@ impl Requests {
             if self.pending.len() >= PULLS_MAX || has_arrived(&want, advertised, members) {
                 continue;
             }
+
             queue.in_flight.insert(want.id);
             let pending =
                 Pending { from: peer, want: want.clone(), sent: now, fallbacks: BTreeMap::new() };
             self.pending.insert(want.id, pending);
             wants.push(want);
         }
+
         if !wants.is_empty() {
             let next = now + retry_delay(members);
             self.next = Some(self.next.map_or(next, |at| at.min(next)));
@@ -192,16 +223,17 @@ impl Requests {
     /// it can take the next request.
     fn settle(&mut self, peer: &MemberId, id: &IdPrefix, out: &Outbox) {
         self.needs_flush |= out.is_connected(peer);
+
         let Some(queue) = self.peers.get_mut(peer) else { return };
         queue.in_flight.remove(id);
-        if queue.in_flight.is_empty() && queue.waiting.is_empty() {
+        if queue.is_idle() {
             self.peers.remove(peer);
         }
     }
 
     /// Handles a member's records received from `from`, and returns `true` if they were the
-    /// response to a request. The request is retried with the peers that announced
-    /// something else: no response may hide what other peers have offered.
+    /// response to a request. The request is retried with the peers that announced something else,
+    /// so that no response can hide what other peers have offered.
     pub(crate) fn on_response(
         &mut self,
         id: &IdPrefix,
@@ -212,6 +244,7 @@ impl Requests {
         if self.pending.get(id).is_none_or(|pending| pending.from != *from) {
             return false;
         }
+
         self.settle(from, id, requester.out);
         if let Some(pending) = self.pending.remove(id) {
             self.retry_with_fallback(pending, requester, now);
@@ -224,6 +257,7 @@ impl Requests {
     fn retry_with_fallback(&mut self, pending: Pending, requester: Requester<'_>, now: Mono) {
         planted!(StallHides => return);
         let Requester { members, out, rng } = requester;
+
         let mut fallbacks = pending.fallbacks;
         fallbacks.retain(|other, advertised| {
             out.is_connected(other) && !has_arrived(&pending.want, *advertised, members)
@@ -231,23 +265,27 @@ impl Requests {
         if fallbacks.is_empty() {
             return;
         }
+
         mark!(R7Another);
-        let at = rng.below(fallbacks.len() as u64) as usize;
-        let Some(from) = fallbacks.keys().nth(at).copied() else { return };
+        let index = rng.below(fallbacks.len() as u64) as usize;
+        let Some(from) = fallbacks.keys().nth(index).copied() else { return };
         fallbacks.remove(&from);
+
         let want = match members.ix_by_prefix(&pending.want.id) {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
-        // The records of a known member may be urgent and are small, so all peers are asked at once.
+        // A known member's records are small and may be urgent, so all peers are asked at once.
         let others = if want.certificate {
             Vec::new()
         } else {
             core::mem::take(&mut fallbacks).into_keys().collect()
         };
+
         self.peers.entry(from).or_default().in_flight.insert(want.id);
         self.pending.insert(want.id, Pending { from, want: want.clone(), sent: now, fallbacks });
         self.next = self.next.or_else(|| Some(now + retry_delay(members)));
+
         let frame = Frame::Want(alloc::vec![want]).encode();
         for peer in others.into_iter().chain([from]) {
             out.send(peer, Lane::Records, frame.clone());
@@ -263,23 +301,26 @@ impl Requests {
                 self.reassign(&id, requester, now);
             }
         }
+
         if self.next.is_none_or(|at| at > now) {
             return unanswered;
         }
-        let (request_timeout, retry_delay) =
-            (request_timeout(requester.members), retry_delay(requester.members));
-        let is_over = |pending: &Pending| {
-            now.since(pending.sent)
-                >= if pending.fallbacks.is_empty() { request_timeout } else { retry_delay }
-        };
-        let over = self.pending.iter().filter(|(_, pending)| is_over(pending));
-        for (id, peer, sent) in
-            over.map(|(id, pending)| (*id, pending.from, pending.sent)).collect::<Vec<_>>()
-        {
-            unanswered.extend((now.since(sent) >= request_timeout).then_some(peer));
+
+        let members = requester.members;
+        let overdue: Vec<_> = self
+            .pending
+            .iter()
+            .filter(|(_, pending)| pending.is_overdue(members, now))
+            .map(|(id, pending)| (*id, pending.from, pending.sent))
+            .collect();
+        for (id, peer, sent) in overdue {
+            if now.since(sent) >= request_timeout(members) {
+                unanswered.push(peer);
+            }
             self.reassign(&id, requester, now);
         }
-        self.next = (!self.pending.is_empty()).then(|| now + retry_delay);
+
+        self.next = (!self.pending.is_empty()).then(|| now + retry_delay(members));
         unanswered
     }
 
@@ -321,23 +362,22 @@ mod tests {
 
     #[test]
     fn r11_giving_up_on_peer_does_not_trigger_full_scan() {
-        let (members, mut out, mut rng) =
-            (world(&network(RINGS)), Outbox::default(), RngSeed([0; 32]).rng());
+        let members = world(&network(RINGS));
+        let mut out = Outbox::default();
+        let mut rng = RngSeed([0; 32]).rng();
+
         let mut requests = Requests::default();
         for peer in [1, 2] {
             out.link_up(id(peer));
-            requests.add(
-                id(peer),
-                || true,
-                Want::unknown_member([100 + peer; 8], true),
-                None,
-                &members,
-            );
+            let want = Want::unknown_member([100 + peer; 8], true);
+            requests.add(id(peer), || true, want, None, &members);
         }
         requests.flush(&members, &mut out, Mono(0));
         let scan = requests.next;
+
         requests.give_up_on(&id(1));
         assert_eq!((requests.next(), requests.next), (Some(Mono(0)), scan));
+
         let mut requester = Requester { members: &members, out: &mut out, rng: &mut rng };
         assert_eq!(requests.poll(&mut requester, Mono(1)), [id(1)]);
         assert_eq!((requests.pending(), requests.next()), (1, scan));

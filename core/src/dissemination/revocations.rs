@@ -22,6 +22,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::time::Duration;
 
 /// Tracks the revocation list versions exchanged with each peer.
 #[derive(Debug, Default)]
@@ -40,6 +41,26 @@ struct PeerState {
     sent: Option<(ListVersion, Mono)>,
     /// The local versions that were last sent in reply to an advertisement, and the send time.
     replied: Option<(Vec<ListVersion>, Mono)>,
+}
+
+impl PeerState {
+    /// Returns `true` if the versions `mine` were sent in reply within the last Δ.
+    fn has_recent_reply(&self, mine: &[ListVersion], delta: Duration, now: Mono) -> bool {
+        self.replied.as_ref().is_some_and(|(sent, at)| sent == mine && now.since(*at) < delta)
+    }
+
+    /// Returns `true` if this list was sent within the last Δ.
+    fn was_recently_sent(&self, version: ListVersion, delta: Duration, now: Mono) -> bool {
+        self.sent.is_some_and(|(sent, at)| sent == version && now.since(at) < delta)
+    }
+
+    /// Returns the next list that the peer lacks. Lists take turns, so that one that the peer
+    /// rejects does not block the others.
+    fn next_missing<'a>(&self, members: &'a Membership) -> Option<&'a Revocations> {
+        let missing = || advertised(members).filter(|list| !self.theirs.contains(&list.version()));
+        let is_next = |list: &&Revocations| self.sent.is_none_or(|(last, _)| list.version() < last);
+        missing().find(is_next).or_else(|| missing().next())
+    }
 }
 
 impl ListExchange {
@@ -69,28 +90,25 @@ impl ListExchange {
         let state = self.peers.get_or_insert_with(from, PeerState::default);
         state.theirs = theirs.into_iter().collect();
         let mine = versions(members);
+
         // A newer list usually makes the older ones redundant, so the newest is transferred first.
         let order = state.theirs.last().cmp(&mine.first());
+
+        // The peer sends a missing list in response to the local versions. Replies are spaced, or
+        // two members that reject each other's lists would reply to each other forever.
         let shared = mine.iter().filter(|version| state.theirs.contains(version)).count();
-        // Two members that reject each other's lists must not reply to each other forever.
-        let has_replied =
-            |(sent, at): &(_, Mono)| *sent == mine && now.since(*at) < members.delta();
         if order.is_ge()
             && shared < state.theirs.len()
-            && !state.replied.as_ref().is_some_and(has_replied)
+            && !state.has_recent_reply(&mine, members.delta(), now)
             && !out.is_quota_exhausted(&from, now)
         {
             out.upload(from, Lane::Urgent, Frame::ListVersions(mine.clone()).encode(), now);
             state.replied = Some((mine, now));
         }
-        if order.is_gt() {
-            return;
-        }
-        // Take turns, so that a list that the peer rejects does not block the others.
-        let missing = || advertised(members).filter(|list| !state.theirs.contains(&list.version()));
-        let is_next =
-            |list: &&Revocations| state.sent.is_none_or(|(last, _)| list.version() < last);
-        if let Some(list) = missing().find(is_next).or_else(|| missing().next()) {
+
+        if order.is_le()
+            && let Some(list) = state.next_missing(members)
+        {
             self.send(from, list, members, out, now);
         }
     }
@@ -115,11 +133,12 @@ impl ListExchange {
     ) {
         let state = self.peers.get_or_insert_with(to, PeerState::default);
         let version = list.version();
-        let was_sent =
-            |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
-        if out.is_quota_exhausted(&to, now) || state.sent.is_some_and(was_sent) {
+        if out.is_quota_exhausted(&to, now)
+            || state.was_recently_sent(version, members.delta(), now)
+        {
             return;
         }
+
         state.sent = Some((version, now));
         out.upload(to, Lane::Urgent, frame(list), now);
     }
@@ -129,7 +148,12 @@ impl ListExchange {
     fn send_proof(to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) -> bool {
         let revoked = members.revocations();
         let list = revoked.lists().chain(revoked.all()).find(|list| list.contains(&to));
-        let Some(list) = list.filter(|_| !out.is_quota_exhausted(&to, now)) else { return false };
+        let Some(list) = list else { return false };
+        if out.is_quota_exhausted(&to, now) {
+            return false;
+        }
+
+        // `Outbox::upload` would drop the frame, because the member does not count as connected.
         let bytes = frame(list);
         out.quota().spend(to, bytes.len(), now);
         out.push(Action::Frame { to, lane: Lane::Urgent, bytes });
@@ -149,6 +173,7 @@ impl ListExchange {
         self.closing.remove(&member);
         let has_proof =
             self.closing.len() < CLOSING_MAX && Self::send_proof(member, members, out, now);
+
         let delay = if has_proof { CLOSING_DELTAS } else { 0 };
         planted!(ProofDiscarded => let delay = 0);
         if delay > 0 {
@@ -161,10 +186,11 @@ impl ListExchange {
     /// Closes the links to revoked members that have had time to receive the proof.
     pub(crate) fn poll_closing(&mut self, out: &mut Outbox, now: Mono) {
         self.closing.retain(|&member, at| {
-            if *at <= now {
+            let is_due = *at <= now;
+            if is_due {
                 out.push(Action::Disconnect { member, reason: DisconnectReason::Expired });
             }
-            *at > now
+            !is_due
         });
     }
 
@@ -197,6 +223,7 @@ impl ListExchange {
     }
 }
 
+/// Returns the lists whose versions are advertised, newest first.
 fn advertised(members: &Membership) -> impl Iterator<Item = &Revocations> {
     members.revocations().lists().take(LISTS_ADVERTISED_MAX)
 }

@@ -3,7 +3,7 @@
 //! The hash tree over all members is compared node by node, from the root down to the members that
 //! differ, whose records are then requested.
 //!
-//! **R13, one peer at a time.** Two peers would reveal mostly the same differences, and while
+//! **One peer at a time.** Two peers would reveal mostly the same differences, and while
 //! updates are spreading, most of those records are already in flight. A member therefore syncs
 //! with one peer at a time. The next peer whose digest still differs gets its turn once the current
 //! sync has finished, the requested records have arrived, and none of them was new. Failing that,
@@ -68,8 +68,15 @@ struct Peer {
 struct Comparison {
     /// Differing nodes that have yet to be requested.
     frontier: VecDeque<(Prefix, ShortHash)>,
-    /// Time of the last request, which times out after 2Δ.
+    /// Time of the last request.
     requested: Mono,
+}
+
+impl Comparison {
+    /// Returns the time at which the last request times out.
+    fn deadline(&self, delta: Duration) -> Mono {
+        self.requested + delta * 2
+    }
 }
 
 /// Next step after a sync response.
@@ -92,7 +99,8 @@ impl Sync {
     /// Discards the results of past comparisons, which may predate a period of isolation.
     pub(crate) fn discard_results(&mut self) {
         for (_, peer) in self.peers.iter_mut() {
-            (peer.digest, peer.is_complete) = (None, false);
+            peer.digest = None;
+            peer.is_complete = false;
         }
     }
 
@@ -140,6 +148,7 @@ impl Sync {
         if now.since(self.started) < delta / 4 && !is_idle {
             return None;
         }
+
         while let Some(peer) = self.differing.pop_front() {
             if self.digest(&peer).is_some_and(|digest| digest != mine) {
                 return Some(peer);
@@ -155,17 +164,20 @@ impl Sync {
         if peer.comparison.is_some() || peer.next > now {
             return false;
         }
+
         // A sync counts as unproductive only if no peer has delivered a new record since it
         // started.
         let brought_nothing = peer.new_records_before == Some(new_records);
         planted!(NewsCharged => let brought_nothing = true);
         peer.unproductive = if brought_nothing { peer.unproductive.saturating_add(1) } else { 0 };
         peer.new_records_before = Some(new_records);
+
         if peer.unproductive > WALKS_FREE {
             mark!(R13Charged);
             let doublings = u32::from(peer.unproductive - WALKS_FREE - 1).min(16);
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
+
         peer.is_complete = false;
         peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), requested: now }));
         self.running.insert(id);
@@ -188,8 +200,12 @@ impl Sync {
 
     /// Handles a response from a peer. Returns `true` if a sync with that peer is in progress.
     pub(crate) fn on_response(&mut self, from: &MemberId) -> bool {
-        let peer = self.peers.get_mut(from).filter(|peer| peer.comparison.is_some());
-        peer.map(|peer| peer.is_busy = false).is_some()
+        let Some(peer) = self.peers.get_mut(from) else { return false };
+        let is_running = peer.comparison.is_some();
+        if is_running {
+            peer.is_busy = false;
+        }
+        is_running
     }
 
     /// Continues a sync with the nodes that differ. Returns `None` if the sync has ended in the
@@ -202,9 +218,11 @@ impl Sync {
     ) -> Option<SyncStep> {
         let peer = self.peers.get_mut(from)?;
         let comparison = peer.comparison.as_mut()?;
+
         comparison.frontier.extend(deeper);
         comparison.frontier.truncate(WANTS_WAITING);
         comparison.requested = now;
+
         if comparison.frontier.is_empty() {
             peer.comparison = None;
             peer.is_complete = true;
@@ -226,17 +244,20 @@ impl Sync {
         let peers = &mut self.peers;
         self.running.retain(|id| {
             let Some(peer) = peers.get_mut(id) else { return false };
-            peer.comparison = peer.comparison.take().filter(|it| it.requested + delta * 2 > now);
+            if peer.comparison.as_ref().is_some_and(|comparison| comparison.deadline(delta) <= now)
+            {
+                peer.comparison = None;
+            }
             peer.comparison.is_some()
         });
     }
 
     /// Returns the time at which a sync times out or the next sync is due.
     pub(crate) fn next(&self, delta: Duration) -> Option<Mono> {
-        let comparison = |id| self.peers.get(id).and_then(|peer| peer.comparison.as_ref());
+        let comparisons =
+            self.running.iter().filter_map(|id| self.peers.get(id)?.comparison.as_ref());
+        let deadlines = comparisons.map(|comparison| comparison.deadline(delta));
         let turn = (!self.differing.is_empty()).then(|| self.started + delta / 4);
-        let deadlines =
-            self.running.iter().filter_map(comparison).map(|it| it.requested + delta * 2);
         deadlines.chain(turn).min()
     }
 
@@ -257,8 +278,8 @@ impl Sync {
 /// Takes the next nodes to request, deduplicated because several responses may lead to the same
 /// node.
 fn take_nodes(frontier: &mut VecDeque<(Prefix, ShortHash)>) -> Nodes {
-    let take = frontier.len().min(NODES_PER_REQUEST);
-    let mut nodes: Nodes = frontier.drain(..take).collect();
+    let count = frontier.len().min(NODES_PER_REQUEST);
+    let mut nodes: Nodes = frontier.drain(..count).collect();
     nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
     nodes.dedup_by_key(|(prefix, _)| *prefix);
     nodes
@@ -290,16 +311,19 @@ mod tests {
 
     #[test]
     fn r13_syncs_run_one_at_a_time_and_skip_stalled_peer() {
-        let (mut sync, mine) = (sync(), ShortHash([1; 16]));
+        let mut sync = sync();
+        let mine = ShortHash([1; 16]);
         for n in 0..4 {
             sync.on_difference(peer(n), at(1_000));
         }
+
         assert_eq!(
             sync.next_peer(mine, false, 0, DELTA, at(1_000)),
             Some(peer(1)),
             "peer 0 has a matching digest"
         );
         assert!(sync.start(peer(1), 0, at(1_000)) && !sync.start(peer(1), 0, at(1_000)));
+
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_199)), None);
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_200)), Some(peer(2)));
     }
@@ -314,6 +338,7 @@ mod tests {
                 assert_eq!(sync.advance(&peer(1), Vec::new(), at(ms)), Some(SyncStep::Done));
             }
         }
+
         assert!((10..25).contains(&started), "{started} in ten minutes");
         assert!(sync.start(peer(2), 7, at(600_000)), "other peers must be unaffected");
     }

@@ -38,43 +38,43 @@ impl Uploads<'_> {
         let now = self.now.mono;
         let root = request.nodes.first().filter(|(prefix, _)| *prefix == Prefix::ROOT);
         let is_new_sync = root.is_some_and(|(_, theirs)| *theirs != self.members.tree_root());
+
         if root.is_some() && !is_new_sync && request.nodes.len() == 1 {
             // A "no difference" response is shorter than the request, so it needs no quota.
-            self.out.send(
-                from,
-                Lane::Sync,
-                Frame::WalkResponse(self.members.respond(request)).encode(),
-            );
+            let frame = Frame::WalkResponse(self.members.respond(request)).encode();
+            self.out.send(from, Lane::Sync, frame);
             return Ok(());
         }
+
         self.grant_supply(from);
         let purpose = if is_new_sync { Purpose::NewSync } else { Purpose::Other };
         let quota = self.out.quota();
         if quota.remaining(&from, purpose, now) == 0
-            || is_new_sync && !is_settled && quota.is_busy(self.members.slow_delta(), now)
+            || (is_new_sync && !is_settled && quota.is_busy(self.members.slow_delta(), now))
         {
             return Err(Busy);
         }
-        self.out.upload(
-            from,
-            Lane::Sync,
-            Frame::WalkResponse(self.members.respond(request)).encode(),
-            now,
-        );
+
+        let frame = Frame::WalkResponse(self.members.respond(request)).encode();
+        self.out.upload(from, Lane::Sync, frame, now);
         Ok(())
     }
 
     /// Grants a peer quota for the whole view if it is a newcomer, or if the local member is one of
     /// its suppliers.
     pub(crate) fn grant_supply(&mut self, peer: MemberId) {
-        let (members, now) = (&*self.members, self.now.mono);
+        let members = &*self.members;
+        let now = self.now.mono;
         if self.out.quota().is_supplied(&peer, now) {
             return;
         }
-        // R11: the search visits every ring and passes over skippable members.
+
+        // The peer pays for the search for its suppliers (R11), which visits every ring and passes
+        // over skippable members.
         let skipped = members.len().div_ceil(members.non_skippable().max(1));
         let steps = u64::from(members.params().rings) * skipped as u64;
         self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
+
         planted!(SupplyAll => return self.out.quota().supply(peer, now));
         let is_newcomer =
             self.joined.is_some_and(|joined| members.is_newcomer(&peer, joined, self.now));

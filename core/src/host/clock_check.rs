@@ -27,9 +27,10 @@ const ATTEMPTS: u8 = 3;
 /// The current vote on this member's clock.
 #[derive(Debug, Default)]
 pub(crate) struct ClockCheck {
+    /// The voters that have not responded yet.
     pending: Vec<MemberId>,
     /// Number of members queried.
-    count: usize,
+    voters: usize,
     /// Whether enough members were queried, given the number of members.
     has_enough_voters: bool,
     /// Offset of each response from the local clock, in milliseconds.
@@ -113,16 +114,19 @@ impl ClockCheck {
             voters = out.peers().copied().collect();
         }
         rng.sample(&mut voters, VOTERS);
+
         for peer in &voters {
             out.send(*peer, Lane::Urgent, Frame::ClockRequest.encode());
         }
+
         self.has_enough_voters = voters.len() >= VOTERS.min(others).max(VOTERS_MIN);
-        self.count = voters.len();
+        self.voters = voters.len();
         self.pending = voters;
         self.offsets.clear();
         self.until = Some(until);
     }
 
+    /// Returns how far a peer's clock is ahead of the local clock, in milliseconds.
     pub(crate) fn ahead(theirs: u64, ours: Wall) -> i64 {
         i64::try_from(i128::from(theirs) - i128::from(ours.0)).unwrap_or(i64::MAX)
     }
@@ -137,16 +141,22 @@ impl ClockCheck {
 
     /// Ends a vote that is complete or has timed out.
     pub(crate) fn poll(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
+        let until = self.until?;
         let is_complete =
             self.pending.is_empty() && (self.has_enough_voters || self.attempts >= ATTEMPTS);
-        self.until.filter(|until| *until <= now || is_complete)?;
-        let has_quorum = self.offsets.len() * 2 > self.count;
+        if now < until && !is_complete {
+            return None;
+        }
+
+        let has_quorum = self.offsets.len() * 2 > self.voters;
         if (!has_quorum || !self.has_enough_voters) && self.attempts < ATTEMPTS {
             self.attempts += 1;
             return Some(ClockStep::Retry);
         }
+
         self.until = None;
         self.next = now + VOTE_INTERVAL;
+
         let ahead =
             if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };
         let is_wrong = ahead.is_some();
@@ -154,7 +164,9 @@ impl ClockCheck {
         if has_quorum {
             self.is_reported = is_wrong;
         }
-        let renew = core::mem::take(&mut self.has_jumped) && !is_wrong;
+
+        let renew = self.has_jumped && !is_wrong;
+        self.has_jumped = false;
         Some(ClockStep::Done { report, renew })
     }
 }
@@ -163,7 +175,10 @@ impl ClockCheck {
 /// local clock, or a majority is that far behind. Faulty clocks may deviate in either direction.
 fn majority_offset(offsets: &mut [i64], max_clock_skew: Duration) -> Option<i64> {
     offsets.sort_unstable();
-    let (below, above) = (offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+    // The two medians, which are the same for an odd number of offsets.
+    let below = offsets[(offsets.len() - 1) / 2];
+    let above = offsets[offsets.len() / 2];
+
     let is_off = |ahead: i64| Duration::from_millis(ahead.unsigned_abs()) > max_clock_skew;
     let agree = is_off(below) && is_off(above) && below.signum() == above.signum();
     agree.then_some(if below > 0 { below } else { above })
@@ -210,6 +225,7 @@ mod tests {
             right.poll(MAX_CLOCK_SKEW, Mono(1)),
             Some(ClockStep::Done { report: None, renew: false })
         );
+
         let mut wrong = vote(7, 9, &[0, 0, 0, HOUR, HOUR, HOUR, HOUR]);
         let report = Some(HOUR);
         assert_eq!(
@@ -217,6 +233,7 @@ mod tests {
             Some(ClockStep::Done { report, renew: false })
         );
         assert!(!wrong.on_difference(Mono(2)), "peers can trigger at most one vote per minute");
+
         for undecided in [&[-HOUR, 0, HOUR][..], &[-HOUR, -HOUR, HOUR, HOUR], &[0, 0, HOUR, HOUR]] {
             assert_eq!(majority_offset(&mut undecided.to_vec(), MAX_CLOCK_SKEW), None);
         }
@@ -227,11 +244,13 @@ mod tests {
         let mut check = vote(7, 9, &[HOUR; 3]);
         assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(9)), None);
         assert_eq!(check.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
+
         assert_eq!(
             vote(2, 2, &[HOUR; 2]).poll(MAX_CLOCK_SKEW, Mono(10)),
             Some(ClockStep::Retry),
             "two voters are not enough"
         );
+
         let mut starting = vote(3, 5, &[HOUR, HOUR, 0]);
         assert_eq!(
             starting.poll(MAX_CLOCK_SKEW, Mono(9)),

@@ -31,8 +31,11 @@ impl Slowdown {
         planted!(LateFires => return);
         if wait > hop {
             mark!(R34Late);
-            let waited = self.waited(now - wait) + (wait - hop).min(hop * SLOWDOWN_HOPS * STEP_MAX);
-            (self.waited, self.updated) = (waited.min(hop * SLOWDOWN_HOPS * SLOWDOWN_MAX), now);
+            let excess = (wait - hop).min(hop * SLOWDOWN_HOPS * STEP_MAX);
+            // The total does not decay during the wait itself.
+            let waited = self.waited(now - wait) + excess;
+            self.waited = waited.min(hop * SLOWDOWN_HOPS * SLOWDOWN_MAX);
+            self.updated = now;
         }
     }
 
@@ -42,8 +45,10 @@ impl Slowdown {
         if self.waited.is_zero() || halvings >= 16.0 {
             return Duration::ZERO;
         }
+
         let whole = halvings as u32;
-        (self.waited / (1 << whole)).mul_f64(1.0 - (halvings - f64::from(whole)) / 2.0)
+        let fraction = halvings - f64::from(whole);
+        (self.waited / (1 << whole)).mul_f64(1.0 - fraction / 2.0)
     }
 
     /// Returns the slowdown, from 1 to [`SLOWDOWN_MAX`].
@@ -53,10 +58,15 @@ impl Slowdown {
 
     /// Returns `true` if a warning is due, because `factor` has stayed high.
     pub(crate) fn poll_warning(&mut self, factor: u32, now: Mono) -> bool {
-        let at = self.warn_at.unwrap_or_else(|| now + OVERLOAD_DELAY);
-        let next = if at <= now { now + OVERLOAD_REPEAT } else { at };
-        self.warn_at = (factor > TOLERATED).then_some(next);
-        factor > TOLERATED && at <= now
+        if factor <= TOLERATED {
+            self.warn_at = None;
+            return false;
+        }
+
+        let warn_at = self.warn_at.unwrap_or_else(|| now + OVERLOAD_DELAY);
+        let is_due = warn_at <= now;
+        self.warn_at = Some(if is_due { now + OVERLOAD_REPEAT } else { warn_at });
+        is_due
     }
 }
 
@@ -90,8 +100,10 @@ mod tests {
 
     #[test]
     fn r34_single_stall_is_forgotten_without_a_warning() {
-        let (mut slowdown, end) = (Slowdown::default(), Mono(0) + Duration::from_secs(3600));
+        let mut slowdown = Slowdown::default();
+        let end = Mono(0) + Duration::from_secs(3600);
         slowdown.on_wait(Duration::MAX, HOP, end);
+
         let mut poll = |seconds| {
             let now = end + Duration::from_secs(seconds);
             let factor = slowdown.factor(HOP, now);

@@ -30,8 +30,9 @@ impl Outcomes {
         }
     }
 
-    pub(crate) fn on_event(&mut self, event: &Input<'_>) {
-        let kind = match event {
+    /// Settles the kind of action whose outcome `input` reports, if any.
+    pub(crate) fn on_input(&mut self, input: &Input<'_>) {
+        let kind = match input {
             Input::Dialing { .. } => Unreported::Dial,
             Input::SeedUp { .. } | Input::SeedDown { .. } => Unreported::DialSeed,
             Input::Persisted { .. } => Unreported::Persist,
@@ -84,7 +85,7 @@ mod tests {
         for kind in [Unreported::Persist, Unreported::Dial] {
             outcomes.on_action(kind, Mono(0));
         }
-        outcomes.on_event(&Input::Persisted { seq: 0 });
+        outcomes.on_input(&Input::Persisted { seq: 0 });
         let due = outcomes.next().expect("the dial is unreported");
         assert_eq!(outcomes.take_overdue(Mono(due.0 - 1)), None);
         assert_eq!(outcomes.take_overdue(due), Some(Unreported::Dial));

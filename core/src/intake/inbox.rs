@@ -38,8 +38,12 @@ impl PendingBundle {
     /// Returns a copy without the accusations, for queueing a rate-limited note. Accusations are
     /// never deferred.
     pub(super) fn without_accusations(&self) -> Self {
-        let (certificate, note) = (self.certificate.clone(), self.note.clone());
-        Self { certificate, note, accusations: Vec::new(), ..*self }
+        Self {
+            certificate: self.certificate.clone(),
+            note: self.note.clone(),
+            accusations: Vec::new(),
+            ..*self
+        }
     }
 
     /// Returns the total size of the records in bytes.
@@ -51,11 +55,13 @@ impl PendingBundle {
 /// Returns `true` if any bundle has more accusations than there are rings, or a record larger than
 /// [`RECORD_MAX`]. Correct members never send such bundles.
 pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
-    let is_long = |bundle: &Bundle<'_>| {
+    let has_large_record = |bundle: &Bundle<'_>| {
         let mut records = bundle.accusations.iter().chain(&bundle.note).chain(&bundle.certificate);
         records.any(|bytes| bytes.len() > RECORD_MAX)
     };
-    bundles.iter().any(|bundle| bundle.accusations.len() > usize::from(rings) || is_long(bundle))
+    bundles
+        .iter()
+        .any(|bundle| bundle.accusations.len() > usize::from(rings) || has_large_record(bundle))
 }
 
 /// The peer that sent a batch of records.
@@ -78,7 +84,7 @@ impl Sender {
         network: &NetworkParams,
     ) {
         if has_joined && !self.is_neighbour && !self.is_solicited {
-            let filter = unsolicited_filter(bundles, (self.id, me), members, network);
+            let filter = unsolicited_filter(bundles, self.id, me, members, network);
             bundles.retain(filter);
         }
     }
@@ -89,27 +95,36 @@ impl Sender {
 /// epoch, the records of the accuser and of the members that the accusation skips.
 fn unsolicited_filter<'a>(
     bundles: &[Bundle<'_>],
-    (from, me): (MemberId, MemberId),
+    from: MemberId,
+    me: MemberId,
     members: &'a Membership,
     network: &NetworkParams,
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
-    let own = members.by_id(&me).map(|own| &own.note);
+    let own_note = members.by_id(&me).map(|peer| &peer.note);
     // An accusation for the current epoch is always verified, so a forgery closes the link.
-    let is_current = |it: &Accusation| {
-        own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring))
+    let is_current = |accusation: &Accusation| {
+        own_note.is_some_and(|note| {
+            accusation.epoch == note.epoch() && note.mask().enabled(accusation.ring)
+        })
     };
-    let first =
-        bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
-    let current = first.and_then(|bytes| Accusation::parse(bytes, network).ok()).filter(is_current);
+    let current = bundles
+        .iter()
+        .find(|bundle| bundle.id == me)
+        .and_then(|bundle| bundle.accusations.first())
+        .and_then(|bytes| Accusation::parse(bytes, network).ok())
+        .filter(is_current);
+
     move |bundle| {
         planted!(StrangersRefused => return bundle.id == from);
-        let depends = |it: &Accusation| {
-            bundle.id == it.accuser || members.is_closer(it.ring, &me, &bundle.id, &it.accuser)
+        let depends_on_bundle = |accusation: &Accusation| {
+            bundle.id == accusation.accuser
+                || members.is_closer(accusation.ring, &me, &bundle.id, &accusation.accuser)
         };
+
         if bundle.id == me {
             !bundle.accusations.is_empty()
         } else {
-            bundle.id == from || current.as_ref().is_some_and(depends)
+            bundle.id == from || current.as_ref().is_some_and(depends_on_bundle)
         }
     }
 }
@@ -118,10 +133,11 @@ fn unsolicited_filter<'a>(
 /// accusations against the local member, other notes, other accusations.
 fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     if bundle.id == *me {
-        return 1;
+        return AGAINST_SELF;
     }
+
     match members.ix(&bundle.id) {
-        Some(ix) if bundle.note.is_some() && members.suspicion(ix).is_some() => 0,
+        Some(ix) if bundle.note.is_some() && members.suspicion(ix).is_some() => NOTES_OF_ACCUSED,
         Some(_) if bundle.note.is_some() => NOTES,
         Some(_) => ACCUSATIONS,
         // Later records in the frame may depend on an unknown member's records, so those must not
@@ -130,7 +146,9 @@ fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     }
 }
 
-/// The two lowest priority classes (see [`class`]).
+// The priority classes, in verification order.
+const NOTES_OF_ACCUSED: u8 = 0;
+const AGAINST_SELF: u8 = 1;
 const NOTES: u8 = 2;
 const ACCUSATIONS: u8 = 3;
 
@@ -155,13 +173,19 @@ impl Inboxes {
             let class = class(bundle, me, members);
             let inbox = self.links.entry(from).or_default();
             let mut pending = PendingBundle::new(bundle, now);
+
             if bundle.id != *me && pending.note.is_some() && !pending.accusations.is_empty() {
-                // The accusers' records may come later in the frame.
+                // Queue the accusations separately, because the accusers' records may come later in
+                // the frame.
                 let accusations = core::mem::take(&mut pending.accusations);
-                let id = pending.id;
+                let later = PendingBundle {
+                    id: bundle.id,
+                    certificate: None,
+                    note: None,
+                    accusations,
+                    at: now,
+                };
                 inbox.put(class, pending);
-                let later =
-                    PendingBundle { id, certificate: None, note: None, accusations, at: now };
                 inbox.put(ACCUSATIONS, later);
             } else {
                 inbox.put(class, pending);
@@ -174,6 +198,7 @@ impl Inboxes {
     pub(crate) fn pop(&mut self) -> Option<(MemberId, PendingBundle)> {
         let from = *self.links.iter().min_by_key(|(_, inbox)| inbox.first())?.0;
         let inbox = self.links.get_mut(&from)?;
+
         let bundle = inbox.pop()?;
         if inbox.is_empty() {
             self.links.remove(&from);
@@ -243,9 +268,13 @@ impl Inbox {
     }
 
     fn take_about(&mut self, subject: &MemberId) -> Vec<PendingBundle> {
-        let about =
-            |(key, bundle): (&(u8, u64), &PendingBundle)| (bundle.id == *subject).then_some(*key);
-        let keys: Vec<(u8, u64)> = self.records.iter().filter_map(about).collect();
+        let keys: Vec<(u8, u64)> = self
+            .records
+            .iter()
+            .filter(|(_, bundle)| bundle.id == *subject)
+            .map(|(key, _)| *key)
+            .collect();
+
         let taken: Vec<PendingBundle> =
             keys.iter().filter_map(|key| self.records.remove(key)).collect();
         self.bytes -= taken.iter().map(PendingBundle::bytes).sum::<usize>();
@@ -287,6 +316,7 @@ mod tests {
             small.put(2, queued(1, 1));
         }
         assert!(small.is_full() && small.bytes < INBOX_BYTES_MAX);
+
         let mut large = Inbox::default();
         while !large.is_full() {
             large.put(2, queued(1, RECORD_MAX));
@@ -318,6 +348,7 @@ mod tests {
         let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else {
             panic!("expected six other members")
         };
+
         let accepted = |epoch| {
             let accusation = accuse(&network, accuser, 0, 0, epoch);
             let note = |of| Bundle {
@@ -332,23 +363,27 @@ mod tests {
                 ..note(0)
             };
             let bundles = [note(from), note(beyond), note(near), note(accuser), of_me];
-            let is_accepted = unsolicited_filter(&bundles, (id(from), id(0)), &members, &network);
+
+            let is_accepted = unsolicited_filter(&bundles, id(from), id(0), &members, &network);
             bundles
                 .iter()
                 .filter(|bundle| is_accepted(bundle))
                 .map(|bundle| bundle.id.0[0])
                 .collect::<Vec<_>>()
         };
+
         assert_eq!(accepted(1), [from, near, accuser, 0]);
         assert_eq!(accepted(0), [from, 0], "a stale accusation must not admit other records");
     }
 
     #[test]
     fn r11_bundles_are_verified_in_priority_order() {
-        let (network, me) = (network(RINGS), id(6));
+        let network = network(RINGS);
+        let me = id(6);
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];
         members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
+
         let about = |member, note| Bundle {
             id: id(member),
             certificate: None,
@@ -357,6 +392,7 @@ mod tests {
         };
         let note = Some(&[1][..]);
         let bundles = [about(2, None), about(3, note), about(6, None), about(0, note)];
+
         let mut inboxes = Inboxes::default();
         inboxes.put(id(1), &bundles, &me, &members, Mono(0));
         let order = core::iter::from_fn(|| inboxes.pop()).map(|(_, bundle)| bundle.id);

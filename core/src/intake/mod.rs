@@ -36,6 +36,7 @@ use crate::{
     wire::Want,
 };
 use alloc::sync::Arc;
+use core::cmp::Ordering;
 use note_limiter::{NotQueued, Precedence};
 
 /// Reason why a record was not accepted.
@@ -92,6 +93,7 @@ impl Intake<'_> {
         if let Some(stored) = stored.filter(|stored| stored.der() == der) {
             return Ok(Arc::clone(stored));
         }
+
         // A link's certificate was verified when the link was established.
         let linked = self.links.certificate(id).filter(|linked| linked.der() == der);
         let certificate = match linked {
@@ -100,25 +102,29 @@ impl Intake<'_> {
         };
         let is_expired =
             !certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
+
         if let Some(stored) = stored {
-            // R14: a renewed certificate keeps the key.
+            // A renewed certificate keeps the key (R14).
             let has_other_key = stored.key() != certificate.key();
             planted!(AnyKey => let has_other_key = false);
             if has_other_key {
                 return Err(Rejection::Unacceptable);
             }
+
             // The later certificate wins, even if a link uses the earlier one. An expired
             // certificate never replaces the stored one.
             if is_expired || !certificate.supersedes(stored) {
                 return Ok(Arc::clone(stored));
             }
         }
+
         if is_expired {
             return Err(Rejection::Unacceptable);
         }
         if linked.is_none() && !self.trust.verify_certificate(&certificate) {
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
+
         Ok(self.trust.intern_certificate(certificate))
     }
 
@@ -126,6 +132,7 @@ impl Intake<'_> {
         if der.len() > CERTIFICATE_MAX {
             return Err(Rejection::Misbehaviour(Misbehaviour::TooLarge));
         }
+
         match Certificate::parse(der, self.trust.root()) {
             Ok(certificate) if certificate.id == *id => Ok(certificate),
             // Not misbehaviour: the certificate may be from a successor root that is not known yet
@@ -143,6 +150,7 @@ impl Intake<'_> {
     /// Returns the known certificate of a member whose note arrived without one.
     fn known_certificate(&self, id: &MemberId) -> Option<Arc<Certificate>> {
         let stored = self.members.by_id(id).map(|peer| &peer.certificate);
+
         // A link may briefly outlive its certificate, by which time the owner is no longer a member
         // (R9).
         let max_clock_skew = self.members.params().max_clock_skew;
@@ -150,6 +158,7 @@ impl Intake<'_> {
             .links
             .certificate(id)
             .filter(|linked| linked.is_current(self.now.wall, max_clock_skew));
+
         stored.or(linked).map(Arc::clone)
     }
 
@@ -181,16 +190,17 @@ impl Intake<'_> {
             return Ok(note);
         };
         planted!(FirstOfEpoch if is_lower_twin(&note, stored) => return Err(Rejection::Duplicate));
+
         match note.epoch().cmp(&stored.epoch()) {
-            core::cmp::Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
-            core::cmp::Ordering::Less => Err(Rejection::Duplicate),
-            core::cmp::Ordering::Equal if note.hash() == stored.hash() => Err(Rejection::Duplicate),
-            core::cmp::Ordering::Equal | core::cmp::Ordering::Greater => Ok(note),
+            Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
+            Ordering::Less => Err(Rejection::Duplicate),
+            Ordering::Equal if note.hash() == stored.hash() => Err(Rejection::Duplicate),
+            Ordering::Equal | Ordering::Greater => Ok(note),
         }
     }
 
     /// Verifies a note that passed [`Intake::screen_note`]. If `is_urgent` is set, the owner is
-    /// about to be marked down and the note bypasses its rate limit.
+    /// about to become skippable and the note bypasses its rate limit.
     pub(crate) fn note(
         &mut self,
         from: MemberId,
@@ -202,6 +212,7 @@ impl Intake<'_> {
         if self.members.is_lease_expired(&note, self.now.wall) {
             return Err(Rejection::Unacceptable);
         }
+
         let id = bundle.id;
         let certificate = match &bundle.certificate {
             Some(der) => self.certificate(&id, der)?,
@@ -210,38 +221,49 @@ impl Intake<'_> {
                 known.ok_or_else(|| Rejection::Needs(Want::unknown_member(id.prefix(), true)))?
             }
         };
-        let (limit, now) = (self.members.params().note_limit(), self.now.mono);
+
+        let limit = self.members.params().note_limit();
+        let now = self.now.mono;
         planted!(GarbageSpends => self.notes.spend(id, limit, now));
-        // R25: a crash must be reported regardless of the member's earlier note rate.
+
+        // A crash must be reported regardless of the member's earlier note rate (R25).
         let is_exempt = self.members.is_last_will(&note) && self.notes.is_will_exempt(&id, now);
         if !is_urgent && !is_exempt && !self.notes.has_token(&id, limit, now) {
             mark!(R12Waits);
-            return Err(
-                match self.notes.enqueue(
-                    from,
-                    bundle.without_accusations(),
-                    Precedence::of(&note),
-                    is_from_neighbour,
-                ) {
-                    Ok(()) => Rejection::Deferred,
-                    Err(NotQueued::Superseded) => Rejection::Duplicate,
-                    Err(NotQueued::Full) => Rejection::Unacceptable,
-                },
-            );
+            return Err(self.defer_note(from, bundle, &note, is_from_neighbour));
         }
+
         if !self.trust.verify(&certificate.key(), note.signed()) {
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
-        let is_flagged = note.is_urgent();
-        let is_pushed = is_exempt
-            || is_flagged
-                && !self.notes.is_frequent(&id, now)
-                && self.notes.on_flagged(id, self.members.params().rings, now);
+
+        // Decide this before spending the token, after which every owner counts as frequent.
+        let mut is_pushed = is_exempt;
+        if !is_exempt && note.is_urgent() && !self.notes.is_frequent(&id, now) {
+            is_pushed = self.notes.on_flagged(id, self.members.params().rings, now);
+        }
+
         self.notes.spend(id, limit, now);
         if is_exempt {
             self.notes.on_exempt_will(id, now);
         }
         Ok(NewNote { certificate, note, is_pushed })
+    }
+
+    /// Tries to queue a note until its owner has a token (R12), and returns the outcome.
+    fn defer_note(
+        &mut self,
+        from: MemberId,
+        bundle: &PendingBundle,
+        note: &Note,
+        is_from_neighbour: bool,
+    ) -> Rejection {
+        let bundle = bundle.without_accusations();
+        match self.notes.enqueue(from, bundle, Precedence::of(note), is_from_neighbour) {
+            Ok(()) => Rejection::Deferred,
+            Err(NotQueued::Superseded) => Rejection::Duplicate,
+            Err(NotQueued::Full) => Rejection::Unacceptable,
+        }
     }
 
     fn parse_note(&self, bundle: &PendingBundle) -> Result<Note, Rejection> {
@@ -265,10 +287,12 @@ impl Intake<'_> {
         key: &PublicKey,
     ) -> Result<Note, Rejection> {
         let note = self.parse_note(bundle)?;
-        let mine = self.members.by_id(&bundle.id).map(|peer| *peer.note.hash());
-        if !own.is_foreign(note.epoch(), mine == Some(*note.hash())) {
+        let stored = self.members.by_id(&bundle.id);
+        let is_same = stored.is_some_and(|peer| peer.note.hash() == note.hash());
+        if !own.is_foreign(note.epoch(), is_same) {
             return Err(Rejection::Duplicate);
         }
+
         if !self.trust.verify(key, note.signed()) {
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
@@ -284,6 +308,7 @@ impl Intake<'_> {
     ) -> Result<Arc<Accusation>, Rejection> {
         let check = self.members.check(&accusation);
         count(self.counts, check);
+
         match check {
             AccusationCheck::Fresh => {}
             AccusationCheck::Duplicate | AccusationCheck::Stale => {
@@ -305,6 +330,7 @@ impl Intake<'_> {
                 return Err(Rejection::Unacceptable);
             }
         }
+
         self.verify_accusation(&accusation)?;
         self.counts.accepted += 1;
         Ok(self.trust.intern_accusation(accusation))
@@ -324,6 +350,7 @@ impl Intake<'_> {
             self.counts.unknown_accuser += 1;
             return Err(needs_accuser(&accusation));
         }
+
         self.verify_accusation(&accusation)?;
         self.counts.of_self += 1;
         Ok(self.trust.intern_accusation(accusation))
@@ -395,6 +422,7 @@ pub(crate) fn revocations(
     if !members.needs_list(&list, now) {
         return Err(Rejection::Duplicate);
     }
+
     match trust.verify_list(&list) {
         Ok(Some(root)) => Ok((list, root)),
         // Not misbehaviour: the peer cannot know that this member is unable to use the list.

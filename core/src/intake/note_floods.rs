@@ -26,6 +26,7 @@ struct Recent {
     rebuttals: u64,
     others: u64,
     accusers: BTreeSet<MemberId>,
+    /// Time before which the member is not reported again.
     quiet_until: Mono,
 }
 
@@ -39,19 +40,28 @@ impl NoteFloods {
         now: Mono,
     ) -> Option<Notification> {
         let recent = self.members.entry(member).or_default();
-        *(if accusers.is_some() { &mut recent.rebuttals } else { &mut recent.others }) += 1;
-        for accuser in accusers.into_iter().flatten() {
-            recent.add_accuser(accuser);
+        match accusers {
+            Some(accusers) => {
+                recent.rebuttals += 1;
+                for accuser in accusers {
+                    recent.add_accuser(accuser);
+                }
+            }
+            None => recent.others += 1,
         }
-        if recent.bucket.try_take(LIMIT, now) || now < recent.quiet_until {
+
+        let is_within_limit = recent.bucket.try_take(LIMIT, now);
+        if is_within_limit || now < recent.quiet_until {
             return None;
         }
+
         let next = Recent {
             bucket: recent.bucket,
             quiet_until: now + FLOOD_REPORT_EVERY,
             ..Recent::default()
         };
         let Recent { rebuttals, others, accusers, .. } = core::mem::replace(recent, next);
+
         // Never advise revoking a victim: if at least a quarter of the notes are rebuttals, report
         // the accusers instead.
         Some(Notification::NoteFlood {
@@ -73,6 +83,7 @@ impl NoteFloods {
             self.accused_epoch = epoch;
             return self.on_note(me, Some([accuser].into_iter()), now);
         }
+
         self.members.get_mut(&me)?.add_accuser(accuser);
         None
     }

@@ -1,6 +1,6 @@
 //! Per-member rate limit for notes (R12). Notes that exceed the limit are queued here, unverified.
 //!
-//! The proof in `membership::verdict` relies on one property: **a queued note, or one that
+//! The rebuttal timeout (R4) relies on one property: **a queued note, or one that
 //! supersedes it, is processed within one refill period, regardless of what other peers send.**
 //! Each link has its own slot per owner, the note with the highest [`Precedence`] gets the next
 //! token, and an invalid signature consumes no token.
@@ -39,6 +39,13 @@ impl Precedence {
     }
 }
 
+/// The key of a queued note. The field order keeps each owner's notes together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    owner: MemberId,
+    link: MemberId,
+}
+
 /// Reason why a note was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotQueued {
@@ -56,7 +63,7 @@ pub(crate) struct NoteLimiter {
     /// Token bucket of each owner. Full buckets are dropped.
     buckets: BTreeMap<MemberId, TokenBucket>,
     /// Queued notes, keyed by owner and link.
-    notes: BTreeMap<(MemberId, MemberId), (Precedence, PendingBundle)>,
+    notes: BTreeMap<Key, (Precedence, PendingBundle)>,
     /// Owners of the notes queued by each link.
     by_link: IdMap<BTreeSet<MemberId>>,
     /// Per-member budget for flagged notes (R7). Full buckets are dropped.
@@ -120,6 +127,7 @@ impl NoteLimiter {
     /// limit incurs no debt, since debt would delay the next note by more than one refill period.
     pub(crate) fn spend(&mut self, owner: MemberId, limit: RateLimit, now: Mono) {
         self.buckets.entry(owner).or_default().try_take(limit, now);
+
         // Sweep at most once per refill period: a newcomer receives thousands of notes in a burst,
         // during which no bucket refills.
         if self.buckets.len() > WAITING_NOTES_SHARED && now.since(self.swept) >= limit.period {
@@ -143,9 +151,12 @@ impl NoteLimiter {
         precedence: Precedence,
         is_neighbour: bool,
     ) -> Result<(), NotQueued> {
-        let (owner, link) = (bundle.id, from);
+        let owner = bundle.id;
+        let link = from;
         planted!(GarbageSpends => let link = owner);
-        match self.notes.get(&(owner, link)) {
+        let key = Key { owner, link };
+
+        match self.notes.get(&key) {
             Some((queued, _)) if *queued >= precedence => return Err(NotQueued::Superseded),
             None if !is_neighbour && self.notes.len() >= WAITING_NOTES_SHARED => {
                 return Err(NotQueued::Full);
@@ -153,24 +164,31 @@ impl NoteLimiter {
             None if self.notes.len() >= WAITING_NOTES_MAX => self.evict_for(&link)?,
             Some(_) | None => {}
         }
-        self.notes.insert((owner, link), (precedence, bundle));
+
+        self.notes.insert(key, (precedence, bundle));
         self.by_link.get_or_insert_with(link, BTreeSet::new).insert(owner);
         Ok(())
     }
 
+    /// Makes room for a note from `link` at the expense of the link with the most queued notes.
+    /// Fails unless that link has at least two more than `link`.
     fn evict_for(&mut self, link: &MemberId) -> Result<(), NotQueued> {
-        let own = self.by_link.get(link).map_or(0, BTreeSet::len);
-        let fullest = self.by_link.iter().max_by_key(|(_, owners)| owners.len());
-        let (link, owners) =
-            fullest.filter(|(_, owners)| owners.len() > own + 1).ok_or(NotQueued::Full)?;
-        let key = (*owners.first().ok_or(NotQueued::Full)?, *link);
+        let queued = self.by_link.get(link).map_or(0, BTreeSet::len);
+        let (fullest_link, owners) =
+            self.by_link.iter().max_by_key(|(_, owners)| owners.len()).ok_or(NotQueued::Full)?;
+        if owners.len() <= queued + 1 {
+            return Err(NotQueued::Full);
+        }
+
+        let key = Key { owner: *owners.first().ok_or(NotQueued::Full)?, link: *fullest_link };
         self.remove(key);
         Ok(())
     }
 
-    fn remove(&mut self, (owner, link): (MemberId, MemberId)) -> Option<(MemberId, PendingBundle)> {
-        self.by_link.get_mut(&link)?.remove(&owner);
-        self.notes.remove(&(owner, link)).map(|(_, bundle)| (link, bundle))
+    /// Removes a queued note, and returns it along with its link.
+    fn remove(&mut self, key: Key) -> Option<(MemberId, PendingBundle)> {
+        self.by_link.get_mut(&key.link)?.remove(&key.owner);
+        self.notes.remove(&key).map(|(_, bundle)| (key.link, bundle))
     }
 
     /// Removes and returns the highest-precedence note of an owner that has a token again, along
@@ -188,21 +206,19 @@ impl NoteLimiter {
     /// Returns the distinct owners of the queued notes. Seeks from one owner to the next, because
     /// this runs every turn and each owner may have one note per link.
     fn owners(&self) -> impl Iterator<Item = MemberId> {
-        let first = self.notes.first_key_value().map(|((owner, _), _)| *owner);
+        let first = self.notes.first_key_value().map(|(key, _)| key.owner);
         core::iter::successors(first, |owner| {
-            let last = (*owner, MemberId([255; 32]));
+            let last = Key { owner: *owner, link: MemberId([255; 32]) };
             let next = self.notes.range((Bound::Excluded(last), Bound::Unbounded)).next();
-            next.map(|((owner, _), _)| *owner)
+            next.map(|(key, _)| key.owner)
         })
     }
 
     /// Returns the precedence and key of each of an owner's queued notes.
-    fn queued_for(
-        &self,
-        owner: &MemberId,
-    ) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
-        let notes = self.notes.range((*owner, MemberId([0; 32]))..=(*owner, MemberId([255; 32])));
-        notes.map(|(key, (precedence, _))| (*precedence, *key))
+    fn queued_for(&self, owner: &MemberId) -> impl Iterator<Item = (Precedence, Key)> {
+        let first = Key { owner: *owner, link: MemberId([0; 32]) };
+        let last = Key { owner: *owner, link: MemberId([255; 32]) };
+        self.notes.range(first..=last).map(|(key, (precedence, _))| (*precedence, *key))
     }
 
     /// Removes and returns all of an owner's queued notes, highest precedence first.
@@ -219,7 +235,7 @@ impl NoteLimiter {
 
     pub(crate) fn on_link_down(&mut self, from: &MemberId) {
         for owner in self.by_link.remove(from).unwrap_or_default() {
-            self.notes.remove(&(owner, *from));
+            self.notes.remove(&Key { owner, link: *from });
         }
     }
 }
@@ -231,10 +247,12 @@ mod tests {
 
     #[test]
     fn r12_limiter_allows_burst_then_one_note_per_refill() {
-        let (owner, limit) = (MemberId([7; 32]), RateLimit::every(4, Duration::from_millis(400)));
+        let owner = MemberId([7; 32]);
+        let limit = RateLimit::every(4, Duration::from_millis(400));
         let at = |ms: u64| Mono(ms * 1_000_000);
         let mut notes = NoteLimiter::default();
         assert!(!notes.is_frequent(&owner, at(0)));
+
         let mut accepted = Vec::new();
         for ms in 0..1_500 {
             if notes.has_token(&owner, limit, at(ms)) {
@@ -242,6 +260,7 @@ mod tests {
                 accepted.push(ms);
             }
         }
+
         assert_eq!(accepted, [0, 1, 2, 3, 400, 800, 1_200]);
         assert!(notes.is_frequent(&owner, at(1_600)), "notes should be announced, not pushed (R7)");
         assert!(!notes.is_frequent(&owner, at(2_800)), "bucket should be full after four refills");
@@ -266,11 +285,13 @@ mod tests {
     fn r12_next_token_goes_to_best_valid_note() {
         let sends: Vec<(u8, u8)> =
             (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
+
         for case in 0..sends.len().pow(5) {
             let mut limiter = NoteLimiter::default();
             for _ in 0..4 {
                 limiter.spend(OWNER, LIMIT, Mono(0));
             }
+
             let sent: Vec<(u8, u8)> =
                 (0..5).map(|at| sends[case / sends.len().pow(at) % sends.len()]).collect();
             for (link, note) in &sent {
@@ -279,9 +300,11 @@ mod tests {
                     .enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)], true)
                     .ok();
             }
+
             let due = limiter.next(LIMIT).expect("a note should be queued");
             assert_eq!(due, Mono(0) + LIMIT.period);
             assert!(limiter.pop_due(LIMIT, Mono(due.0 - 1)).is_none());
+
             // A forged note closes its link and consumes no token.
             let popped = core::iter::from_fn(|| limiter.pop_due(LIMIT, due));
             let first =
@@ -304,31 +327,41 @@ mod tests {
                 link < 100,
             )
         };
+
         let by_non_neighbours =
             (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
         assert_eq!(
             by_non_neighbours.filter(|(link, number)| enqueue(*link, *number).is_ok()).count(),
             WAITING_NOTES_SHARED
         );
+
         for number in 0..WAITING_NOTES_MAX {
             _ = enqueue(1, number);
         }
         assert!((0..100).all(|number| enqueue(2, number).is_ok()));
         assert_eq!(enqueue(1, WAITING_NOTES_MAX), Err(NotQueued::Full));
+
         limiter.on_link_down(&MemberId([1; 32]));
         assert_eq!(limiter.len(), WAITING_NOTES_SHARED + 100);
     }
 
     #[test]
     fn r25_wills_from_unknown_senders_are_rate_limited() {
-        let (mut notes, start) = (NoteLimiter::default(), Mono(9));
+        let mut notes = NoteLimiter::default();
+        let start = Mono(9);
         let mut admitted = |from: Mono, ms: u64| {
-            let times = (0..=ms).map(|ms| from + Duration::from_millis(ms));
-            times
-                .filter(|now| notes.admits_will(*now).then(|| notes.on_will(*now)).is_some())
-                .count() as u32
+            let mut count = 0u32;
+            for now in (0..=ms).map(|ms| from + Duration::from_millis(ms)) {
+                if notes.admits_will(now) {
+                    notes.on_will(now);
+                    count += 1;
+                }
+            }
+            count
         };
+
         assert_eq!(admitted(start, 0), 1);
+
         let rest = Duration::from_secs(1);
         assert_eq!(
             admitted(start, 1_000),

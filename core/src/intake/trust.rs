@@ -28,7 +28,7 @@ pub(crate) struct Trust {
     verifier: Arc<dyn Verifier>,
     store: Arc<dyn RecordInterner>,
     bad: BadSignatures,
-    /// Number of signature checks remaining for the current event.
+    /// Number of signature checks remaining for the current input.
     budget: u32,
     checked: u64,
     failed: u64,
@@ -40,9 +40,16 @@ impl Trust {
         verifier: Arc<dyn Verifier>,
         store: Arc<dyn RecordInterner>,
     ) -> Self {
-        let (network, budget) = (root.params, VERIFIES_PER_EVENT);
-        let bad = BadSignatures::default();
-        Self { network, root, verifier, store, bad, budget, checked: 0, failed: 0 }
+        Self {
+            network: root.params,
+            root,
+            verifier,
+            store,
+            bad: BadSignatures::default(),
+            budget: VERIFIES_PER_EVENT,
+            checked: 0,
+            failed: 0,
+        }
     }
 
     pub(crate) fn network(&self) -> &NetworkParams {
@@ -72,6 +79,7 @@ impl Trust {
     ) -> Result<Certificate, Refused> {
         let root = self.root();
         let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
+
         let is_same = certificate.id == stored.id && certificate.key() == stored.key();
         let is_newer =
             certificate.not_before >= stored.not_before || certificate.supersedes(stored);
@@ -84,9 +92,10 @@ impl Trust {
 
     /// Validates a successor or reissue of the root, which the current root must have signed (R14).
     pub(crate) fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
-        let (root, verifier) = (self.root(), self.verifier());
-        let root = root.successor(bundle, verifier).or_else(|| root.reissue(bundle, verifier));
-        root.ok_or(Refused::WrongCertificate)
+        self.root
+            .successor(bundle, self.verifier())
+            .or_else(|| self.root.reissue(bundle, self.verifier()))
+            .ok_or(Refused::WrongCertificate)
     }
 
     /// Validates a revocation list from the network's CA (R14). Returns the list and the root to
@@ -97,8 +106,8 @@ impl Trust {
     ) -> Result<(Revocations, Root), Refused> {
         let list =
             Revocations::parse(bytes, self.network()).map_err(|_| Refused::WrongRevocations)?;
-        let root = list.root_after(self.root(), self.verifier());
-        match root {
+
+        match list.root_after(self.root(), self.verifier()) {
             Some(root) => Ok((list, root)),
             None if list.has_unsupported_root(self.root(), self.verifier()) => Err(Refused::Later),
             None => Err(Refused::WrongRevocations),
@@ -127,19 +136,22 @@ impl Trust {
                 || list.is_signed_by_former(&trust.root, &*trust.verifier)
                 || list.has_unsupported_root(&trust.root, &*trust.verifier)
         });
+
         planted!(ForgedList => root = root.or_else(|| Some(self.root.clone())));
         if root.is_some() || is_valid { Ok(root) } else { Err(BadSignature) }
     }
 
-    /// Verifies a record with `is_valid`, unless the record is already known to be invalid.
-    pub(crate) fn check(&mut self, record: &[u8], is_valid: impl FnOnce(&Self) -> bool) -> bool {
+    /// Verifies a record with `verify`, unless the record is already known to be invalid.
+    pub(crate) fn check(&mut self, record: &[u8], verify: impl FnOnce(&Self) -> bool) -> bool {
         if self.bad.contains(record) {
             mark!(R10Remembered);
             return false;
         }
+
         self.budget = self.budget.saturating_sub(1);
         self.checked += 1;
-        let is_valid = is_valid(self);
+
+        let is_valid = verify(self);
         if !is_valid {
             self.failed += 1;
             self.bad.insert(record);
@@ -147,7 +159,7 @@ impl Trust {
         is_valid
     }
 
-    /// Resets the budget of [`VERIFIES_PER_EVENT`] signatures for the next event.
+    /// Resets the budget of [`VERIFIES_PER_EVENT`] signatures for the next input.
     pub(crate) fn refill(&mut self) {
         self.budget = VERIFIES_PER_EVENT;
     }
@@ -201,6 +213,7 @@ impl BadSignatures {
         if self.set.insert(key) {
             self.order.push_back(key);
         }
+
         if self.order.len() > FAILED_MEMORY
             && let Some(oldest) = self.order.pop_front()
         {
@@ -226,10 +239,12 @@ mod tests {
             record.extend([signature; 64]);
             record
         };
+
         for body in 0..=FAILED_MEMORY as u16 {
             bad.insert(&record(body, 1));
             bad.insert(&record(body, 1));
         }
+
         assert_eq!((bad.order.len(), bad.set.len()), (FAILED_MEMORY, FAILED_MEMORY));
         assert!(!bad.contains(&record(0, 1)) && bad.contains(&record(1, 1)));
         assert!(!bad.contains(&record(1, 2)), "the genuine record must still be verified");

@@ -42,19 +42,18 @@ struct Dial {
     is_penalised: bool,
     /// Whether the member has answered a probe since a dial last ended.
     has_answered: bool,
-    /// Number of dials that have failed although it had, since the last handshake.
+    /// Number of dials since the last handshake that failed although the member had answered.
     blocked: u32,
 }
 
 impl Dial {
     /// Creates an idle entry that allows no dial before `next`.
     fn new(next: Mono) -> Self {
-        let (stage, backoff) = (Stage::Idle, DIAL_BACKOFF_MIN);
         Self {
-            stage,
+            stage: Stage::Idle,
             started_at: Mono(0),
             next,
-            backoff,
+            backoff: DIAL_BACKOFF_MIN,
             attempts: 0,
             addr: None,
             answered_at: None,
@@ -100,6 +99,7 @@ impl Dialer {
         if out.is_connected(&member) {
             return true;
         }
+
         let Some(peer) = members.by_id(&member) else { return false };
         let addrs = peer.note.addrs();
         if addrs.is_empty() || self.is_stopped {
@@ -107,6 +107,7 @@ impl Dialer {
         }
         let Some(dial) = self.begin(member, now) else { return false };
 
+        // Prefer an address that has answered a probe. Otherwise, try each address in turn.
         let answered_at = dial.answered_at.take().filter(|addr| addrs.contains(addr));
         let addr = answered_at.unwrap_or(addrs[(dial.attempts - 1) % addrs.len()]);
         dial.addr = Some(addr);
@@ -127,11 +128,13 @@ impl Dialer {
         if dial.stage != Stage::Idle || dial.next > now {
             return None;
         }
+
         dial.stage = Stage::Queued;
         dial.is_penalised = false;
         dial.started_at = now;
         dial.has_failed = false;
         dial.stale = false;
+
         dial.next = now + dial.backoff;
         dial.backoff = (dial.backoff * 2).min(DIAL_BACKOFF_MAX);
         dial.attempts += 1;
@@ -144,6 +147,7 @@ impl Dialer {
         else {
             return false;
         };
+
         dial.stage = Stage::Running;
         dial.started_at = now;
         dial.next = dial.next.max(now + DIAL_BACKOFF_MIN);
@@ -187,8 +191,11 @@ impl Dialer {
     /// Records a failed dial. Returns `true` if the failure counts against the member.
     pub(crate) fn failed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
-        let was_running = core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running;
-        if was_running && core::mem::take(&mut dial.has_answered) {
+        let was_running = dial.stage == Stage::Running;
+        dial.stage = Stage::Idle;
+
+        if was_running && dial.has_answered {
+            dial.has_answered = false;
             dial.blocked = dial.blocked.saturating_add(1);
         }
 
@@ -222,20 +229,21 @@ impl Dialer {
     /// advertise a victim's address and have it dialled every 5 s by signing a stream of notes
     /// (R12).
     pub(crate) fn renewed(&mut self, member: &MemberId) {
-        if let Some(dial) = self.members.get_mut(member) {
-            dial.has_failed = false;
-            dial.stale = dial.stage == Stage::Running;
-            if !core::mem::replace(&mut dial.has_restarted, true) {
-                dial.reset_backoff();
-            }
+        let Some(dial) = self.members.get_mut(member) else { return };
+        dial.has_failed = false;
+        dial.stale = dial.stage == Stage::Running;
+
+        if !dial.has_restarted {
+            dial.has_restarted = true;
+            dial.reset_backoff();
         }
     }
 
     /// Gives up a dial to an address that `note` no longer lists. Returns `true` if there was one.
     pub(crate) fn cancel_if_moved(&mut self, note: &Note) -> bool {
         let Some(dial) = self.members.get_mut(&note.id()) else { return false };
-        let has_moved =
-            dial.stage != Stage::Idle && dial.addr.is_some_and(|it| !note.addrs().contains(&it));
+        let has_moved = dial.stage != Stage::Idle
+            && dial.addr.is_some_and(|addr| !note.addrs().contains(&addr));
         if has_moved {
             dial.stage = Stage::Idle;
         }
@@ -264,7 +272,9 @@ impl Dialer {
         dial.has_restarted = false;
         dial.has_answered = false;
         dial.blocked = 0;
-        let was_dialing = core::mem::replace(&mut dial.stage, Stage::Idle) != Stage::Idle;
+
+        let was_dialing = dial.stage != Stage::Idle;
+        dial.stage = Stage::Idle;
         planted!(WaitsStay => return was_dialing);
         dial.reset_backoff();
         was_dialing
@@ -287,15 +297,13 @@ impl Dialer {
     /// Applies the maximum backoff to a member that misbehaved.
     pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
         let next = now + DIAL_BACKOFF_MAX;
-        self.members.insert(
-            member,
-            Dial {
-                started_at: now,
-                backoff: DIAL_BACKOFF_MAX,
-                is_penalised: true,
-                ..Dial::new(next)
-            },
-        );
+        let penalised = Dial {
+            started_at: now,
+            backoff: DIAL_BACKOFF_MAX,
+            is_penalised: true,
+            ..Dial::new(next)
+        };
+        self.members.insert(member, penalised);
     }
 
     /// Removes idle entries whose backoff has long expired.
@@ -313,7 +321,9 @@ mod tests {
 
     #[test]
     fn r12_answer_ends_the_backoff_but_not_a_penalty() {
-        let (mut dialer, addr) = (Dialer::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let mut dialer = Dialer::default();
+        let addr = SocketAddr::from(([10, 0, 0, 1], 1));
+
         dialer.back_off(PEER, Mono(0));
         dialer.on_answer(PEER, addr, Mono(0));
         let penalty_ends = Mono(0) + DIAL_BACKOFF_MAX;
@@ -343,6 +353,7 @@ mod tests {
             !dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)),
             "dial never started"
         );
+
         assert!(dials.begin(PEER, at(60_000)).is_some() && dials.started(&PEER, at(70_000)));
         assert_eq!(dials.running_since(&PEER), Some(at(70_000)));
         assert!(dials.failed(&PEER) && dials.has_just_failed(&PEER, at(74_999)));
@@ -382,6 +393,7 @@ mod tests {
             assert!(begin(&mut dials, ms));
             dials.failed(&PEER);
         }
+
         assert!(dials.begin(PEER, at(41_000)).is_none(), "backoff should be 40 s");
         assert!(!dials.completed(&PEER), "handshake was inbound");
         assert!(begin(&mut dials, 41_000));
@@ -392,12 +404,15 @@ mod tests {
         let mut dials = Dialer::default();
         assert!(begin(&mut dials, 0));
         assert!(!dials.has_just_failed(&PEER, at(10)), "dial is still in progress");
+
         dials.failed(&PEER);
         assert!(
             dials.has_just_failed(&PEER, at(4_999)) && !dials.has_just_failed(&PEER, at(5_000))
         );
+
         dials.renewed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(20)));
+
         assert!(begin(&mut dials, 5_000) && dials.completed(&PEER));
         dials.failed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(5_010)), "a closed link is not a failed dial");
@@ -412,13 +427,16 @@ mod tests {
             dials.failed(&PEER);
             now += backoff;
         }
+
         assert!(begin(&mut dials, now));
         dials.renewed(&PEER);
         assert!(dials.running_since(&PEER).is_none());
         assert!(dials.begin(PEER, at(now + 5_000)).is_none(), "stale dial is still in progress");
+
         dials.failed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(now + 10)));
         assert!(dials.begin(PEER, at(now + 4_999)).is_none(), "still one dial per 5 s");
+
         assert!(
             begin(&mut dials, now + 5_000) && dials.running_since(&PEER).is_some(),
             "backoff should have been reset"

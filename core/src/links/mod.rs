@@ -76,7 +76,8 @@ impl LinkTable {
         params: &Params,
         now: Now,
     ) {
-        let (expires, opened) = (expiry(&certificate, params, now), now.mono);
+        let expires = expiry(&certificate, params, now);
+        let opened = now.mono;
         let link = LinkState {
             certificate,
             expires,
@@ -126,7 +127,9 @@ impl LinkTable {
 
     /// Records that anything has arrived from the peer. Returns `true` if the peer is connected.
     pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
-        self.links.get_mut(member).map(|link| link.last_heard = now).is_some()
+        let Some(link) = self.links.get_mut(member) else { return false };
+        link.last_heard = now;
+        true
     }
 
     /// Returns the time at which anything last arrived on the link to the peer, if there is one.
@@ -235,11 +238,11 @@ impl LinkTable {
         now: Mono,
     ) -> Option<MemberId> {
         let is_evictable = |(id, link): &(&MemberId, &LinkState)| {
-            !link.dialed
-                && (link.opened + delta * KEEP_DELTAS <= now
-                    || is_served(id, link.last_received <= now - delta / 8))
-                && !neighbours.contains(id)
+            let is_old = link.opened + delta * KEEP_DELTAS <= now;
+            let is_silent = link.last_received <= now - delta / 8;
+            !link.dialed && (is_old || is_served(id, is_silent)) && !neighbours.contains(id)
         };
+
         self.links
             .iter()
             .filter(is_evictable)
@@ -255,9 +258,8 @@ impl LinkTable {
         now: Mono,
     ) -> Vec<MemberId> {
         let is_idle = |(id, link): &(&MemberId, &LinkState)| {
-            link.is_owned()
-                && link.last_message.unwrap_or(link.opened) + delta * KEEP_DELTAS <= now
-                && !is_needed(id)
+            let last_used = link.last_message.unwrap_or(link.opened);
+            link.is_owned() && last_used + delta * KEEP_DELTAS <= now && !is_needed(id)
         };
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }
@@ -265,14 +267,14 @@ impl LinkTable {
     /// Returns the links whose certificate has expired (R14). If the peer has renewed its
     /// certificate, the link switches to the new one instead.
     pub(crate) fn expired(&mut self, members: &Membership, now: Now) -> Vec<MemberId> {
+        let params = members.params();
         let mut expired = Vec::new();
+
         for (id, link) in self.links.iter_mut().filter(|(_, link)| link.expires <= now.mono) {
             let stored = members.by_id(id).map(|peer| &peer.certificate);
-            match stored
-                .filter(|stored| stored.is_current(now.wall, members.params().max_clock_skew))
-            {
+            match stored.filter(|stored| stored.is_current(now.wall, params.max_clock_skew)) {
                 Some(renewed) => {
-                    link.expires = expiry(renewed, members.params(), now);
+                    link.expires = expiry(renewed, params, now);
                     link.certificate = Arc::clone(renewed);
                 }
                 None => expired.push(*id),
@@ -282,17 +284,24 @@ impl LinkTable {
     }
 
     /// Marks link certificates as issued by the former root, which is trusted until `until` (R14).
-    /// Applies to every certificate if `all` is set, and otherwise only to those already marked.
-    pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, params: &Params, now: Now) {
-        for (_, link) in
-            self.links.iter_mut().filter(|(_, link)| all || link.certificate.is_issued_by_former())
-        {
-            link.certificate = Arc::new(link.certificate.with_former_issuer(until));
-            link.expires = expiry(&link.certificate, params, now);
+    /// Applies to every certificate if `has_new_key`, and otherwise only to those already marked.
+    pub(crate) fn rotate_root(
+        &mut self,
+        until: Wall,
+        has_new_key: bool,
+        params: &Params,
+        now: Now,
+    ) {
+        for (_, link) in self.links.iter_mut() {
+            if has_new_key || link.certificate.is_issued_by_former() {
+                link.certificate = Arc::new(link.certificate.with_former_issuer(until));
+                link.expires = expiry(&link.certificate, params, now);
+            }
         }
     }
 }
 
+/// Converts a certificate's expiry time, plus the max clock skew, to the monotonic clock.
 fn expiry(certificate: &Certificate, params: &Params, now: Now) -> Mono {
     now.mono + (certificate.not_after + params.max_clock_skew).since(now.wall)
 }

@@ -13,15 +13,15 @@ use crate::{
 };
 use alloc::{collections::VecDeque, vec::Vec};
 
-/// Capacity retained by an empty queue, which is enough for most events. A restart with a full view
+/// Capacity retained by an empty queue, which is enough for most inputs. A restart with a full view
 /// queues one action per member.
 const RETAINED_CAPACITY: usize = 8;
 
 /// Number of sweeps, 4Δ apart, after which a lane has stalled. Retransmissions take far less.
 const STALL_SWEEPS: u8 = 4;
 
-/// A FIFO queue of actions. Its size is bounded, because each event adds a bounded amount and
-/// events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
+/// A FIFO queue of actions. Its size is bounded, because each input adds a bounded amount and
+/// inputs are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Action>,
@@ -61,8 +61,8 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    fn count(&mut self, out: &Action) {
-        match out {
+    fn count(&mut self, action: &Action) {
+        match action {
             Action::Datagram { bytes, .. } => self.sent.datagram(bytes),
             Action::Packet { bytes, .. } => self.sent.probes += bytes.len() as u64,
             Action::Frame { bytes, .. } => self.sent.frame(bytes),
@@ -77,24 +77,27 @@ impl Tally {
 }
 
 impl Outbox {
-    pub(crate) fn push(&mut self, out: Action) {
-        self.bytes += cost(&out);
-        self.tally.count(&out);
-        self.queue.push_back(out);
+    pub(crate) fn push(&mut self, action: Action) {
+        self.bytes += cost(&action);
+        self.tally.count(&action);
+        self.queue.push_back(action);
     }
 
     /// Registers a link so that frames can be sent over it.
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
+
         // Frames for an earlier link would shift the responses on this one (R26), and the request to
         // close that link would close this one.
-        self.queue.retain(|out| {
+        self.queue.retain(|action| {
             let is_stale = matches!(
-                out,
+                action,
                 Action::Frame { to, lane: Lane::App, .. } | Action::Disconnect { member: to, .. }
                     if *to == peer
             );
-            self.bytes -= if is_stale { cost(out) } else { 0 };
+            if is_stale {
+                self.bytes -= cost(action);
+            }
             !is_stale
         });
     }
@@ -120,6 +123,7 @@ impl Outbox {
             self.tally.dropped += 1;
             return;
         }
+
         *queued += bytes.len() as u32;
         self.push(Action::Frame { to, lane, bytes });
     }
@@ -143,14 +147,16 @@ impl Outbox {
     /// Records that the driver has written `bytes` bytes on a lane.
     pub(crate) fn on_written(&mut self, to: &MemberId, lane: Lane, bytes: u32) {
         if let Some(lanes) = self.lanes.get_mut(to) {
-            let bytes = lanes[lane as usize].bytes.saturating_sub(bytes);
-            lanes[lane as usize] = LaneQueue { bytes, stall: Stall::default() };
+            let queue = &mut lanes[lane as usize];
+            queue.bytes = queue.bytes.saturating_sub(bytes);
+            queue.stall = Stall::default();
         }
     }
 
     /// Reports the lanes whose frames the driver has stopped writing.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.quota.sweep(now);
+
         let mut stalled = Vec::new();
         for (peer, lanes) in self.lanes.iter_mut() {
             for (lane, queue) in Lane::ALL.into_iter().zip(lanes) {
@@ -159,7 +165,10 @@ impl Outbox {
                 }
             }
         }
-        stalled.into_iter().for_each(|notification| self.notify(notification));
+
+        for notification in stalled {
+            self.notify(notification);
+        }
     }
 
     /// Returns the number of bytes queued for a peer on one lane.
@@ -209,25 +218,27 @@ impl Outbox {
             self.queue.shrink_to(RETAINED_CAPACITY);
             return None;
         };
+
         self.bytes -= cost(&action);
         Some(action)
     }
 }
 
 /// Returns the size of an action's payload plus a fixed overhead for its queue entry.
-fn cost(out: &Action) -> usize {
+fn cost(action: &Action) -> usize {
     const OVERHEAD: usize = 64;
-    OVERHEAD
-        + match out {
-            Action::Datagram { bytes, .. }
-            | Action::Packet { bytes, .. }
-            | Action::Frame { bytes, .. } => bytes.len(),
-            Action::Notify(Notification::Message { bytes, .. }) => bytes.len(),
-            Action::Dial { .. }
-            | Action::DialSeed { .. }
-            | Action::Disconnect { .. }
-            | Action::Persist { .. }
-            | Action::Notify(_)
-            | Action::Wait { .. } => 0,
-        }
+
+    let payload = match action {
+        Action::Datagram { bytes, .. }
+        | Action::Packet { bytes, .. }
+        | Action::Frame { bytes, .. } => bytes.len(),
+        Action::Notify(Notification::Message { bytes, .. }) => bytes.len(),
+        Action::Dial { .. }
+        | Action::DialSeed { .. }
+        | Action::Disconnect { .. }
+        | Action::Persist { .. }
+        | Action::Notify(_)
+        | Action::Wait { .. } => 0,
+    };
+    OVERHEAD + payload
 }

@@ -61,8 +61,10 @@ pub(crate) struct UploadQuota {
     reserve: TokenBucket,
     /// Approximate wire size of the whole view in bytes.
     view: u64,
-    /// Number of bytes recently served to all peers, and the time at which that count last decayed.
-    recent_total: (u64, Mono),
+    /// Number of bytes recently served to all peers.
+    recent_total: u64,
+    /// Time at which `recent_total` last decayed.
+    decayed_at: Mono,
 }
 
 #[derive(Debug, Default)]
@@ -130,21 +132,24 @@ impl UploadQuota {
     /// Returns the peer's remaining quota in bytes for `purpose`. If it is zero, requested records
     /// are not even looked up.
     pub(crate) fn remaining(&self, member: &MemberId, purpose: Purpose, now: Mono) -> u64 {
-        let new = Account::default();
-        let account = self.accounts.get(member).unwrap_or(&new);
-        let (own, limit, reserved) = match self.neighbours.contains(member) {
-            true => (account.as_neighbour, NEIGHBOUR, SERVED_URGENT),
-            false => (account.as_non_neighbour, NON_NEIGHBOUR, 0),
+        let unused = Account::default();
+        let account = self.accounts.get(member).unwrap_or(&unused);
+        let (own, limit, urgent_only) = if self.neighbours.contains(member) {
+            (account.as_neighbour, NEIGHBOUR, SERVED_URGENT)
+        } else {
+            (account.as_non_neighbour, NON_NEIGHBOUR, 0)
         };
+
         // The peer's debt counts against the reserve. Otherwise, every byte added to the reserve
         // would allow a full response.
-        let budgets = (limit.burst + self.reserve.available(reserve(self.view), now))
-            .saturating_sub(own.used(limit, now));
+        let in_reserve = self.reserve.available(reserve(self.view), now);
+        let budgets = (limit.burst + in_reserve).saturating_sub(own.used(limit, now));
         let grants = account.offered.remaining(now) + account.supplied.remaining(now);
+
         match purpose {
             Purpose::Urgent => grants + budgets,
-            Purpose::Other => grants + budgets.saturating_sub(reserved),
-            Purpose::NewSync => (grants + budgets).saturating_sub(2 * reserved),
+            Purpose::Other => grants + budgets.saturating_sub(urgent_only),
+            Purpose::NewSync => (grants + budgets).saturating_sub(2 * urgent_only),
         }
     }
 
@@ -152,30 +157,39 @@ impl UploadQuota {
     /// The last response may exceed the quota. Otherwise, a peer that always requests too much
     /// would never exhaust its quota, and every response would be built in vain.
     pub(crate) fn spend(&mut self, member: MemberId, bytes: usize, now: Mono) {
-        self.recent_total.0 += bytes as u64;
+        self.recent_total += bytes as u64;
+
         let account = self.accounts.get_or_insert_with(member, Account::default);
-        let rest = account.supplied.take(account.offered.take(bytes as u64, now), now);
-        let (own, limit, reserved) = match self.neighbours.contains(&member) {
-            true => (&mut account.as_neighbour, NEIGHBOUR, SERVED_URGENT),
-            false => (&mut account.as_non_neighbour, NON_NEIGHBOUR, 0),
+        let uncovered = account.offered.take(bytes as u64, now);
+        let uncovered = account.supplied.take(uncovered, now);
+
+        let (own, limit, urgent_only) = if self.neighbours.contains(&member) {
+            (&mut account.as_neighbour, NEIGHBOUR, SERVED_URGENT)
+        } else {
+            (&mut account.as_non_neighbour, NON_NEIGHBOUR, 0)
         };
+        let own_available = own.available(limit, now).saturating_sub(urgent_only);
+        let excess = uncovered.saturating_sub(own_available);
+
         // Any amount that the reserve cannot cover becomes the peer's debt.
-        let excess = rest.saturating_sub(own.available(limit, now).saturating_sub(reserved));
-        let shared = excess.min(self.reserve.available(reserve(self.view), now));
-        self.reserve.take(shared, reserve(self.view), now);
-        own.take(rest - shared, limit, now);
+        let from_reserve = excess.min(self.reserve.available(reserve(self.view), now));
+        self.reserve.take(from_reserve, reserve(self.view), now);
+        own.take(uncovered - from_reserve, limit, now);
     }
 
     /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit
     /// (R16): [`BULK_MIN`], or twice the view size if that is larger.
     pub(crate) fn is_busy(&mut self, delta: Duration, now: Mono) -> bool {
         let allowed = BULK_MIN.max(2 * self.view);
-        let deltas = now.since(self.recent_total.1).as_nanos() / delta.as_nanos().max(1);
+
+        let deltas = now.since(self.decayed_at).as_nanos() / delta.as_nanos().max(1);
         if deltas > 0 {
             let decayed = allowed.saturating_mul(u64::try_from(deltas).unwrap_or(u64::MAX));
-            self.recent_total = (self.recent_total.0.saturating_sub(decayed), now);
+            self.recent_total = self.recent_total.saturating_sub(decayed);
+            self.decayed_at = now;
         }
-        self.recent_total.0 >= allowed
+
+        self.recent_total >= allowed
     }
 
     /// Removes accounts that have returned to their initial state.
@@ -220,6 +234,7 @@ mod tests {
         for number in 1..100 {
             assert_eq!(drain(&mut quota, number, at(0)), SERVED_BURST_NON_NEIGHBOUR);
         }
+
         assert_eq!(
             quota.remaining(&peer(1), Purpose::Urgent, at(10)),
             10 * (RESERVE_RATE + SERVED_RATE_NON_NEIGHBOUR)
@@ -232,6 +247,7 @@ mod tests {
         quota.set_neighbours(&IdSet::from_iter([peer(1)]));
         quota.supply(peer(2), at(0));
         quota.offer(peer(3), 2048, at(0));
+
         drain(&mut quota, 0, at(0));
         assert_eq!(drain(&mut quota, 1, at(0)), SERVED_BURST);
         assert_eq!(drain(&mut quota, 2, at(0)), supply(VIEW) + SERVED_BURST_NON_NEIGHBOUR);
@@ -258,12 +274,14 @@ mod tests {
             quota.spend(peer(1), left as usize, at(0));
             left
         };
+
         spend_all(Purpose::NewSync);
         assert_eq!(
             spend_all(Purpose::Other),
             SERVED_URGENT,
             "quota should remain for the running sync"
         );
+
         drain(&mut quota, 0, at(0));
         assert_eq!(quota.remaining(&peer(1), Purpose::Urgent, at(0)), SERVED_URGENT);
     }

@@ -1,19 +1,19 @@
 //! Limits the work that each peer may cause (R11).
 //!
-//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender
+//! **Uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender
 //! is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time.
 //! Most frame types take less; announcements of known members take 23 ns. `cargo bench
 //! --bench frames` prints the figure for each type. Two things are not covered: signature
 //! verification, which is needed only for new records and for forgeries that close the link, and
 //! building responses, which R13 bounds in bytes.
 //!
-//! **R11, shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal
+//! **Shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal
 //! parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred
 //! members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so
 //! its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does
 //! not clear a peer's debt.
 //!
-//! **R11, messages.** Application messages (R26) have a second budget of the same size, so that
+//! **Messages.** Application messages (R26) have a second budget of the same size, so that
 //! they never delay their sender's rebuttals. One sender may use all of it. Once it is exhausted,
 //! only senders within their equal share are read.
 
@@ -39,10 +39,11 @@ const LIMIT: RateLimit = RateLimit::per_second(WORK_BURST, WORK_PER_SECOND);
 pub(crate) struct WorkBudget {
     /// Token bucket of each peer. Full buckets are dropped.
     peers: IdMap<TokenBucket>,
-    /// Virtual clock of the buckets, and the real time at which it last advanced. As in fair
-    /// queueing, it is slowed by a factor equal to the number of links, so a debt represents the
-    /// same amount of work when that number changes.
-    clock: (Mono, Mono),
+    /// Virtual clock of the buckets. As in fair queueing, it is slowed by a factor equal to the
+    /// number of links, so a debt represents the same amount of work when that number changes.
+    clock: Mono,
+    /// Real time at which `clock` last advanced.
+    advanced_at: Mono,
     /// Total work since startup.
     total: u64,
 }
@@ -50,8 +51,8 @@ pub(crate) struct WorkBudget {
 impl WorkBudget {
     /// Returns the virtual time, given that `links` peers share the budget.
     fn virtual_time(&self, links: usize, now: Mono) -> Mono {
-        let (virtual_time, advanced) = self.clock;
-        virtual_time + now.since(advanced) / u32::try_from(links.max(1)).unwrap_or(u32::MAX)
+        let shares = u32::try_from(links.max(1)).unwrap_or(u32::MAX);
+        self.clock + now.since(self.advanced_at) / shares
     }
 
     /// Returns `true` if `peer` has exhausted its budget and its frames must be rejected for now.
@@ -62,8 +63,11 @@ impl WorkBudget {
     }
 
     pub(crate) fn charge(&mut self, peer: MemberId, work: u64, links: usize, now: Mono) {
-        self.clock = (self.virtual_time(links, now), now);
-        self.peers.get_or_insert_with(peer, TokenBucket::default).take(work, LIMIT, self.clock.0);
+        self.clock = self.virtual_time(links, now);
+        self.advanced_at = now;
+
+        let bucket = self.peers.get_or_insert_with(peer, TokenBucket::default);
+        bucket.take(work, LIMIT, self.clock);
         self.total += work;
     }
 
@@ -81,7 +85,8 @@ impl WorkBudget {
 /// Tracks the work caused by application messages.
 #[derive(Debug, Default)]
 pub(crate) struct MessageBudget {
-    all: TokenBucket,
+    /// The budget of all senders together.
+    combined: TokenBucket,
     shares: WorkBudget,
     total: u64,
 }
@@ -89,16 +94,18 @@ pub(crate) struct MessageBudget {
 impl MessageBudget {
     /// Returns `true` if the messages of `peer` must be rejected for now.
     pub(crate) fn is_exhausted(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
-        !self.all.has(1, LIMIT, now) && self.shares.is_exhausted(peer, links, now)
+        !self.combined.has(1, LIMIT, now) && self.shares.is_exhausted(peer, links, now)
     }
 
     pub(crate) fn charge(&mut self, peer: MemberId, frame: &[u8], links: usize, now: Mono) {
         let work = FRAME_WORK + frame.len() as u64 / MESSAGE_BYTES_PER_WORK;
+
         // Budget that no other peer has claimed does not become this peer's debt.
         if !self.shares.is_exhausted(&peer, links, now) {
             self.shares.charge(peer, work, links, now);
         }
-        self.all.take(work, LIMIT, now);
+
+        self.combined.take(work, LIMIT, now);
         self.total += FRAME_WORK + frame.len() as u64;
     }
 
@@ -133,6 +140,7 @@ mod tests {
         for links in [1, 40, 300] {
             let mut work = WorkBudget::default();
             let mut now = Mono(0);
+
             for _ in 0..10_000 {
                 for peer in 0..links {
                     let peer = MemberId(hash(b"peer", &[&(peer as u32).to_le_bytes()]));
@@ -142,12 +150,14 @@ mod tests {
                 }
                 now = now + Duration::from_millis(1);
             }
+
             let max_work = WORK_PER_SECOND * 10 + links as u64 * (WORK_BURST + WORK_PER_MS);
             assert!(
                 work.total() <= max_work && work.total() > WORK_PER_SECOND * 9,
                 "{links}: {}",
                 work.total()
             );
+
             work.sweep(links, now + Duration::from_secs(3600));
             assert!(work.peers.is_empty());
         }

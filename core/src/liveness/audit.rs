@@ -33,10 +33,12 @@ impl Audit {
         unlisted: &BTreeSet<MemberId>,
         ctx: &Context<'_>,
     ) -> Option<MemberId> {
-        let (params, now) = (ctx.members.params(), ctx.now.mono);
+        let params = ctx.members.params();
+        let now = ctx.now.mono;
         if now < self.next {
             return None;
         }
+
         self.next = now + params.stretch(params.audit_period(ctx.has_packets));
         planted!(NoAudits => return None);
 

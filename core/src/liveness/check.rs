@@ -113,20 +113,24 @@ impl Check {
         shared: &Shared,
         ctx: &mut Context<'_>,
     ) -> Option<Failed> {
-        let (params, now) = (ctx.members.params(), ctx.now.mono);
-        let (member, known_relay) = (note.id(), prober.relay());
+        let params = ctx.members.params();
+        let now = ctx.now.mono;
+        let member = note.id();
+        let known_relay = prober.relay();
 
         let mut routes = match &mut self.stage {
             Stage::Starting(_) => {
                 // A distant member must not cost a whole volley in every audit.
                 self.stage = Stage::FirstProbe(now + params.slow_rtt());
 
-                // The direct routes get a head start, or the relay's answers would conceal their return.
-                let routes = if known_relay.is_some() { usize::MAX } else { 1 };
-                direct_routes(note, ctx).into_iter().take(routes).collect()
+                // A member that needs a relay is probed on all direct routes first. Otherwise the
+                // relay's answers would conceal that one of them works again.
+                let max_routes = if known_relay.is_some() { usize::MAX } else { 1 };
+                direct_routes(note, ctx).into_iter().take(max_routes).collect()
             }
             Stage::FirstProbe(_) => {
-                // After an ordinary crash, the test that the accusation has started makes this one unnecessary.
+                // Wait for a running test to end. After an ordinary crash, it reports the member
+                // down, which makes this one unnecessary.
                 let start = prober.fails_at(params).map_or(now, |at| at.max(now));
                 self.stage = Stage::Test(Schedule::new(start));
                 return None;
@@ -152,6 +156,7 @@ impl Check {
         if !matches!(self.stage, Stage::FirstProbe(_)) {
             routes.extend(known_relay.map(Route::Relay));
         }
+
         for route in routes {
             self.outstanding.push(Probe::send(&member, route, ANY_RUN, ctx));
         }
@@ -183,8 +188,9 @@ impl Search {
             self.successor = ctx.rng.choose(&successors).copied();
         }
 
-        // One of these may be the only way, so they get every round, and a link for the second volley. A
-        // link hides the probes from an eavesdropper, and works for an observer without an address.
+        // One of the likely relays may be the only way to the member, so they are used in every
+        // round, and dialled in time for the second volley. A link hides the probes from an
+        // eavesdropper, and works for an observer without an address.
         let likely = [shared.relays.latest_for(member), self.successor].into_iter().flatten();
         if round == VOLLEY - 1 {
             for peer in likely.clone().chain(known_relay).chain([*member]) {
@@ -192,8 +198,10 @@ impl Search {
             }
         }
 
-        let turns = self.relays.iter().cycle().skip(round % VOLLEY * RELAYS_PER_ROUND);
-        let turns = turns.take(RELAYS_PER_ROUND.min(self.relays.len())).copied();
+        let first_turn = (round % VOLLEY) * RELAYS_PER_ROUND;
+        let turn_count = RELAYS_PER_ROUND.min(self.relays.len());
+        let turns = self.relays.iter().cycle().skip(first_turn).take(turn_count).copied();
+
         let relays: BTreeSet<MemberId> = likely.chain(turns).collect();
         relays.into_iter().filter(|relay| Some(*relay) != known_relay).map(Route::Relay).collect()
     }
@@ -211,6 +219,8 @@ fn direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
         ctx.dialer.dial(member, ctx.members, ctx.out, ctx.now.mono);
     }
 
-    routes.extend(ctx.out.is_connected(&member).then_some(Route::Link));
+    if ctx.out.is_connected(&member) {
+        routes.push(Route::Link);
+    }
     routes
 }

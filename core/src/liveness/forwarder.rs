@@ -40,9 +40,18 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     /// Returns `true` if a probe fits into its requester's share, and is to be forwarded.
-    pub(crate) fn on_probe(&mut self, by: Requester, nonce: Nonce, from: Path, now: Mono) -> bool {
-        let share = self.shares.entry(by).or_default();
-        if self.pending.contains_key(&nonce) || !share.budget.try_take(SHARE, now) {
+    pub(crate) fn on_probe(
+        &mut self,
+        requester: Requester,
+        nonce: Nonce,
+        from: Path,
+        now: Mono,
+    ) -> bool {
+        let share = self.shares.entry(requester).or_default();
+        if self.pending.contains_key(&nonce) {
+            return false;
+        }
+        if !share.budget.try_take(SHARE, now) {
             return false;
         }
 
@@ -67,8 +76,10 @@ impl Forwarder {
     pub(crate) fn sweep(&mut self, timeout: Duration, now: Mono) {
         self.shares.retain(|_, share| {
             let is_idle = share.budget.is_full(now) && now.since(share.last_used) > timeout;
-            for nonce in share.nonces.iter().filter(|_| is_idle) {
-                self.pending.remove(nonce);
+            if is_idle {
+                for nonce in &share.nonces {
+                    self.pending.remove(nonce);
+                }
             }
             !is_idle
         });
@@ -115,14 +126,12 @@ mod tests {
 
     #[test]
     fn r37_state_is_bounded_and_ends() {
-        let (mut forwarder, second) = (Forwarder::default(), Duration::from_secs(1));
+        let mut forwarder = Forwarder::default();
+        let second = Duration::from_secs(1);
+
         for nonce in 0..1_000 {
-            assert!(forward(
-                &mut forwarder,
-                Requester::Linked(id(1)),
-                nonce.into(),
-                START + second * nonce
-            ));
+            let now = START + second * nonce;
+            assert!(forward(&mut forwarder, Requester::Linked(id(1)), nonce.into(), now));
         }
         assert_eq!(forwarder.pending.len(), RELAYED_BURST);
 

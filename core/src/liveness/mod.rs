@@ -154,25 +154,31 @@ impl Shared {
         at
     }
 
-    /// R30: returns `true` if the member's run began just now, and after the observer's, in which
-    /// case the note is a recent sign of life. Otherwise every join would cost a probe per member.
+    /// Returns `true` if the member's run began just now, and after the observer's, in which case
+    /// its note is a recent sign of life. Otherwise every join would cost a probe per member (R30).
     fn is_young(&self, ix: Ix, ctx: &Context<'_>) -> bool {
         planted!(UpUntested => return true);
-        let (peer, wall) = (ctx.members.peer(ix), ctx.now.wall);
-        // In a mass start, half of the members began just before the observer. A few members are cheap to
-        // probe, and their answers also name their values, which a first note cannot (R33).
+        let peer = ctx.members.peer(ix);
         let params = ctx.members.params();
-        let margin = ctx.members.slow_delta() / 4 * u32::from(ctx.members.len() > BULK);
+        let wall = ctx.now.wall;
+
+        // In a mass start, half of the members began just before the observer, hence the margin. A
+        // small cluster needs none: it is cheap to probe, and answers also name a member's values,
+        // which a first note cannot (R33).
+        let is_large = ctx.members.len() > BULK;
+        let margin = if is_large { ctx.members.slow_delta() / 4 } else { Duration::ZERO };
+
         // A note is delayed for as long as the observer has been slow, but not by a past stall.
-        let age =
-            (YOUNG_RUN * params.slowdown).min(YOUNG_RUN + ctx.now.mono.since(self.last_full_speed));
+        let slow_for = ctx.now.mono.since(self.last_full_speed);
+        let max_age = (YOUNG_RUN * params.slowdown).min(YOUNG_RUN + slow_for);
+
         let before = |at: Wall, span: Duration| at.0.saturating_sub(span.as_millis() as u64);
-        let earliest = before(self.started.wall, margin).max(before(wall, age));
+        let earliest = before(self.started.wall, margin).max(before(wall, max_age));
         let latest = wall + params.rebuttal_timeout;
+        let is_recent = (earliest..=latest.0).contains(&peer.note.run());
+
         let is_from_disk = peer.note_since == self.started.mono;
-        (earliest..=latest.0).contains(&peer.note.run())
-            && !is_from_disk
-            && ctx.members.suspicion(ix).is_none()
+        is_recent && !is_from_disk && ctx.members.suspicion(ix).is_none()
     }
 }
 
@@ -187,6 +193,7 @@ impl Liveness {
             last_full_speed: now.mono,
             notifications: Vec::new(),
         };
+
         Self {
             subjects: BTreeMap::new(),
             timers: BTreeSet::new(),
@@ -251,10 +258,12 @@ impl Liveness {
     ) -> Vec<Notification> {
         let describe = |(id, ix): (&MemberId, Ix)| {
             let up = Notification::Up { member: *id, epoch: members.peer(ix).note.epoch() };
-            let accusation = members.evidence(ix);
-            let accused = accusation.map(|it| Notification::Accused { accusation: it.clone() });
+            let accused = members
+                .evidence(ix)
+                .map(|accusation| Notification::Accused { accusation: accusation.clone() });
             [up].into_iter().chain(accused)
         };
+
         let listed = members.iter().filter(|(id, _)| *id != me && !self.unlisted().contains(id));
         listed.flat_map(describe).collect()
     }
@@ -269,11 +278,14 @@ impl Liveness {
     pub(crate) fn on_changed(&mut self, ix: Ix, previous: Option<&Note>, ctx: &Context<'_>) {
         let peer = ctx.members.peer(ix);
         let id = peer.note.id();
+
         let verdict = if previous.is_some() { Verdict::Up } else { Verdict::Unconfirmed };
         let since = ctx.members.status_since(ix);
         self.subjects.entry(id).or_insert_with(|| {
-            Subject::new(verdict, since, self.removed.remove(&id).unwrap_or_default())
+            let prober = self.removed.remove(&id).unwrap_or_default();
+            Subject::new(verdict, since, prober)
         });
+
         self.update(id, ctx.now.mono, |subject, shared| {
             if previous.is_none_or(|previous| previous.hash() != peer.note.hash()) {
                 subject.on_note(ix, previous, shared, ctx);
@@ -320,7 +332,10 @@ impl Liveness {
         ctx: &Context<'_>,
     ) -> Option<(MemberId, Route)> {
         let ix = ctx.members.ix_by_prefix(&answer.member)?;
-        let (id, peer) = (ctx.members.id(ix), ctx.members.peer(ix));
+        let id = ctx.members.id(ix);
+        let peer = ctx.members.peer(ix);
+
+        // The nonce is spent first, so that each probe costs at most one signature check (R27).
         let answered = self.subjects.get_mut(&id)?.take_probe(&answer.nonce)?;
 
         let signed = answer.signed(&id, answered.probe().challenge.run, ctx.network)?;
@@ -341,6 +356,7 @@ impl Liveness {
     /// Forgets a member that has expired or was revoked.
     pub(crate) fn remove(&mut self, id: &MemberId, now: Mono) {
         let Some(mut subject) = self.subjects.remove(id) else { return };
+
         if let Some(at) = subject.next() {
             self.timers.remove(&(at, *id));
         }
@@ -367,7 +383,8 @@ impl Liveness {
 
     pub(crate) fn next(&self) -> Option<Mono> {
         let alarm = self.shared.alarm.as_ref().map(|alarm| alarm.due);
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(alarm).min()
+        let timer = self.timers.first().map(|(at, _)| *at);
+        timer.into_iter().chain(alarm).min()
     }
 
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
@@ -408,9 +425,12 @@ impl Liveness {
 
         update(subject, &mut self.shared);
 
-        self.timers.extend(subject.next().map(|at| (at, id)));
+        if let Some(at) = subject.next() {
+            self.timers.insert((at, id));
+        }
         let queued_at = subject.search_queued_at();
-        if subject.verdict().0 == Verdict::Up {
+
+        if subject.is_listed() {
             self.shared.unlisted.remove(&id);
         } else {
             self.shared.unlisted.insert(id);
@@ -423,7 +443,9 @@ impl Liveness {
             if let Some(at) = was_queued_at {
                 self.searches.remove(&(at, id));
             }
-            self.searches.extend(queued_at.map(|at| (at, id)));
+            if let Some(at) = queued_at {
+                self.searches.insert((at, id));
+            }
             self.admit_searches(now);
         }
     }

@@ -65,7 +65,9 @@ impl<'a> Packet<'a> {
         if version != BODY_VERSION || reader.array()? != network.id.prefix() {
             return None;
         }
-        let (member, nonce) = (reader.array()?, reader.array()?);
+
+        let member = reader.array()?;
+        let nonce = reader.array()?;
         match domain {
             BODY_PROBE if bytes.len() >= PROBE_LEN => Some(Self::Probe {
                 target: member,
@@ -74,7 +76,8 @@ impl<'a> Packet<'a> {
             }),
             BODY_ANSWER if bytes.len() <= PROBE_LEN => {
                 let values = reader.u64()?;
-                let (index, signature) = (reader.u8()?, reader.take(Signed::SIGNATURE)?);
+                let index = reader.u8()?;
+                let signature = reader.take(Signed::SIGNATURE)?;
                 let (path, []) = reader.rest().as_chunks() else { return None };
                 Some(Self::Answer(Answer { member, nonce, values, index, signature, path }))
             }
@@ -93,8 +96,10 @@ impl Answer<'_> {
     ) -> Option<Signed> {
         let leaf = leaf(&Challenge { nonce: self.nonce, run });
         let root = self.path.iter().enumerate().fold(leaf, |own, (level, sibling)| {
-            if self.index >> level & 1 == 0 { node(&own, sibling) } else { node(sibling, &own) }
+            let is_left = ((self.index >> level) & 1) == 0;
+            if is_left { node(&own, sibling) } else { node(sibling, &own) }
         });
+
         let body = body(member, self.values, &root, network);
         Signed::from_bytes(&[&body, self.signature].concat())
     }
@@ -114,25 +119,34 @@ pub(crate) fn answers(
 ) -> Vec<Vec<u8>> {
     let mut level: Vec<[u8; 16]> = challenges.iter().map(leaf).collect();
     level.resize(challenges.len().next_power_of_two(), [0; 16]);
+
     let mut levels = Vec::new();
     while level.len() > 1 {
         let parents = level.chunks(2).map(|pair| node(&pair[0], &pair[1])).collect();
         levels.push(core::mem::replace(&mut level, parents));
     }
-    let signature = signer.sign(&body(me, values, &level[0], network));
+
+    let root = level[0];
+    let signature = signer.sign(&body(me, values, &root, network));
+
     let answer = |(index, Challenge { nonce, .. }): (usize, &Challenge)| {
         let mut out = [&header(BODY_ANSWER, network)[..], &me.prefix(), nonce].concat();
         out.extend(values.to_be_bytes());
         out.push(index as u8);
         out.extend(signature.0);
-        out.extend(levels.iter().zip(0..).flat_map(|(level, depth)| level[index >> depth ^ 1]));
+        for (depth, level) in levels.iter().enumerate() {
+            let sibling = (index >> depth) ^ 1;
+            out.extend(level[sibling]);
+        }
         out
     };
     challenges.iter().enumerate().map(answer).collect()
 }
 
 pub(crate) fn nonce(rng: &mut Rng) -> Nonce {
-    (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
+    let high = u128::from(rng.next_u64());
+    let low = u128::from(rng.next_u64());
+    ((high << 64) | low).to_be_bytes()
 }
 
 /// Encodes a probe. One that is sent to a relay names its `observer`.
@@ -143,7 +157,9 @@ pub(crate) fn probe(
     network: &NetworkParams,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(PROBE_LEN);
-    out.extend(header(BODY_PROBE, network).iter().chain(&target.prefix()).chain(&challenge.nonce));
+    out.extend(header(BODY_PROBE, network));
+    out.extend(target.prefix());
+    out.extend(challenge.nonce);
     out.extend(challenge.run.to_be_bytes());
     out.extend(observer.map(MemberId::prefix).unwrap_or_default());
     out.resize(PROBE_LEN, 0);
@@ -193,11 +209,13 @@ mod tests {
     #[test]
     fn r27_answers_verify_and_are_no_larger_than_probes() {
         let probe = probe(&id(1), &Challenge { nonce: [0; 16], run: RUN }, None, &network(RINGS));
+
         for count in [1, 2, 3, 5, ANSWER_BATCH_MAX] {
             for answer in answers(count) {
                 assert!(verifies(&answer, 1, RUN) && answer.len() <= probe.len());
             }
         }
+
         assert_eq!(Packet::parse(&probe[..probe.len() - 1], &network(RINGS)), None);
     }
 
@@ -206,6 +224,7 @@ mod tests {
         let answer = answers(3).swap_remove(2);
         assert!(!verifies(&answer, 2, RUN));
         assert!(!verifies(&answer, 1, RUN + 1));
+
         for at in 18..answer.len() {
             let mut forged = answer.clone();
             forged[at] ^= 1;

@@ -50,6 +50,18 @@ struct Test {
     answered: Vec<Matched>,
 }
 
+impl Test {
+    /// Returns `true` if `needed` consecutive rounds have been answered on `route`.
+    fn has_streak(&self, route: Route, needed: u8) -> bool {
+        let on_route = self.answered.iter().filter(|matched| matched.probe.route == route);
+        let rounds = on_route.fold(0u64, |rounds, matched| rounds | (1 << matched.round));
+
+        // Bit n remains set only if round n begins a streak.
+        let streaks = (0..needed).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift));
+        streaks != 0
+    }
+}
+
 /// A probe of the running test, and its round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Matched {
@@ -73,15 +85,16 @@ impl Prober {
         let params = ctx.members.params();
         let needed = if is_decisive { ROUNDS } else { RETURN_ANSWERS.into() };
         let ready = self.rounds.ready_at(needed, limit(2, params));
-        let is_covered = match is_decisive {
-            true => note.addrs().iter().all(|addr| Some(*addr) == self.validated),
-            false => {
-                self.is_validated(note) || self.relay.is_some() || ctx.out.is_connected(&note.id())
-            }
+
+        let has_validated_route = if is_decisive {
+            note.addrs().iter().all(|addr| Some(*addr) == self.validated)
+        } else {
+            self.is_validated(note) || self.relay.is_some() || ctx.out.is_connected(&note.id())
         };
-        if is_covered {
+        if has_validated_route {
             return ready;
         }
+
         ready.max(self.unvalidated_rounds.ready_at(needed, limit(1, params)))
     }
 
@@ -148,16 +161,22 @@ impl Prober {
         shared: &Shared,
         ctx: &mut Context<'_>,
     ) -> Option<Failed> {
-        match self.test.as_mut()?.schedule.poll(ctx.members.params(), ctx.now.mono)? {
-            Step::Send => self.send_round(&note.id(), shared, ctx),
-            Step::Failed => return self.test.take().map(|test| Failed(test.accusation)),
+        let test = self.test.as_mut()?;
+        match test.schedule.poll(ctx.members.params(), ctx.now.mono)? {
+            Step::Send => {
+                self.send_round(&note.id(), shared, ctx);
+                None
+            }
+            Step::Failed => self.test.take().map(|test| Failed(test.accusation)),
         }
-        None
     }
 
     fn send_round(&mut self, member: &MemberId, shared: &Shared, ctx: &mut Context<'_>) {
         let Some(test) = &mut self.test else { return };
-        let (params, now) = (ctx.members.params(), ctx.now.mono);
+        let params = ctx.members.params();
+        let now = ctx.now.mono;
+
+        // A decisive test skips no round, because it has waited for its whole budget (R28).
         let is_decisive = test.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
             return;
@@ -187,7 +206,9 @@ impl Prober {
         }
 
         routes.extend(self.relay.map(Route::Relay));
-        // An ordinary crash must put no load on relays. A retest uses them if the accusation leads nowhere.
+
+        // An ordinary crash must put no load on relays. If the accusation leads nowhere, a retest
+        // uses them.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
         if !is_decisive && !is_accused && test.schedule.latest_round() >= VOLLEY {
@@ -197,6 +218,7 @@ impl Prober {
         if routes.is_empty() {
             return;
         }
+
         for route in routes {
             let probe = Probe::send(member, route, test.run, ctx);
             test.outstanding.push(Matched { probe, round: test.rounds_sent });
@@ -212,6 +234,7 @@ impl Prober {
             challenge: super::packet::Challenge { nonce: *nonce, run: test.run },
             route: Route::Link,
         } }));
+
         let at = test.outstanding.iter().position(|sent| sent.probe.has_nonce(nonce))?;
         Some(test.outstanding.swap_remove(at))
     }
@@ -229,13 +252,13 @@ impl Prober {
     /// Records a verified answer. Ends the test and returns `true` once `needed` consecutive rounds
     /// have been answered on one route.
     pub(super) fn on_answer(&mut self, matched: Matched, needed: u8) -> bool {
-        let has_passed = |test: &mut Test| {
-            test.answered.push(matched);
+        let Some(test) = &mut self.test else { return false };
+        test.answered.push(matched);
 
-            let on_route = test.answered.iter().filter(|it| it.probe.route == matched.probe.route);
-            let rounds = on_route.fold(0u64, |rounds, it| rounds | (1 << it.round));
-            (0..needed).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift)) != 0
-        };
-        self.test.take_if(has_passed).is_some()
+        let has_passed = test.has_streak(matched.probe.route, needed);
+        if has_passed {
+            self.test = None;
+        }
+        has_passed
     }
 }

@@ -30,10 +30,13 @@ impl RelayChoice {
             let linked: Vec<MemberId> = ctx.out.peers().copied().collect();
             ctx.rng.choose(&linked).copied().filter(|peer| peer != target)
         } else if own_addrs(&ctx.me, ctx.members).is_empty() {
-            // Relays ignore this observer's packets. It dials the same one each time, to use that link later.
-            successors.first().copied().inspect(|successor| {
-                ctx.dialer.dial(*successor, ctx.members, ctx.out, ctx.now.mono);
-            })
+            // Relays ignore packets from an observer without an address. It dials the same
+            // successor each time, so that a later attempt can use that link.
+            let successor = successors.first().copied();
+            if let Some(successor) = successor {
+                ctx.dialer.dial(successor, ctx.members, ctx.out, ctx.now.mono);
+            }
+            successor
         } else {
             ctx.rng.choose(&successors).copied()
         };
@@ -53,6 +56,7 @@ impl RelayChoice {
     ) -> Vec<MemberId> {
         let mut linked: Vec<MemberId> = ctx.out.peers().copied().collect();
         ctx.rng.sample(&mut linked, SEARCH_RELAYS_MAX / 2);
+
         // Only its neighbours can reach a member that accepts no packets from strangers.
         let neighbours = ctx.members.ring_neighbours(target);
         let others = ctx.members.successors(0, &ctx.me).map(|ix| ctx.members.id(ix));

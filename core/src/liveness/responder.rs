@@ -26,6 +26,7 @@ impl Responder {
         if self.next()? > now && self.pending.len() < ANSWER_BATCH_MAX {
             return None;
         }
+
         self.next = now + ANSWER_BATCH_WINDOW;
         Some(core::mem::take(&mut self.pending).into_iter().unzip())
     }

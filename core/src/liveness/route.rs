@@ -62,8 +62,8 @@ pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> 
         addrs.retain(is_usable);
     }
 
-    let addr = ctx.rng.choose(&addrs).filter(|_| ctx.has_packets)?;
-    Some(Path::Addr(*addr, None))
+    let addr = ctx.rng.choose(&addrs)?;
+    ctx.has_packets.then_some(Path::Addr(*addr, None))
 }
 
 pub(super) fn own_addrs(me: &MemberId, members: &Membership) -> Vec<SocketAddr> {

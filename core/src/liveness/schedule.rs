@@ -54,11 +54,11 @@ impl Schedule {
 
     /// Returns the time at which the test fails, if the slowdown stays the same and no step is late.
     pub(super) fn fails_at(&self, params: &Params) -> Mono {
-        let mut rest = self.clone();
-        while rest.sent.len() < 2 * VOLLEY {
-            rest.sent.push(rest.due(params));
+        let mut projected = self.clone();
+        while projected.sent.len() < 2 * VOLLEY {
+            projected.sent.push(projected.due(params));
         }
-        rest.due(params).max(self.next)
+        projected.due(params).max(self.next)
     }
 
     /// Returns the number of the round that was sent last, counted from 0.
@@ -76,21 +76,28 @@ impl Schedule {
         if now < self.next {
             return None;
         }
-        // A stalled observer may have lost the answers to a full socket buffer.
+
+        // A stalled observer may have lost the answers to a full socket buffer, so it repeats the
+        // second volley, once.
         let is_late = now.since(self.next) > self.timeout;
         let has_sent_all = self.sent.len() == 2 * VOLLEY;
-        let step = if has_sent_all && is_late && !core::mem::replace(&mut self.has_repeated, true) {
+        let step = if has_sent_all && is_late && !self.has_repeated {
+            self.has_repeated = true;
             self.sent.truncate(VOLLEY);
             Some(Step::Send)
         } else if now < self.due(params) {
             None
+        } else if has_sent_all {
+            Some(Step::Failed)
         } else {
-            Some(if has_sent_all { Step::Failed } else { Step::Send })
+            Some(Step::Send)
         };
+
         if step == Some(Step::Send) {
             self.sent.push(now);
             self.timeout = params.ping_timeout * params.slowdown;
         }
+
         self.next = self.due(params);
         if params.slowdown > 1 {
             // The slowdown may fall before then.
@@ -102,7 +109,8 @@ impl Schedule {
     /// Returns the time of the next step at the current slowdown.
     fn due(&self, params: &Params) -> Mono {
         let Some(last) = self.sent.last() else { return self.next };
-        // Rounds of concurrent tests share their wake-ups.
+
+        // Rounds fall on multiples of the spacing, so that concurrent tests share their wake-ups.
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
 
@@ -112,7 +120,9 @@ impl Schedule {
         let tick = if self.is_spread { tick.max(*last + pause / VOLLEY as u32) } else { tick };
 
         match self.sent.len().checked_sub(VOLLEY) {
+            // The first volley is being sent.
             None => tick,
+            // Both volleys have been sent, and the last round awaits its answer.
             Some(VOLLEY) => *last + params.ping_timeout * params.slowdown,
             Some(counterpart) => {
                 planted!(OneVolley => return tick);
@@ -148,6 +158,7 @@ mod tests {
         for stalled in 0..=2 * VOLLEY {
             for stall in [0, 1, 9, 10, 149, 151, 1000, 1999, 2000, 5000] {
                 let (sent, failed) = run(&params, stalled, Duration::from_millis(stall));
+
                 for start in (0..failed.0).step_by(1_000_000).map(Mono) {
                     let pause = start..start + params.patience;
                     let answered_in_time = |at: &&Mono| **at + params.ping_timeout <= failed;
@@ -163,6 +174,7 @@ mod tests {
     fn r34_slow_observer_waits_longer_but_sends_no_more() {
         let params = Params { slowdown: 32, ..Params::derive(&network(RINGS)) };
         let (sent, failed) = run(&params, 2 * VOLLEY, params.patience);
+
         assert_eq!(sent.len(), 2 * VOLLEY);
         assert!(sent.windows(2).all(|pair| pair[1] > pair[0] + params.probe_spacing * 31));
         assert!(failed <= sent[0] + params.stretch(params.test_duration()));
@@ -175,6 +187,7 @@ mod tests {
         let (sent, failed) = run(&params, 0, Duration::ZERO);
         assert_eq!(sent.len(), 2 * VOLLEY);
         assert!(failed <= sent[0] + params.test_duration());
+
         assert_eq!(run(&params, 2 * VOLLEY, params.patience).0.len(), 3 * VOLLEY);
     }
 }

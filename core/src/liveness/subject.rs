@@ -157,8 +157,12 @@ impl Subject {
 
     /// Returns the time at which an accused member fails its next test.
     pub(super) fn down_at(&self, params: &Params) -> Option<Mono> {
+        if !self.is_listed() {
+            return None;
+        }
+
         let scheduled = || Some(self.test_at? + params.test_duration());
-        self.prober.fails_at(params).or_else(scheduled).filter(|_| self.is_listed())
+        self.prober.fails_at(params).or_else(scheduled)
     }
 
     /// Returns `true` if the member is up, and nothing else about it needs to be remembered.
@@ -172,7 +176,7 @@ impl Subject {
             && !self.has_just_returned(now)
     }
 
-    fn is_listed(&self) -> bool {
+    pub(super) fn is_listed(&self) -> bool {
         self.verdict == Verdict::Up
     }
 
@@ -200,8 +204,11 @@ impl Subject {
         shared: &mut Shared,
         ctx: &Context<'_>,
     ) {
-        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
-        let (member, epoch) = (note.id(), note.epoch());
+        let note = &ctx.members.peer(ix).note;
+        let member = note.id();
+        let epoch = note.epoch();
+        let now = ctx.now.mono;
+
         let is_newer = previous.is_none_or(|previous| previous.epoch() < epoch);
         let has_restarted = previous.is_some_and(|previous| previous.run() != note.run());
         let was_running = previous.is_some_and(|previous| !previous.leaving());
@@ -209,11 +216,16 @@ impl Subject {
         if note.leaving() {
             if was_running || previous.is_none() {
                 mark!(Left);
-                let died = |cause| Notification::Died { member, cause };
-                shared.notify(note.cause().map_or(Notification::Left { member }, died));
+                shared.notify(match note.cause() {
+                    Some(cause) => Notification::Died { member, cause },
+                    None => Notification::Left { member },
+                });
             }
+
+            // Only the prober is kept, so that leaving does not reset the member's budgets.
             self.prober.cancel();
-            *self = Self::new(Verdict::Unconfirmed, now, core::mem::take(&mut self.prober));
+            let prober = core::mem::take(&mut self.prober);
+            *self = Self::new(Verdict::Unconfirmed, now, prober);
             return;
         }
 
@@ -228,22 +240,27 @@ impl Subject {
         }
 
         if self.is_listed() {
-            if is_newer && core::mem::take(&mut self.is_accused) {
+            if is_newer && self.is_accused {
+                self.is_accused = false;
                 shared.notify(Notification::Rebutted { member, epoch });
             }
             if has_restarted {
                 shared.notify(Notification::Restarted { member });
             }
-            if previous.is_some_and(|old| old.addrs() != note.addrs() || old.tags() != note.tags())
-            {
+
+            let is_updated = previous.is_some_and(|previous| {
+                previous.addrs() != note.addrs() || previous.tags() != note.tags()
+            });
+            if is_updated {
                 shared.notify(Notification::Updated { member, epoch });
             }
             return;
         }
 
-        if has_restarted {
-            self.has_restarted |= !self.is_unconfirmed() || !was_running;
+        if has_restarted && (!self.is_unconfirmed() || !was_running) {
+            self.has_restarted = true;
         }
+
         if !was_running && shared.is_young(ix, ctx) {
             self.list(note, shared, now);
         } else if is_newer || !was_running {
@@ -276,38 +293,54 @@ impl Subject {
 
     /// Schedules the probes that the member's accusations call for, and reports changes to them.
     pub(super) fn review(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
-        let (members, now) = (ctx.members, ctx.now.mono);
-        if members.peer(ix).note.leaving() {
+        if ctx.members.peer(ix).note.leaving() {
             return;
         }
 
-        if !self.is_listed() {
-            let was_skippable =
-                core::mem::replace(&mut self.is_skippable, members.is_skippable(ix));
-            if self.is_skippable {
-                // Healing makes it sign a note, so it needs no retests.
-                self.silent_since = None;
-            } else if was_skippable && self.next_test_step().is_none() {
-                // Its accusations have lost their support, as when a partition heals, so no note will come.
-                self.retest_at = Some(now);
-            } else {
-                self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
-            }
-            return;
+        if self.is_listed() {
+            self.review_listed(ix, shared, ctx);
+        } else {
+            self.review_unlisted(ix, ctx);
         }
+    }
+
+    /// Schedules a test if the member is accused, and reports whether it is (R29).
+    fn review_listed(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
+        let members = ctx.members;
+        let now = ctx.now.mono;
 
         let evidence = members.evidence(ix);
-        self.accusation = evidence.cloned().or_else(|| self.accusation.take());
+        if let Some(accusation) = evidence {
+            self.accusation = Some(accusation.clone());
+        }
         if self.accusation.is_some() && self.next_test_step().is_none() {
             self.test_at = Some(now + members.params().push_time);
         }
 
         if self.is_accused != evidence.is_some() {
-            self.is_accused = !self.is_accused;
+            self.is_accused = evidence.is_some();
             shared.notify(match evidence {
                 Some(accusation) => Notification::Accused { accusation: accusation.clone() },
                 None => Notification::Cleared { member: members.id(ix) },
             });
+        }
+    }
+
+    /// Schedules a retest, unless the member is skippable (R30).
+    fn review_unlisted(&mut self, ix: Ix, ctx: &Context<'_>) {
+        let now = ctx.now.mono;
+        let was_skippable = self.is_skippable;
+        self.is_skippable = ctx.members.is_skippable(ix);
+
+        if self.is_skippable {
+            // Healing makes it sign a note, so it needs no retests.
+            self.silent_since = None;
+        } else if was_skippable && self.next_test_step().is_none() {
+            // Its accusations have lost their support, as when a partition heals, so no note will
+            // come.
+            self.retest_at = Some(now);
+        } else {
+            self.retest_at.get_or_insert_with(|| now + RETEST_DELAY);
         }
     }
 
@@ -332,7 +365,8 @@ impl Subject {
     fn poll_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
         if self.prober.next().is_none() {
             self.test_at = None;
-            return self.start_test(ix, shared, ctx);
+            self.start_test(ix, shared, ctx);
+            return;
         }
 
         match self.prober.poll(&ctx.members.peer(ix).note, shared, ctx) {
@@ -351,7 +385,9 @@ impl Subject {
     }
 
     fn start_test(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
-        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let note = &ctx.members.peer(ix).note;
+        let now = ctx.now.mono;
+
         let evidence = ctx.members.evidence(ix).filter(|_| self.is_listed());
         let accusation = evidence.or(self.accusation.as_ref());
         if note.leaving() || (self.is_listed() && accusation.is_none()) {
@@ -365,7 +401,10 @@ impl Subject {
             return;
         }
 
-        self.prober.start(accusation.cloned(), note, shared.reserve_start(now));
+        let start = shared.reserve_start(now);
+        self.prober.start(accusation.cloned(), note, start);
+
+        // An accusation that is still valid also causes the next test (R29).
         self.accusation = evidence.cloned();
     }
 
@@ -384,7 +423,8 @@ impl Subject {
 
         let Some(check) = &mut self.check else {
             self.check_at = None;
-            self.check = Some(Box::new(Check::new(shared.reserve_start(ctx.now.mono))));
+            let start = shared.reserve_start(ctx.now.mono);
+            self.check = Some(Box::new(Check::new(start)));
             return;
         };
 
@@ -401,8 +441,10 @@ impl Subject {
 
     /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R30).
     fn retest(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
-        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
+        let note = &ctx.members.peer(ix).note;
         let member = note.id();
+        let now = ctx.now.mono;
+
         self.retest_at = None;
         self.retest_probes = Vec::new();
         if ctx.members.is_skippable(ix) {
@@ -411,12 +453,14 @@ impl Subject {
 
         if self.is_unreachable_without_relays(ix, ctx) {
             shared.notify(Notification::Unreachable { member });
-            return self.on_alive(ix, shared, ctx);
+            self.on_alive(ix, shared, ctx);
+            return;
         }
 
         if !ctx.has_packets {
             ctx.dialer.dial(member, ctx.members, ctx.out, now);
         }
+
         let mut routes = direct_routes(note, ctx);
         routes.extend(self.prober.relay().map(Route::Relay));
         routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
@@ -445,7 +489,8 @@ impl Subject {
     /// Returns `true` if the member is to be listed without an answer, during an upgrade from version 0.2.0.
     /// Those peers do not relay, and the member's monitors would have accused it by now had it crashed.
     fn is_unreachable_without_relays(&self, ix: Ix, ctx: &Context<'_>) -> bool {
-        let (members, now) = (ctx.members, ctx.now.mono);
+        let members = ctx.members;
+        let now = ctx.now.mono;
         let is_overdue = |since| now.since(since) >= members.params().slow_detection();
 
         ctx.is_upgrading
@@ -510,11 +555,13 @@ impl Subject {
     }
 
     fn on_alive(&mut self, ix: Ix, shared: &mut Shared, ctx: &Context<'_>) {
-        let (members, now) = (ctx.members, ctx.now.mono);
+        let members = ctx.members;
+        let now = ctx.now.mono;
         if !self.is_listed() {
             self.list(&members.peer(ix).note, shared, now);
         }
 
+        // A member that passes a test despite an accusation is tested again later (R29).
         let accusation = members.evidence(ix).or(self.accusation.as_ref());
         self.test_at = accusation.map(|_| now + members.params().ping_interval());
         self.review(ix, shared, ctx);
@@ -536,7 +583,8 @@ impl Subject {
         self.silent_since = None;
 
         shared.notify(Notification::Up { member, epoch: note.epoch() });
-        if core::mem::take(&mut self.has_restarted) {
+        if self.has_restarted {
+            self.has_restarted = false;
             shared.notify(Notification::Restarted { member });
         }
     }
@@ -550,8 +598,10 @@ impl Subject {
         ctx: &Context<'_>,
     ) {
         mark!(R29Down);
-        let (note, now) = (&ctx.members.peer(ix).note, ctx.now.mono);
-        let (member, epoch) = (note.id(), note.epoch());
+        let note = &ctx.members.peer(ix).note;
+        let member = note.id();
+        let epoch = note.epoch();
+        let now = ctx.now.mono;
 
         self.verdict = Verdict::Down;
         self.since = now;
@@ -575,6 +625,8 @@ fn direct_routes(note: &Note, ctx: &Context<'_>) -> Vec<Route> {
     if ctx.has_packets {
         routes.extend(note.addrs().into_iter().map(Route::Addr));
     }
-    routes.extend(ctx.out.is_connected(&note.id()).then_some(Route::Link));
+    if ctx.out.is_connected(&note.id()) {
+        routes.push(Route::Link);
+    }
     routes
 }

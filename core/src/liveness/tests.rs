@@ -127,12 +127,14 @@ fn r28_expiry_does_not_reset_the_budget() {
     let mut observer = Observer::new();
     observer.silent.insert(id(1));
     observer.run(120);
+
     let member = ix(&observer.members, 1);
     for _ in 0..10 {
         observer.liveness.remove(&id(1), now(observer.ms).mono);
         observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
         observer.run(3);
     }
+
     // A burst of two tests, and one for each of two ping intervals.
     assert!((1..=4 * 2 * VOLLEY).contains(&observer.probes), "{} probes", observer.probes);
 }
@@ -140,16 +142,20 @@ fn r28_expiry_does_not_reset_the_budget() {
 /// The address that answered last may have stopped working.
 #[test]
 fn r28_decisive_test_sends_every_round_to_every_address() {
-    let (mut observer, mut prober) = (Observer::new(), Prober::default());
+    let mut observer = Observer::new();
+    let mut prober = Prober::default();
+
     let addrs = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 1)));
     let fields = NoteFields { addrs: addrs.into(), ..note_fields(&observer.network, 1, 1) };
     let note = fields.sign(&observer.network, &mut DummySigner);
     let accusation = accuse(&observer.network, 2, 1, 0, 1);
+
     for _ in 0..2 {
         observer.call(|_, ctx| {
             let start = prober.ready_at(true, &note, ctx).max(ctx.now.mono);
             prober.start(Some(accusation.clone()), &note, start);
         });
+
         let mut nonces = [Vec::new(), Vec::new()];
         while nonces[0].len() < 2 * VOLLEY {
             observer.ms = prober.next().unwrap().0.div_ceil(1_000_000);
@@ -162,6 +168,7 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
             }
         }
         assert_eq!(nonces[1].len(), 2 * VOLLEY);
+
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
         prober.on_reached(probe.probe.route);
         assert!(prober.on_answer(probe, 1));
@@ -174,25 +181,29 @@ fn r28_test_without_packets_dials_despite_the_backoff() {
     let addrs = [SocketAddr::from(([192, 0, 2, 1], 1))].into();
     let note = NoteFields { addrs, ..note_fields(&network, 1, 2) }.sign(&network, &mut DummySigner);
     members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
-    let (mut dialer, mut out, mut prober) =
-        (Dialer::default(), Outbox::default(), Prober::default());
+
+    let mut dialer = Dialer::default();
     dialer.back_off(id(1), Mono(0));
-    let (members, network, now) = (&members, &network, now(6_000));
-    let (dialer, out, rng) = (&mut dialer, &mut out, &mut rng);
+
+    let mut out = Outbox::default();
+    let now = now(6_000);
     let mut ctx = Context {
         me: id(0),
-        members,
-        network,
+        members: &members,
+        network: &network,
         has_packets: false,
         is_auditing: true,
         is_upgrading: false,
-        dialer,
-        out,
-        rng,
+        dialer: &mut dialer,
+        out: &mut out,
+        rng: &mut rng,
         now,
     };
-    prober.start(Some(accuse(network, 2, 1, 0, 2)), &note, now.mono);
+
+    let mut prober = Prober::default();
+    prober.start(Some(accuse(&network, 2, 1, 0, 2)), &note, now.mono);
     prober.poll(&note, &liveness.shared, &mut ctx);
+
     assert!(ctx.dialer.is_queued(&id(1)));
     assert!(prober.ready_at(true, &note, &ctx) > now.mono, "the dial must be charged");
 }
@@ -205,6 +216,7 @@ fn r29_test_runs_although_its_accusation_has_become_invalid() {
     observer.accuse(1, 1);
     observer.silent.clear();
     observer.run(1);
+
     observer.silent.insert(id(1));
     observer.set_leaving(skipped, false);
     observer.wait_for(1, |verdict| verdict == Verdict::Down);
@@ -217,8 +229,10 @@ fn r30_member_is_unconfirmed_until_it_fails_a_test() {
     observer.members.changes().take_unreviewed();
     let member = ix(&observer.members, 1);
     observer.call(|liveness, ctx| liveness.on_changed(member, None, ctx));
+
     observer.run(2);
     assert_eq!(observer.verdict(1), Verdict::Unconfirmed);
+
     observer.run(1);
     assert_eq!(observer.verdict(1), Verdict::Silent);
 }

@@ -29,6 +29,7 @@ impl Touched {
         if self.all || self.members.last() == Some(&ix) {
             return;
         }
+
         self.members.push(ix);
         if self.members.len() > TRACKED_MAX {
             *self = Self::all();
@@ -41,7 +42,7 @@ impl Touched {
     }
 }
 
-/// What the view has to tell the other components. Each queue has one consumer.
+/// Changes to the view that other components must react to. Each queue has one consumer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
     touched: Option<Touched>,

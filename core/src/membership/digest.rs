@@ -40,10 +40,10 @@ impl RecordTree {
 
     /// Returns a member's leaf, unless it is stale.
     pub(super) fn leaf(&self, ix: Ix, roster: &Roster) -> Option<Hash> {
-        self.trie
-            .leaf(roster, &roster[ix].certificate.id)
-            .copied()
-            .filter(|_| !self.stale.contains(&ix))
+        if self.stale.contains(&ix) {
+            return None;
+        }
+        self.trie.leaf(roster, &roster[ix].certificate.id).copied()
     }
 
     pub(super) fn remove(&mut self, ix: Ix, roster: &Roster) {
@@ -63,11 +63,15 @@ mod tests {
 
     #[test]
     fn r13_stale_leaf_is_withheld_until_it_is_replaced() {
-        let (members, mut tree) = (world(&network(RINGS)), RecordTree::default());
-        let (roster, member) = (members.records.roster(), ix(&members, 1));
+        let members = world(&network(RINGS));
+        let mut tree = RecordTree::default();
+        let roster = members.records.roster();
+        let member = ix(&members, 1);
         let before = tree.update(vec![(member, [1; 32])], roster, &NoInterning);
+
         tree.invalidate(member);
         assert_eq!((tree.leaf(member, roster), tree.stale().count()), (None, 1));
+
         assert_ne!(tree.update(vec![(member, [2; 32])], roster, &NoInterning), before);
         assert_eq!((tree.leaf(member, roster), tree.stale().count()), (Some([2; 32]), 0));
     }

@@ -15,6 +15,7 @@ impl Membership {
     /// (R1).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
         planted!(DatesDecide if note.issued() > wall + self.params().max_clock_skew => return true);
+
         let is_expired = self.lease_end(note) < wall;
         if is_expired {
             mark!(R9OutOfLease);
@@ -32,12 +33,18 @@ impl Membership {
     /// monotonic clock is used until that time.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
         let end = self.lease_end(note).min(certificate.not_after + self.params().max_clock_skew);
-        // A later record ends no sooner. If it seems to, the clock has jumped, which must expire nothing.
-        let known = self.by_id(&certificate.id);
-        let known = known.filter(|peer| peer.certificate.not_after <= certificate.not_after);
-        // The lease bounds the error from a clock that was behind.
-        let kept = known.map_or(now.mono, |peer| peer.until.min(now.mono + self.params().lease));
-        kept.max(now.mono + end.since(now.wall))
+        let by_wall_clock = now.mono + end.since(now.wall);
+
+        // A later record ends no sooner than the stored one. If it seems to, the wall clock has
+        // jumped, which must not expire anything.
+        let earliest = match self.by_id(&certificate.id) {
+            Some(peer) if peer.certificate.not_after <= certificate.not_after => {
+                // The lease bounds the error from a clock that was behind.
+                peer.until.min(now.mono + self.params().lease)
+            }
+            _ => now.mono,
+        };
+        earliest.max(by_wall_clock)
     }
 
     /// Returns the time at which the next lease or certificate expires.
@@ -45,14 +52,17 @@ impl Membership {
         self.records.first_expiry().map(|(until, _)| until)
     }
 
-    /// Removes all state for members whose lease or certificate has expired on both clocks, except `me` (R9).
+    /// Removes all state for members whose lease or certificate has expired on both clocks, except
+    /// `me` (R9).
     pub(crate) fn expire(&mut self, me: Ix, now: Now) {
         self.add_newcomers(now.mono);
+
         while let Some((_, ix)) = self.records.first_expiry().filter(|(at, _)| *at <= now.mono) {
             self.records.cancel_expiry(ix);
+
             // The wall clock may have been ahead when the records arrived.
-            let until =
-                self.expiry(&self.records.peer(ix).certificate, &self.records.peer(ix).note, now);
+            let peer = self.records.peer(ix);
+            let until = self.expiry(&peer.certificate, &peer.note, now);
             if until > now.mono {
                 self.records.set_expiry(ix, until.min(now.mono + self.params().lease));
             } else if ix != me {
@@ -65,19 +75,28 @@ impl Membership {
     /// its peers.
     pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Now) {
         self.remove_revoked(list.entries().map(|entry| entry.id), me, now.mono);
-        let new = list.entries().filter(|entry| !self.revoked.contains(&entry.id));
-        let changed =
-            BTreeSet::from_iter(new.filter_map(|it| Some(RoleChange::from_key(&it.id)?.member)));
-        for (&member, ix) in
-            self.records.roster().iter().filter(|(id, _)| changed.contains(&id.suffix()))
-        {
-            self.changes.notify(Notification::Updated {
-                member,
-                epoch: self.records.peer(ix).note.epoch(),
-            });
-        }
+        self.notify_role_changes(&list);
+
         self.revoked.insert(list, now.wall, self.timing.params().max_clock_skew);
         self.revoked_since.retain(|id, _| self.revoked.contains(id));
+    }
+
+    /// Reports the members for which `list` announces a new role change (R14). Must be called
+    /// before the list is stored.
+    fn notify_role_changes(&mut self, list: &Revocations) {
+        let changed_suffixes: BTreeSet<_> = list
+            .entries()
+            .filter(|entry| !self.revoked.contains(&entry.id))
+            .filter_map(|entry| RoleChange::from_key(&entry.id))
+            .map(|change| change.member)
+            .collect();
+
+        for (&member, ix) in self.records.roster().iter() {
+            if changed_suffixes.contains(&member.suffix()) {
+                let epoch = self.records.peer(ix).note.epoch();
+                self.changes.notify(Notification::Updated { member, epoch });
+            }
+        }
     }
 
     /// Restores the revocation lists of a previous run.
@@ -90,6 +109,7 @@ impl Membership {
 
     fn remove_revoked(&mut self, members: impl Iterator<Item = MemberId>, me: Ix, now: Mono) {
         self.add_newcomers(now);
+
         for member in members {
             self.revoked_since.entry(member).or_insert(now);
             if let Some(ix) = self.records.roster().ix(&member).filter(|ix| *ix != me) {

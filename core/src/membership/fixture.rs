@@ -61,6 +61,7 @@ pub(crate) fn note(
     for ring in disabled.iter().take(usize::from(network.tolerance())) {
         mask.disable(ring % network.rings);
     }
+
     let fields = note::NoteFields { leaving, mask, ..note_fields(network, member, epoch) };
     Arc::new(fields.sign(network, &mut DummySigner))
 }
@@ -94,6 +95,7 @@ pub(crate) fn accuse(
 pub(crate) fn world(network: &NetworkParams) -> Membership {
     let mut state = Membership::new(network, Mono(0));
     state.accusations.resume_ages(state.timing.params(), Mono(0));
+
     for member in 0..MEMBERS {
         state.apply_note(certificate(member), note(network, member, 1, &[], false), now(0));
     }

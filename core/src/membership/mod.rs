@@ -106,7 +106,7 @@ impl Membership {
         fork
     }
 
-    /// Borrows the accusations, and what a change to them needs.
+    /// Borrows the accusations, together with the context that is needed to change them.
     fn accusations(&mut self, now: Mono) -> (&mut Accusations, Context<'_>) {
         let Self { timing, records, accusations, tree, changes, .. } = self;
         (accusations, Context { records, params: timing.params(), tree, changes, now })
@@ -162,9 +162,11 @@ impl Membership {
         self.records.roster().len() as u64 * 1024
     }
 
-    /// Returns the assumed maximum number of Byzantine members that are not skippable, which is at least one.
+    /// Returns the assumed maximum number of Byzantine members that are not skippable, which is at
+    /// least one.
     pub(crate) fn byzantine_max(&self) -> u64 {
-        (self.non_skippable() as u64 * u64::from(self.params().byzantine_ppm) / 1_000_000).max(1)
+        let byzantine_ppm = u64::from(self.params().byzantine_ppm);
+        (self.non_skippable() as u64 * byzantine_ppm / 1_000_000).max(1)
     }
 
     /// Returns the number of members that are not skippable, including the local member.
@@ -224,18 +226,21 @@ impl Membership {
         self.successors(ring, of).find(|ix| !self.is_skippable(*ix))
     }
 
-    /// Returns the [predecessor](Self::predecessor) of `of` on each ring, deduplicated and ordered by id.
+    /// Returns the [predecessor](Self::predecessor) of `of` on each ring, deduplicated and
+    /// ordered by id.
     pub(crate) fn all_predecessors(&self, of: &MemberId) -> BTreeSet<MemberId> {
         let rings = 0..self.params().rings;
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
-    /// Returns the [predecessor](Self::predecessor) and successor of `of` on each ring, with duplicates.
+    /// Returns the [predecessor](Self::predecessor) and successor of `of` on each ring, with
+    /// duplicates.
     pub(crate) fn ring_neighbours(&self, of: &MemberId) -> Vec<MemberId> {
-        let successor = |ring| self.successor(ring, of);
-        let both =
-            (0..self.params().rings).flat_map(|ring| [self.predecessor(ring, of), successor(ring)]);
-        both.flatten().map(|ix| self.id(ix)).collect()
+        (0..self.params().rings)
+            .flat_map(|ring| [self.predecessor(ring, of), self.successor(ring, of)])
+            .flatten()
+            .map(|ix| self.id(ix))
+            .collect()
     }
 
     /// Returns the members from which `of` may fetch the whole view once per hour (R13): its
@@ -243,8 +248,7 @@ impl Membership {
     /// cannot choose them, so at least one is very likely correct (R16).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
-        let successor = |ring| self.successor(ring, of);
-        for ix in (0..self.params().rings).filter_map(successor) {
+        for ix in (0..self.params().rings).filter_map(|ring| self.successor(ring, of)) {
             if !suppliers.contains(&ix) {
                 suppliers.push(ix);
             }
@@ -277,11 +281,12 @@ impl Membership {
     /// it.
     pub(crate) fn insert_self(&mut self, certificate: Certificate, note: Note, now: Now) -> Ix {
         let stored = self.records.roster().ix(&certificate.id);
-        let same = |ix: &Ix| {
+        let is_same = |ix: &Ix| {
             let peer = self.records.peer(*ix);
             peer.note.hash() == note.hash() && peer.certificate.hash == certificate.hash
         };
-        match stored.filter(same) {
+
+        match stored.filter(is_same) {
             Some(ix) => ix,
             None => self.apply_note(Arc::new(certificate), Arc::new(note), now).0,
         }
@@ -311,7 +316,8 @@ impl Membership {
         match self.records.roster().ix(&note.id()) {
             Some(ix) => {
                 self.add_newcomers(now.mono);
-                (ix, self.replace_note(ix, certificate, note, until, now.mono))
+                let has_rebutted = self.replace_note(ix, certificate, note, until, now.mono);
+                (ix, has_rebutted)
             }
             None => (self.insert_newcomer(certificate, note, until, now.mono), false),
         }
@@ -320,7 +326,8 @@ impl Membership {
     /// Replaces a known member's certificate with a later one (R14).
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
         self.add_newcomers(now.mono);
-        let until = self.expiry(&certificate, &self.records.peer(ix).note.clone(), now);
+        let until = self.expiry(&certificate, &self.records.peer(ix).note, now);
+
         mark!(R14Renewed);
         self.set_certificate(ix, certificate, now.mono);
         self.records.set_expiry(ix, until);
@@ -337,18 +344,21 @@ impl Membership {
     }
 
     /// Marks certificates as issued by the former root, which is trusted until `until` (R14).
-    /// Applies to every certificate if `all` is set, and otherwise only to those already marked.
-    /// O(N), but runs only once every few years.
-    pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, now: Now) {
+    /// Applies to every certificate if `affects_all` is set, and otherwise only to those already
+    /// marked. O(N), but runs only once every few years.
+    pub(crate) fn rotate_root(&mut self, until: Wall, affects_all: bool, now: Now) {
         self.add_newcomers(now.mono);
-        let is_affected = |ix: &Ix| all || self.records.peer(*ix).certificate.is_issued_by_former();
-        let all: Vec<Ix> =
-            self.records.roster().iter().map(|(_, ix)| ix).filter(is_affected).collect();
-        for ix in all {
-            let certificate = Arc::new(self.records.peer(ix).certificate.with_former_issuer(until));
-            let until = self.expiry(&certificate, &self.records.peer(ix).note.clone(), now);
+
+        let is_affected = |ix: &Ix| affects_all || self.peer(*ix).certificate.is_issued_by_former();
+        let affected: Vec<Ix> = self.iter().map(|(_, ix)| ix).filter(is_affected).collect();
+
+        for ix in affected {
+            let peer = self.records.peer(ix);
+            let certificate = Arc::new(peer.certificate.with_former_issuer(until));
+            let expiry = self.expiry(&certificate, &peer.note, now);
+
             self.records.set_certificate(ix, certificate, now.mono);
-            self.records.set_expiry(ix, until);
+            self.records.set_expiry(ix, expiry);
         }
     }
 
@@ -386,19 +396,22 @@ impl Membership {
         now: Mono,
     ) -> bool {
         let previous = self.records.peer(ix);
-        let (is_newer, is_leaving) = (note.epoch() > previous.note.epoch(), note.leaving());
+        let is_newer = note.epoch() > previous.note.epoch();
+        let is_leaving = note.leaving();
         let was_skippable = self.is_skippable(ix);
-        let is_unchanged = if is_leaving { previous.has_left } else { !was_skippable };
-        let since = if is_unchanged { previous.since } else { now };
+        let keeps_status = if is_leaving { previous.has_left } else { !was_skippable };
+        let since = if keeps_status { previous.since } else { now };
 
         self.changes.mark_unreviewed(ix, Some(&previous.note));
         self.changes.mark_changed(ix); // the mask determines the member's monitors
         self.tree.invalidate(ix);
+
         self.records.set_note(ix, note, now);
         self.records.set_expiry(ix, until);
         self.set_certificate(ix, certificate, now);
 
-        // R4: any note restarts the ages of the accusations that skip its owner.
+        // Any note restarts the ages of the accusations that skip its owner (R4). To that end, the
+        // owner first counts as present, even if it is leaving.
         let has_left = false;
         planted!(AgesStand => let has_left = is_leaving);
         self.records.set_left(ix, has_left, since);
@@ -406,7 +419,7 @@ impl Membership {
         let former = accusations.on_present(ix, was_skippable, &mut ctx);
         let was_accused = former.as_ref().is_some_and(Suspicion::is_valid);
 
-        // A note with the same epoch rebuts nothing, although its mask may exclude some accusations.
+        // A note with the same epoch rebuts nothing, although its mask may exclude accusations.
         let kept = former.filter(|_| !is_newer && !is_leaving);
         self.records.set_left(ix, is_leaving, since);
         let (accusations, mut ctx) = self.accusations(now);
@@ -421,10 +434,13 @@ impl Membership {
     /// does not prove malice. All members keep the note with the lower hash. Returns `false` if
     /// `note` loses.
     pub(crate) fn resolve_equivocation(&mut self, note: &Note) -> bool {
-        let (member, epoch) = (note.id(), note.epoch());
-        let stored =
-            self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
-        let Some(stored_hash) = stored.map(|stored| *stored.hash()) else { return true };
+        let member = note.id();
+        let epoch = note.epoch();
+        let stored_hash = match self.by_id(&member) {
+            Some(peer) if peer.note.epoch() == epoch => *peer.note.hash(),
+            _ => return true,
+        };
+
         mark!(R12Equivocation);
         self.changes.notify(Notification::Equivocation { member, epoch });
         *note.hash() <= stored_hash
@@ -442,8 +458,10 @@ impl Membership {
         if self.revoked.lists().next().is_none() {
             return root;
         }
-        let lists = self.revoked.lists().map(|list| &list.hash()[..]);
-        crypto::hash(HASH_VIEW, &[&root[..]].into_iter().chain(lists).collect::<Vec<_>>())
+
+        let mut parts: Vec<&[u8]> = alloc::vec![&root[..]];
+        parts.extend(self.revoked.lists().map(|list| &list.hash()[..]));
+        crypto::hash(HASH_VIEW, &parts)
     }
 
     /// Returns the digest of the records only.
@@ -486,6 +504,7 @@ impl Membership {
         let mut parts: Vec<&[u8]> =
             alloc::vec![&peer.certificate.id.0, &peer.certificate.hash, peer.note.hash()];
         planted!(EmptyLeaf => return crypto::hash(HASH_LEAF, &parts));
+
         parts.extend(self.valid_accusations(ix).map(|accusation| &accusation.hash()[..]));
         crypto::hash(HASH_LEAF, &parts)
     }

@@ -143,8 +143,8 @@ impl Records {
     }
 
     pub(super) fn set_expiry(&mut self, ix: Ix, until: Mono) {
-        let before = core::mem::replace(&mut self.roster[ix].until, until);
-        self.expiries.remove(&(before, ix));
+        let previous = core::mem::replace(&mut self.roster[ix].until, until);
+        self.expiries.remove(&(previous, ix));
         self.expiries.insert((until, ix));
     }
 
@@ -156,6 +156,8 @@ impl Records {
     pub(super) fn remove(&mut self, ix: Ix) {
         self.cancel_expiry(ix);
         self.rings.remove(&self.roster, ix);
-        self.departed -= usize::from(self.roster.remove(ix).has_left);
+
+        let peer = self.roster.remove(ix);
+        self.departed -= usize::from(peer.has_left);
     }
 }

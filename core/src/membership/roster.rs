@@ -63,6 +63,7 @@ impl Roster {
     pub(crate) fn insert(&mut self, peer: Peer) -> Ix {
         let id = peer.certificate.id;
         debug_assert!(self.ix(&id).is_none(), "{id:?} is already in the roster");
+
         let ix = self.free.pop().unwrap_or_else(|| self.grow());
         *self.entry_mut(ix) = Some(peer);
         self.by_id.insert((sort_key(&id), ix));
@@ -83,6 +84,7 @@ impl Roster {
     fn grow(&mut self) -> Ix {
         let ix = self.next_index;
         self.next_index += 1;
+
         if ix as usize == self.chunks.len() * CHUNK {
             let chunks = Arc::make_mut(&mut self.chunks);
             if chunks.len() == chunks.capacity() {

@@ -80,19 +80,17 @@ impl SharedView {
     ) -> Self {
         let mut members = Membership::clone(&self.members);
         for (der, note) in records {
-            if let Some((certificate, note)) = check(root, verifier, der, note)
+            if let Some((certificate, note)) = parse_and_verify(root, verifier, der, note)
                 && certificate.is_current(now.wall, members.params().max_clock_skew)
                 && !members.is_lease_expired(&note, now.wall)
                 && members.ix(&note.id()).is_none()
             {
-                members.insert_known(
-                    self.store.certificate(certificate),
-                    self.store.note(note),
-                    now,
-                    since,
-                );
+                let certificate = self.store.certificate(certificate);
+                let note = self.store.note(note);
+                members.insert_known(certificate, note, now, since);
             }
         }
+
         members.add_newcomers(since);
         members.rehash();
         members.changes.take_unreviewed();
@@ -150,15 +148,19 @@ pub(crate) struct PreviousRun {
 
 impl Snapshot {
     pub(crate) fn of(members: &Membership, run: PreviousRun) -> Self {
-        let (roster, revoked) = (members.records.roster().clone(), members.revoked.clone());
-        Self { roster, timed_out: members.timed_out().collect(), revoked, run }
+        Self {
+            roster: members.records.roster().clone(),
+            timed_out: members.timed_out().collect(),
+            revoked: members.revoked.clone(),
+            run,
+        }
     }
 
     /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation lists,
     /// and the certificates and notes of all other members that have not left. O(N).
     ///
-    /// Skippable members are marked by an empty accusation. They may be running on the other side of
-    /// a partition, so the next run needs their addresses.
+    /// Skippable members are marked by an empty accusation. They may be running on the other side
+    /// of a partition, so the next run needs their addresses.
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if self.run.has_left_peers {
             out.push(SAVED_LEFT_PEERS);
@@ -166,9 +168,11 @@ impl Snapshot {
         if !self.run.is_confirmed {
             out.push(SAVED_UNCONFIRMED);
         }
+
         for list in self.revoked.all() {
             out.extend(Frame::Revocations(list.signed().bytes()).encode());
         }
+
         let bundle = |(id, ix): (&MemberId, Ix)| Bundle {
             id: *id,
             certificate: Some(self.roster[ix].certificate.der()),
@@ -202,8 +206,8 @@ pub(crate) struct Restored {
 }
 
 impl Membership {
-    /// Restores the members that were not skippable in an earlier run, which already verified their signatures.
-    /// Skips members whose lease has expired according to the wall clock.
+    /// Restores the members that were not skippable in an earlier run, which already verified their
+    /// signatures. Skips members whose lease has expired according to the wall clock.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],
@@ -226,6 +230,7 @@ impl Membership {
             else {
                 continue;
             };
+
             let is_other =
                 certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
             let is_current = certificate.is_current(now.wall, self.params().max_clock_skew);
@@ -249,7 +254,7 @@ impl Membership {
 
 /// Checks that a newcomer's certificate and note are well-formed, match each other, and have valid
 /// signatures.
-fn check(
+fn parse_and_verify(
     root: &Root,
     verifier: &dyn Verifier,
     der: &[u8],
@@ -257,6 +262,7 @@ fn check(
 ) -> Option<(Certificate, Note)> {
     let certificate = Certificate::parse(der, root).ok()?;
     let note = Note::parse(note, &root.params).ok()?;
+
     let is_valid = certificate.id == note.id()
         && certificate.verify(root, verifier)
         && note.signed().verify(verifier, &certificate.key());

@@ -59,16 +59,18 @@ impl<T: Copy + Ord> Sorted<T> {
             return true;
         };
         let Err(index) = run.keys.binary_search(&key) else { return false };
+
         self.len += 1;
         let runs = Arc::make_mut(&mut self.runs);
         let run = &mut runs[at];
         let keys = Arc::make_mut(&mut run.keys);
         keys.insert(index, key);
         run.first = keys[0];
+
         if keys.len() > RUN_MAX {
-            let half = keys.split_off(keys.len() / 2);
+            let upper_half = keys.split_off(keys.len() / 2);
             keys.shrink_to_fit();
-            runs.insert(at + 1, Run::new(half));
+            runs.insert(at + 1, Run::new(upper_half));
         }
         true
     }
@@ -79,14 +81,18 @@ impl<T: Copy + Ord> Sorted<T> {
         let Some(Ok(index)) = self.runs.get(at).map(|run| run.keys.binary_search(key)) else {
             return false;
         };
+
         self.len -= 1;
         let runs = Arc::make_mut(&mut self.runs);
         let keys = Arc::make_mut(&mut runs[at].keys);
         keys.remove(index);
         match keys.first() {
             Some(first) => runs[at].first = *first,
-            None => drop(runs.remove(at)),
+            None => {
+                runs.remove(at);
+            }
         }
+
         if runs.get(at).is_some_and(|run| run.keys.len() < RUN_MIN)
             && runs.get(at + 1).is_some_and(|next| next.keys.len() <= RUN_MAX / 2)
         {
@@ -105,6 +111,7 @@ impl<T: Copy + Ord> Sorted<T> {
     pub(crate) fn from(&self, from: T) -> impl Iterator<Item = T> + '_ {
         let at = self.run_of(&from);
         let index = self.runs.get(at).map_or(0, |run| run.keys.partition_point(|key| *key < from));
+
         let mut runs = self.runs.get(at..).unwrap_or_default().iter();
         let first = runs.next().map_or(&[][..], |run| &run.keys[index..]);
         first.iter().chain(runs.flat_map(|run| run.keys.iter())).copied()

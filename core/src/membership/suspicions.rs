@@ -1,4 +1,4 @@
-//! What the other components ask of, and tell, the [`Accusations`](super::accusations::Accusations).
+//! The other components' interface to the [`Accusations`](super::accusations::Accusations).
 
 use super::{AccusationCheck, Ix, Membership, Suspicion, accusations};
 use crate::{MemberId, Mono, records::accusation::Accusation};
@@ -47,7 +47,8 @@ impl Membership {
         self.accusations.suspects()
     }
 
-    /// Returns `true` if there is a valid accusation against the member, which may already be skippable.
+    /// Returns `true` if there is a valid accusation against the member, which may already be
+    /// skippable.
     pub(crate) fn is_suspected(&self, ix: Ix) -> bool {
         self.accusations.is_suspected(ix)
     }
@@ -100,8 +101,8 @@ impl Membership {
     }
 
     /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so
-    /// all members have received it. Always `false` for members that have left,
-    /// since they are never accused.
+    /// all members have received it. Always `false` for members that have left, since they are
+    /// never accused.
     pub(crate) fn is_accusation_propagated(&self, ix: Ix, now: Mono) -> bool {
         self.suspected_since(ix)
             .is_some_and(|since| now.since(since) >= self.params().rebuttal_timeout)
@@ -115,10 +116,11 @@ impl Membership {
     /// Returns the member with the earliest expired timer. Process any queued records about it
     /// before calling [`Membership::on_timeout`].
     pub(crate) fn due(&self, now: Mono) -> Option<Ix> {
-        self.accusations.first_timer(self.params()).filter(|(at, _)| *at <= now).map(|(_, ix)| ix)
+        let (at, ix) = self.accusations.first_timer(self.params())?;
+        (at <= now).then_some(ix)
     }
 
-    /// Makes a member skippable, unless its timer has not expired.
+    /// Makes a member skippable if its timer has expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
         let (accusations, mut ctx) = self.accusations(now);
         accusations.on_timeout(ix, &mut ctx);

@@ -92,7 +92,10 @@ proptest! {
             }
             records
         };
-        let (mut a, mut b) = (world(&network), world(&network));
+
+        let mut ordered = world(&network);
+        let mut reordered = world(&network);
+
         // Runs until no timers remain.
         let converge = |state: &mut Membership, records: &[Record], from: u64| {
             let mut step = 0;
@@ -104,13 +107,15 @@ proptest! {
                 assert!(step < 100, "state did not converge");
             }
         };
-        converge(&mut a, &first, 1);
-        converge(&mut b, &shuffled(&first), 1);
-        prop_assert_eq!(observe(&mut a), observe(&mut b));
-        let all: Vec<Record> = first.iter().chain(&second).cloned().collect();
-        converge(&mut a, &all, 600_000);
-        converge(&mut b, &shuffled(&all), 600_000);
-        prop_assert_eq!(observe(&mut a), observe(&mut b));
+
+        converge(&mut ordered, &first, 1);
+        converge(&mut reordered, &shuffled(&first), 1);
+        prop_assert_eq!(observe(&mut ordered), observe(&mut reordered));
+
+        let combined: Vec<Record> = first.iter().chain(&second).cloned().collect();
+        converge(&mut ordered, &combined, 600_000);
+        converge(&mut reordered, &shuffled(&combined), 600_000);
+        prop_assert_eq!(observe(&mut ordered), observe(&mut reordered));
     }
 
     /// R4: at every step of a random sequence, the timers are determined by the stored accusations.
@@ -122,6 +127,7 @@ proptest! {
         let network = network(RINGS);
         let mut state = world(&network);
         let mut ms = 1;
+
         for (record, wait) in steps {
             ms += wait;
             state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 });
@@ -146,7 +152,7 @@ proptest! {
             for ix in state.changes().take_unreviewed().into_keys() {
                 reported.insert(state.id(ix), status(&state, ix));
             }
-for (id, ix) in state.iter() {
+            for (id, ix) in state.iter() {
                 prop_assert_eq!(reported.get(id), Some(&status(&state, ix)), "{:?}", id);
             }
         }
@@ -163,21 +169,26 @@ fn r1_accusation_is_valid_iff_it_skips_only_skippable_members() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
-    let (near, far) = (chain[0], chain[1]);
+    let near = chain[0];
+    let far = chain[1];
+
     assert_eq!(state.check(&accuse(&network, far, 0, 0, 1)), AccusationCheck::Blocked);
     assert_eq!(state.check(&accuse(&network, near, 0, 0, 2)), AccusationCheck::Future);
     assert_eq!(state.check(&accuse(&network, near, 0, 0, 0)), AccusationCheck::Stale);
     assert_eq!(state.check(&accuse(&network, 99, 0, 0, 1)), AccusationCheck::UnknownAccuser);
     assert_eq!(state.check(&accuse(&network, near, 99, 0, 1)), AccusationCheck::NotAccusable);
+
     state.apply_note(certificate(near), note(&network, near, 2, &[], true), now(5));
     let skips_departed = accuse(&network, far, 0, 0, 1);
     assert_eq!(state.check(&skips_departed), AccusationCheck::Fresh);
     state.accuse(Arc::clone(&skips_departed), now(5).mono);
     assert!(state.is_suspected(ix(&state, 0)));
     assert_eq!(state.check(&skips_departed), AccusationCheck::Duplicate);
+
     // The accuser's own state is irrelevant (R2).
     state.apply_note(certificate(far), note(&network, far, 2, &[], true), now(6));
     assert!(state.is_suspected(ix(&state, 0)));
+
     // Accusations on a disabled ring are rejected.
     state.apply_note(certificate(0), note(&network, 0, 2, &[0], false), now(7));
     assert_eq!(state.check(&accuse(&network, far, 0, 0, 2)), AccusationCheck::RingDisabled);
@@ -188,7 +199,9 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
-    let (near, far) = (chain[0], chain[1]);
+    let near = chain[0];
+    let far = chain[1];
+
     for epoch in 2..=8 {
         state.apply_note(
             certificate(near),
@@ -200,6 +213,7 @@ fn r7_revalidated_accusation_is_pushed_again_only_at_its_timeout() {
         }
     }
     assert_eq!(state.changes().take_pushes().len(), 1);
+
     fire_all(&mut state, now(3 * SETTLED));
     assert_eq!(state.changes().take_pushes().len(), 1);
 }
@@ -209,15 +223,19 @@ fn r1_suspected_member_cannot_be_skipped() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
-    let (near, far) = (chain[0], chain[1]);
+    let near = chain[0];
+    let far = chain[1];
+
     state.accuse(accuse(&network, far, near, 0, 1), now(SETTLED + 1).mono);
     assert!(state.is_suspected(ix(&state, near)));
+
     // The accusation is parked: stored, but neither valid, hashed nor pushed.
     let root = state.rehash();
     state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
     assert_eq!(state.changes.clone().take_pushes().len(), 1);
+
     // The accusation becomes valid once the skipped member is skippable.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
@@ -231,15 +249,19 @@ fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
     let timeout = 2 * half(&network);
+
     state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
     fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
     assert!(!state.is_skippable(ix(&state, 0)));
+
     state.set_slowdown(2);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(!state.is_skippable(ix(&state, 0)), "a slow member waits longer");
+
     state.set_slowdown(1);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(state.is_skippable(ix(&state, 0)));
+
     // A newer note immediately makes the member live again.
     state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
     assert!(!state.is_skippable(ix(&state, 0)));
@@ -252,6 +274,7 @@ fn r4_member_becomes_skippable_exactly_at_rebuttal_timeout() {
 fn r4_ageing_is_delayed_by_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
+
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     assert_eq!(
         state.next_timer(),
@@ -266,6 +289,7 @@ fn r34_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
     let delta = state.delta();
+
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
     state.set_slowdown(crate::limits::SLOWDOWN_MAX);
     assert_eq!(state.next_timer(), Some(now(0).mono + delta + state.params().rebuttal_timeout * 8));
@@ -278,9 +302,11 @@ fn r4_closer_accusation_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
+
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), now(5));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
     state.accuse(accuse(&network, chain[0], 0, 0, 1), now(900).mono);
+
     assert_eq!(state.next_timer(), Some(now(900).mono + state.params().rebuttal_timeout));
     assert_eq!(state.suspicion(ix(&state, 0)).expect("member should be accused").slots.len(), 1);
 }
@@ -293,17 +319,21 @@ fn r4_new_note_from_skipped_member_restarts_age() {
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let half = half(&network);
-    let out = |epoch| note(&network, chain[0], epoch, &[], true);
-    state.apply_note(certificate(chain[0]), out(2), now(5));
+    let leaving_note = |epoch| note(&network, chain[0], epoch, &[], true);
+
+    state.apply_note(certificate(chain[0]), leaving_note(2), now(5));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
+
     for round in 1..20 {
-        state.apply_note(certificate(chain[0]), out(2 + round), now(10 + round * half));
+        state.apply_note(certificate(chain[0]), leaving_note(2 + round), now(10 + round * half));
         fire_all(&mut state, now(10 + round * half));
     }
     assert!(!state.is_skippable(ix(&state, 0)) && state.is_suspected(ix(&state, 0)));
+
     let spread = 2 * state.params().note_spread.as_millis() as u64;
     fire_all(&mut state, now(9 + 21 * half + spread));
     assert!(!state.is_skippable(ix(&state, 0)), "the note may still be in flight");
+
     fire_all(&mut state, now(10 + 21 * half + spread));
     assert!(
         state.is_skippable(ix(&state, 0)),
@@ -318,6 +348,7 @@ fn r4_transitive_dependency_change_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let half = half(&network);
+
     let (attacker, middle, victim, ring) = (0..RINGS)
         .flat_map(|ring| (0..MEMBERS).map(move |victim| (ring, victim)))
         .find_map(|(ring, victim)| {
@@ -327,12 +358,15 @@ fn r4_transitive_dependency_change_restarts_age() {
                 .then_some((attacker, middle, victim, ring))
         })
         .expect("seven members should yield such a layout");
-    let (far, farther) = (before(&state, middle, 0)[1], before(&state, victim, ring)[1]);
+    let far = before(&state, middle, 0)[1];
+    let farther = before(&state, victim, ring)[1];
+
     state.apply_note(certificate(attacker), note(&network, attacker, 2, &[], true), now(5));
     state.accuse(accuse(&network, far, middle, 0, 1), now(SETTLED + 6).mono);
     fire_all(&mut state, now(SETTLED + 6 + 2 * half));
     state.accuse(accuse(&network, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
     assert!(state.is_skippable(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
+
     state.apply_note(
         certificate(attacker),
         note(&network, attacker, 3, &[], true),
@@ -344,6 +378,7 @@ fn r4_transitive_dependency_change_restarts_age() {
         !state.is_skippable(ix(&state, victim)),
         "the accusation against the victim also depends on the attacker's last note"
     );
+
     fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
     fire_all(&mut state, now(2 * SETTLED + 6 + 8 * half));
     assert!(state.is_skippable(ix(&state, victim)));
@@ -355,11 +390,13 @@ fn r2_member_without_support_is_no_longer_skippable() {
     let half = half(&network);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
+
     state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
     fire_all(&mut state, now(SETTLED + 2 + 4 * half));
     assert!(state.is_skippable(ix(&state, 0)));
+
     // The skipped member returns, so the accusation now skips a live member.
     let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
@@ -373,6 +410,7 @@ fn r9_expired_members_are_removed_with_their_accusations() {
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
     state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
+
     let me = ix(&state, 6);
     let end = now(u64::from(network.lease_s) * 1000 + 1);
     state.expire(me, end);
@@ -385,13 +423,17 @@ fn r9_expired_members_are_removed_with_their_accusations() {
 #[test]
 fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     let network = network(RINGS);
-    let (stays, leaves) = (note(&network, 0, 2, &[], false), note(&network, 0, 2, &[], true));
-    let (mut late, mut early) = (world(&network), world(&network));
+    let stays = note(&network, 0, 2, &[], false);
+    let leaves = note(&network, 0, 2, &[], true);
+    let mut late = world(&network);
+    let mut early = world(&network);
     let near = before(&late, 0, 0)[0];
+
     late.apply_note(certificate(0), stays, now(5));
     late.accuse(accuse(&network, near, 0, 0, 2), now(SETTLED + 10).mono);
     fire_all(&mut late, now(SETTLED + 20 + 2 * half(&network)));
     assert!(late.is_skippable(ix(&late, 0)));
+
     let end = now(SETTLED + 30 + 2 * half(&network));
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
@@ -403,6 +445,7 @@ fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
 fn r14_renewal_right_after_a_newcomer_sees_it_on_the_rings() {
     let network = network(RINGS);
     let mut state = world(&network);
+
     state.apply_note(certificate(MEMBERS), note(&network, MEMBERS, 1, &[], false), now(1));
     state.replace_certificate(ix(&state, 0), certificate(0), now(1));
     assert!(!state.records.has_newcomers());

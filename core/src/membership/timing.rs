@@ -23,7 +23,9 @@ impl Timing {
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
     pub(super) fn set_slowdown(&mut self, slowdown: u32) -> bool {
-        core::mem::replace(&mut self.params.slowdown, slowdown) != slowdown
+        let has_changed = self.params.slowdown != slowdown;
+        self.params.slowdown = slowdown;
+        has_changed
     }
 
     #[cfg(ifrit_bug)]
@@ -32,11 +34,13 @@ impl Timing {
         self.params.rebuttal_timeout = delta * 2;
     }
 
-    /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this member
-    /// rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer
-    /// patience allows.
+    /// Applies the CA's change, which peers may not have seen yet. For two rebuttal timeouts, this
+    /// member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long
+    /// as the longer patience allows.
     pub(super) fn change(&mut self, network: &NetworkParams, now: Mono) {
-        let (old, new) = (self.params, Params::derive(network));
+        let old = self.params;
+        let new = Params::derive(network);
+
         self.params = Params {
             delta: old.delta.min(new.delta),
             rebuttal_timeout: old.rebuttal_timeout.max(new.rebuttal_timeout),

@@ -80,6 +80,7 @@ impl Trie {
         if self.entry(ids, id) == new.as_ref() {
             return false;
         }
+
         self.root.put(ids, 0, id, new);
         true
     }
@@ -127,13 +128,13 @@ impl Trie {
     /// members.
     pub fn node<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> NodeView {
         debug_assert!(self.is_settled(), "trie must be settled");
-        let under = self.root.subtree(ids, prefix);
-        match bucket(ids, &under) {
+        let subtree = self.root.subtree(ids, prefix);
+        match bucket(ids, &subtree) {
             Some(list) if list.is_empty() => NodeView::Empty,
             Some(list) => NodeView::Bucket(list),
             // A full-length prefix always fits in a bucket, so this prefix is shorter and has
             // children.
-            None => NodeView::Inner(Box::new(under.children(ids, prefix.depth()))),
+            None => NodeView::Inner(Box::new(subtree.children(ids, prefix.depth()))),
         }
     }
 
@@ -149,8 +150,9 @@ impl Trie {
     }
 }
 
-fn bucket<I: Ids + ?Sized>(ids: &I, under: &Subtree<'_>) -> Option<Vec<(MemberId, Hash)>> {
-    let entries = under.entries().filter(|entries| entries.len() <= BUCKET)?;
+/// Returns the members of a subtree, or `None` if they do not fit in a bucket.
+fn bucket<I: Ids + ?Sized>(ids: &I, subtree: &Subtree<'_>) -> Option<Vec<(MemberId, Hash)>> {
+    let entries = subtree.entries().filter(|entries| entries.len() <= BUCKET)?;
     Some(entries.iter().map(|entry| (*ids.id(entry.index), entry.leaf)).collect())
 }
 

@@ -121,17 +121,20 @@ impl Node {
         if let Some(digest) = self.digest() {
             return digest;
         }
+
         match self {
             Self::Empty => EMPTY,
             Self::Run(run) => {
-                if let Some(same) = store.find_run(run) {
-                    *run = same;
+                // Another member in this process may already have hashed an equal run.
+                if let Some(shared) = store.find_run(run) {
+                    *run = shared;
                 }
                 if let Some(digest) = run.digest {
                     return digest;
                 }
-                let new = Arc::make_mut(run);
-                let digest = *new.digest.insert(digest(ids, &new.entries, depth));
+
+                let digest = digest(ids, &run.entries, depth);
+                Arc::make_mut(run).digest = Some(digest);
                 store.store_run(run);
                 digest
             }
@@ -139,7 +142,9 @@ impl Node {
                 let inner = Arc::make_mut(inner);
                 let children =
                     inner.children.each_mut().map(|child| child.settle(ids, depth + 1, store));
-                *inner.digest.insert(hash_children(&children))
+                let digest = hash_children(&children);
+                inner.digest = Some(digest);
+                digest
             }
         }
     }
@@ -161,6 +166,7 @@ impl Node {
                     run.entries[at] = new;
                     run.digest = None;
                 }
+                // An insertion or a removal rebuilds the node, which splits it if necessary.
                 (Ok(at) | Err(at), new) => {
                     let after = at + usize::from(new.is_none());
                     let entries =
@@ -171,10 +177,11 @@ impl Node {
             Self::Inner(inner) => {
                 let inner = Arc::make_mut(inner);
                 let child = &mut inner.children[usize::from(nibble(&id.0, depth))];
-                let before = child.count();
+                let count_before = child.count();
                 child.put(ids, depth + 1, id, new);
-                inner.count = inner.count - before + child.count();
+                inner.count = inner.count - count_before + child.count();
                 inner.digest = None;
+
                 if inner.count <= RUN_JOIN {
                     let mut entries = Vec::with_capacity(inner.count);
                     self.collect(&mut entries);
@@ -197,11 +204,13 @@ impl Node {
     }
 
     pub(super) fn get<I: Ids + ?Sized>(&self, ids: &I, id: &MemberId) -> Option<&Entry> {
-        let (mut node, mut depth) = (self, 0);
+        let mut node = self;
+        let mut depth = 0;
         while let Self::Inner(inner) = node {
             node = &inner.children[usize::from(nibble(&id.0, depth))];
             depth += 1;
         }
+
         match node {
             Self::Run(run) => find(ids, &run.entries, id).ok().map(|at| &run.entries[at]),
             Self::Empty | Self::Inner(_) => None,
@@ -209,17 +218,20 @@ impl Node {
     }
 
     pub(super) fn subtree<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Subtree<'_> {
-        let (mut node, mut path) = (self, prefix.path());
+        let mut node = self;
+        let mut path = prefix.path();
         while let Self::Inner(inner) = node
             && let Some(nibble) = path.next()
         {
             node = &inner.children[usize::from(nibble)];
         }
+
         match node {
             Self::Empty => Subtree::Entries(&[]),
             Self::Inner(inner) => Subtree::Inner(inner),
             Self::Run(run) if path.next().is_none() => Subtree::Run(run),
             Self::Run(run) => {
+                // The prefix is longer than the path to the run, so it selects a range of it.
                 let side = |entry: &Entry| prefix.cmp_id(ids.id(entry.index));
                 let from = run.entries.partition_point(|entry| side(entry).is_lt());
                 let to = run.entries.partition_point(|entry| side(entry).is_le());

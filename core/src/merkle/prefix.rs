@@ -111,14 +111,17 @@ impl<'de> Visitor<'de> for PrefixVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Prefix, A::Error> {
         let mut next =
             || seq.next_element::<u8>()?.ok_or_else(|| A::Error::custom("truncated prefix"));
+
         let len = next()?;
         if len > Prefix::MAX {
             return Err(A::Error::custom("more than 64 nibbles"));
         }
+
         let mut nibbles = [0; 32];
         for byte in &mut nibbles[..usize::from(len.div_ceil(2))] {
             *byte = next()?;
         }
+
         let prefix = Prefix::of(&MemberId(nibbles), len);
         if prefix.nibbles != nibbles {
             return Err(A::Error::custom("non-zero padding nibble"));

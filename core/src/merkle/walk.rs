@@ -100,7 +100,7 @@ impl WalkResponse {
             RemoteNode::Same => true,
             RemoteNode::Inner(_) => prefix.depth() < Prefix::MAX,
             RemoteNode::Bucket(list) => {
-                list.is_sorted_by(|a, b| a.0 < b.0)
+                list.is_sorted_by(|(id, _), (next, _)| id < next)
                     && list.iter().all(|(id, _)| prefix.contains(id))
             }
         })
@@ -110,11 +110,12 @@ impl WalkResponse {
 /// Builds the response to a request from a settled trie. Ignores nodes beyond the first
 /// [`WALK_MAX`].
 pub fn respond<I: Ids + ?Sized>(trie: &Trie, ids: &I, request: &WalkRequest) -> WalkResponse {
-    let describe =
-        |(prefix, remote): &(Prefix, ShortHash)| (*prefix, describe(trie, ids, prefix, remote));
-    WalkResponse { nodes: request.nodes.iter().take(WALK_MAX).map(describe).collect() }
+    let requested = request.nodes.iter().take(WALK_MAX);
+    let nodes = requested.map(|(prefix, remote)| (*prefix, describe(trie, ids, prefix, remote)));
+    WalkResponse { nodes: nodes.collect() }
 }
 
+/// Describes a local node to a peer whose digest of it is `remote`.
 fn describe<I: Ids + ?Sized>(
     trie: &Trie,
     ids: &I,
@@ -124,6 +125,7 @@ fn describe<I: Ids + ?Sized>(
     if ShortHash::from(trie.digest(ids, prefix)) == *remote {
         return RemoteNode::Same;
     }
+
     match trie.node(ids, prefix) {
         NodeView::Empty => RemoteNode::Bucket(Vec::new()),
         NodeView::Bucket(list) => RemoteNode::Bucket(short(list).collect()),
@@ -131,6 +133,7 @@ fn describe<I: Ids + ?Sized>(
     }
 }
 
+/// Truncates the leaf hashes of a bucket.
 fn short(list: Vec<(MemberId, Hash)>) -> impl Iterator<Item = (MemberId, ShortHash)> {
     list.into_iter().map(|(id, leaf)| (id, leaf.into()))
 }
@@ -155,6 +158,7 @@ pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &WalkResponse) -
             }
         }
     }
+
     for list in [&mut found.members, &mut found.local_only] {
         list.sort_unstable();
         list.dedup();
@@ -174,12 +178,14 @@ impl Differences {
         if prefix.depth() == Prefix::MAX {
             return;
         }
+
         let local = trie.children(ids, prefix).map(ShortHash::from);
         let children = (0..16).filter_map(|nibble| prefix.child(nibble));
         for (child, (local, remote)) in children.zip(local.into_iter().zip(remote)) {
             if local == *remote {
                 continue;
             }
+
             let is_remote_empty = *remote == ShortHash::default();
             match trie.bucket(ids, &child) {
                 Some(local_only) if is_remote_empty => {
@@ -201,8 +207,10 @@ impl Differences {
         remote: BTreeMap<MemberId, ShortHash>,
     ) {
         if let Some(local) = trie.bucket(ids, prefix) {
-            return self.compare_lists(local, remote);
+            self.compare_lists(local, remote);
+            return;
         }
+
         for child in (0..16).filter_map(|nibble| prefix.child(nibble)) {
             let remote = remote.iter().filter(|(id, _)| child.contains(id));
             match trie.bucket(ids, &child) {
@@ -221,11 +229,11 @@ impl Differences {
         mut remote: BTreeMap<MemberId, ShortHash>,
     ) {
         for (id, leaf) in short(local) {
-            let node = remote.remove(&id);
-            if node != Some(leaf) {
+            let remote_leaf = remote.remove(&id);
+            if remote_leaf != Some(leaf) {
                 self.members.push(id);
             }
-            if node.is_none() {
+            if remote_leaf.is_none() {
                 self.local_only.push(id);
             }
         }

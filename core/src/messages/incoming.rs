@@ -58,6 +58,7 @@ impl IncomingMessages {
         if len > MESSAGE_MAX || buffered.cost + cost(len) > UNANSWERED_MAX {
             return Err(Misbehaviour::TooLarge);
         }
+
         buffered.partial.extend_from_slice(bytes);
         if is_last {
             buffered.cost += cost(len);
@@ -68,7 +69,11 @@ impl IncomingMessages {
 
     /// Returns the sender's next complete message, unless the inbox is paused.
     pub(crate) fn pop(&mut self, from: &MemberId) -> Option<Vec<u8>> {
-        let buffered = self.senders.get_mut(from).filter(|_| self.inbox != Inbox::Paused)?;
+        if self.inbox == Inbox::Paused {
+            return None;
+        }
+
+        let buffered = self.senders.get_mut(from)?;
         let message = buffered.complete.pop_front()?;
         buffered.cost -= cost(message.len());
         if buffered.complete.is_empty() && buffered.partial.is_empty() {
@@ -104,9 +109,11 @@ mod tests {
     fn r26_paused_inbox_buffers_one_window_per_sender() {
         let mut incoming = IncomingMessages::default();
         incoming.set_inbox(Inbox::Paused);
+
         let buffered = (0..).take_while(|_| incoming.push(PEER, &[], true).is_ok()).count();
         assert_eq!(buffered, UNANSWERED_MAX / cost(0));
         assert_eq!(incoming.pop(&PEER), None);
+
         assert_eq!(incoming.set_inbox(Inbox::Open), [PEER]);
         assert_eq!(core::iter::from_fn(|| incoming.pop(&PEER)).count(), buffered);
         assert!(incoming.senders.is_empty());

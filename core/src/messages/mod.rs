@@ -63,9 +63,9 @@ impl Messages {
     }
 
     pub(crate) fn has_capacity(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
+        let is_immediate = *to == self.me || self.can_transmit(to, is_stale, out);
         // A response may arrive before `Input::Written`, and a full lane would drop frames.
-        self.outgoing.has_capacity(to, *to == self.me || self.can_transmit(to, is_stale, out))
-            && out.queued(to, Lane::App) < MESSAGE_WINDOW
+        self.outgoing.has_capacity(to, is_immediate) && out.queued(to, Lane::App) < MESSAGE_WINDOW
     }
 
     /// Returns `true` if there is a link to `peer` that takes new messages.
@@ -75,8 +75,8 @@ impl Messages {
 
     /// Returns `true` if a message to `to` is sent at once, and `false` if it is queued.
     ///
-    /// A stale link must be checked first (R38), unless it has messages in flight: the queue and the
-    /// link would then hold more than one window between them.
+    /// A stale link must be checked first (R38), unless it has messages in flight: the queue and
+    /// the link would then hold more than one window between them.
     pub(crate) fn can_transmit(&self, to: &MemberId, is_stale: bool, out: &Outbox) -> bool {
         let needs_check = is_stale && !self.outgoing.has_in_flight(to);
         self.is_open(to, out) && !needs_check && !self.outgoing.has_queued(to)
@@ -110,6 +110,7 @@ impl Messages {
     ) -> Result<bool, Misbehaviour> {
         let (sequence, frame) = MessageFrame::decode(frame)?;
         self.incoming.on_frame(from, sequence)?;
+
         match frame {
             Some(MessageFrame::Data { bytes, is_last }) => {
                 self.incoming.push(from, bytes, is_last)?
@@ -136,6 +137,7 @@ impl Messages {
             if out.queued(&from, Lane::App) >= LANE_QUEUE_MAX {
                 return false;
             }
+
             if is_accepted {
                 out.notify(Notification::Message { from, bytes: bytes.into() });
             }
@@ -166,10 +168,12 @@ pub(crate) enum MessageFrame<'a> {
 }
 
 impl<'a> MessageFrame<'a> {
-    /// Decodes a frame and its sequence number. The frame is `None` if its tag is from a later version.
+    /// Decodes a frame and its sequence number. The frame is `None` if its tag is from a later
+    /// version.
     pub(crate) fn decode(frame: &'a [u8]) -> Result<(u32, Option<Self>), Misbehaviour> {
         let (&[tag, sequence @ ..], bytes) =
             frame.split_first_chunk::<5>().ok_or(Misbehaviour::Malformed)?;
+
         let frame = match tag {
             FRAME_MESSAGE => Some(Self::Data { bytes, is_last: true }),
             FRAME_MESSAGE_PART => Some(Self::Data { bytes, is_last: false }),
@@ -200,10 +204,13 @@ mod tests {
     #[test]
     fn r26_paused_inbox_keeps_message_pending() {
         let me = MemberId([1; 32]);
-        let (mut messages, mut out) = (Messages::new(me), Outbox::default());
+        let mut messages = Messages::new(me);
+        let mut out = Outbox::default();
+
         messages.set_inbox(Inbox::Paused);
         messages.send_to_self(7, b"hello").unwrap();
         assert!(messages.deliver(me, true, &mut out) && messages.has_pending(&me));
+
         assert_eq!(messages.set_inbox(Inbox::Open), [me]);
         assert!(messages.deliver(me, true, &mut out) && !messages.has_pending(&me));
     }

@@ -27,16 +27,32 @@ pub(crate) struct OutgoingMessages {
 
 #[derive(Debug)]
 struct Queue {
-    messages: Vec<(u64, Vec<u8>)>,
+    messages: Vec<Queued>,
+    /// Total cost of `messages`.
     cost: usize,
     deadline: Mono,
+}
+
+#[derive(Debug)]
+struct Queued {
+    token: u64,
+    bytes: Vec<u8>,
+}
+
+/// A message that has been sent, but not answered.
+#[derive(Debug)]
+struct InFlight {
+    /// `None` once a failure has been reported.
+    token: Option<u64>,
+    cost: usize,
 }
 
 /// The sending side of one link.
 #[derive(Debug, Default)]
 struct Channel {
-    /// Token and cost of each unanswered message. The token is `None` once a failure has been reported.
-    messages: VecDeque<(Option<u64>, usize)>,
+    /// The unanswered messages, oldest first.
+    messages: VecDeque<InFlight>,
+    /// Total cost of `messages`.
     cost: usize,
     /// Sequence number of the next frame.
     sequence: u32,
@@ -51,8 +67,10 @@ impl OutgoingMessages {
     /// Returns `true` if another message to `to` is within the limits.
     pub(crate) fn has_capacity(&self, to: &MemberId, is_connected: bool) -> bool {
         if is_connected {
-            return self.channels.get(to).is_none_or(|sent| sent.cost < MESSAGE_WINDOW);
+            return self.channels.get(to).is_none_or(|channel| channel.cost < MESSAGE_WINDOW);
         }
+
+        // A recipient without a queue may always start one, so that others cannot block it.
         let is_full = self.queued_cost >= MESSAGES_QUEUED_MAX;
         self.queued.get(to).is_none_or(|queue| queue.cost < MESSAGE_WINDOW && !is_full)
     }
@@ -62,7 +80,8 @@ impl OutgoingMessages {
         let deadline = now + MESSAGE_DIAL_TIMEOUT;
         let queue =
             self.queued.entry(to).or_insert(Queue { messages: Vec::new(), cost: 0, deadline });
-        queue.messages.push((token, bytes.to_vec()));
+
+        queue.messages.push(Queued { token, bytes: bytes.to_vec() });
         queue.cost += cost(bytes.len());
         self.queued_cost += cost(bytes.len());
     }
@@ -86,6 +105,7 @@ impl OutgoingMessages {
         out: &mut Outbox,
     ) {
         self.await_response(to, token, bytes.len());
+
         while bytes.len() > PAGE {
             let (part, rest) = bytes.split_at(PAGE);
             self.send(to, MessageFrame::Data { bytes: part, is_last: false }, out);
@@ -95,12 +115,13 @@ impl OutgoingMessages {
     }
 
     pub(crate) fn send(&mut self, to: MemberId, frame: MessageFrame<'_>, out: &mut Outbox) {
-        let Channel { sequence, .. } = self.channels.entry(to).or_default();
-        out.send(to, Lane::App, frame.encode(*sequence));
-        *sequence = sequence.wrapping_add(1);
+        let channel = self.channels.entry(to).or_default();
+        out.send(to, Lane::App, frame.encode(channel.sequence));
+        channel.sequence = channel.sequence.wrapping_add(1);
     }
 
-    /// Stops sending new messages on the link to `to`. `by_peer` is `true` if its `Close` has arrived.
+    /// Stops sending new messages on the link to `to`. `by_peer` is `true` if the peer's `Close`
+    /// has arrived.
     pub(crate) fn drain(&mut self, to: MemberId, by_peer: bool) {
         let channel = self.channels.entry(to).or_default();
         channel.is_draining = true;
@@ -113,21 +134,24 @@ impl OutgoingMessages {
 
     /// Sends `Close` if it is due. Returns `true` if the link has drained in both directions.
     pub(crate) fn poll_drain(&mut self, to: MemberId, out: &mut Outbox) -> bool {
-        let channel = self.channels.get_mut(&to);
-        let Some(channel) = channel.filter(|it| it.is_draining && it.messages.is_empty()) else {
+        let Some(channel) = self.channels.get_mut(&to) else { return false };
+        if !channel.is_draining || !channel.messages.is_empty() {
             return false;
-        };
+        }
+
         let is_drained = channel.has_received_close;
-        if !core::mem::replace(&mut channel.has_sent_close, true) {
+        if !channel.has_sent_close {
+            channel.has_sent_close = true;
             self.send(to, MessageFrame::Close, out);
         }
         is_drained
     }
 
-    /// Reports the recipients that have stopped responding although their messages have been written.
+    /// Reports the recipients that have stopped responding to messages that have been written.
     pub(crate) fn sweep(&mut self, out: &mut Outbox) {
         for (peer, Channel { messages, stall, .. }) in &mut self.channels {
-            if stall.on_sweep(!messages.is_empty() && out.queued(peer, Lane::App) == 0) {
+            let is_waiting = !messages.is_empty() && out.queued(peer, Lane::App) == 0;
+            if stall.on_sweep(is_waiting) {
                 out.notify(Notification::LaneStalled { peer: *peer, lane: Lane::App });
             }
         }
@@ -135,25 +159,26 @@ impl OutgoingMessages {
 
     /// Records that a message of `len` bytes is in flight.
     pub(crate) fn await_response(&mut self, to: MemberId, token: u64, len: usize) {
-        let sent = self.channels.entry(to).or_default();
-        sent.messages.push_back((Some(token), cost(len)));
-        sent.cost += cost(len);
+        let channel = self.channels.entry(to).or_default();
+        channel.messages.push_back(InFlight { token: Some(token), cost: cost(len) });
+        channel.cost += cost(len);
     }
 
     /// Completes the oldest message in flight to `to`. Ignores unsolicited responses.
     pub(crate) fn on_response(&mut self, to: MemberId, is_accepted: bool, out: &mut Outbox) {
-        let Some(sent) = self.channels.get_mut(&to) else { return };
-        let Some((token, cost)) = sent.messages.pop_front() else { return };
-        sent.cost -= cost;
-        sent.stall = Stall::default();
-        if let Some(token) = token {
+        let Some(channel) = self.channels.get_mut(&to) else { return };
+        let Some(message) = channel.messages.pop_front() else { return };
+        channel.cost -= message.cost;
+        channel.stall = Stall::default();
+
+        if let Some(token) = message.token {
             let result = if is_accepted { Ok(()) } else { Err(SendError::Refused) };
             out.notify(Notification::Sent { to, token, result });
         }
     }
 
     pub(crate) fn transmit_queued(&mut self, to: MemberId, out: &mut Outbox) {
-        for (token, bytes) in self.dequeue(&to) {
+        for Queued { token, bytes } in self.dequeue(&to) {
             self.transmit(to, token, &bytes, out);
         }
     }
@@ -166,20 +191,22 @@ impl OutgoingMessages {
     /// Reports the messages in flight as lost. They keep their share of the window, because the
     /// link may survive and still deliver their responses.
     pub(crate) fn fail_in_flight(&mut self, to: MemberId, out: &mut Outbox) {
-        let messages = self.channels.get_mut(&to).into_iter().flat_map(|sent| &mut sent.messages);
-        for token in messages.filter_map(|(token, _)| token.take()) {
-            out.notify(Notification::Sent { to, token, result: Err(SendError::Lost) });
+        let Some(channel) = self.channels.get_mut(&to) else { return };
+        for message in &mut channel.messages {
+            if let Some(token) = message.token.take() {
+                out.notify(Notification::Sent { to, token, result: Err(SendError::Lost) });
+            }
         }
     }
 
     /// Fails the messages that are waiting for a link to `to`.
     pub(crate) fn fail_queued(&mut self, to: MemberId, out: &mut Outbox) {
-        for (token, _) in self.dequeue(&to) {
+        for Queued { token, .. } in self.dequeue(&to) {
             out.notify(Notification::Sent { to, token, result: Err(SendError::Unreachable) });
         }
     }
 
-    fn dequeue(&mut self, to: &MemberId) -> Vec<(u64, Vec<u8>)> {
+    fn dequeue(&mut self, to: &MemberId) -> Vec<Queued> {
         let Some(queue) = self.queued.remove(to) else { return Vec::new() };
         self.queued_cost -= queue.cost;
         queue.messages
@@ -195,7 +222,7 @@ impl OutgoingMessages {
     }
 
     pub(crate) fn has_in_flight(&self, to: &MemberId) -> bool {
-        self.channels.get(to).is_some_and(|sent| !sent.messages.is_empty())
+        self.channels.get(to).is_some_and(|channel| !channel.messages.is_empty())
     }
 }
 
@@ -212,6 +239,7 @@ mod tests {
                 outgoing.enqueue(to, 0, &[0; PAGE], Mono(0));
             }
         }
+
         assert!(outgoing.queued_cost <= MESSAGES_QUEUED_MAX + 100 * cost(PAGE));
     }
 }

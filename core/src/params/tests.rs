@@ -51,6 +51,7 @@ fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
             let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
             let spec = NetworkSpec { members, byzantine_ppm, ..spec_with_23_rings() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
+
             assert_eq!(
                 u64::from(network.byzantine_max()),
                 byzantine.max(1),
@@ -59,6 +60,7 @@ fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
             assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
         }
     }
+
     for (members, rings) in
         [(1, 23), (3, 23), (6, 23), (7, 23), (8, 19), (10, 15), (20, 15), (50, 17), (100, 19)]
     {
@@ -72,6 +74,7 @@ fn r17_infeasible_byzantine_fraction_reports_maximum() {
         let expected_error = Err(ParamsError::TooManyByzantine { members, max });
         assert_eq!(rings_for(members, byzantine_ppm, 1_000), expected_error, "{members}");
     }
+
     assert_eq!(rings_for(0, 100_000, 1_000), Err(ParamsError::Zero));
 }
 
@@ -91,7 +94,9 @@ fn r17_smaller_clusters_tolerate_fewer_attackers() {
 fn r17_risk_grows_with_churn() {
     let network =
         NetworkParams::new(NetworkId([0; 32]), &spec_with_23_rings()).expect("valid spec");
-    let (now, replaced) = (network.risk(0), network.risk(1_000));
+    let now = network.risk(0);
+    let replaced = network.risk(1_000);
+
     assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
     assert_eq!(network.risk(u32::MAX), 1.0);
 }
@@ -124,7 +129,9 @@ fn with_patience(
 fn r4_rebuttal_timeout_is_patience_plus_push_time() {
     for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
         for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
-            let (push, min) = (push_time(members, preset), min_patience(members, preset));
+            let push = push_time(members, preset);
+            let min = min_patience(members, preset);
+
             for patience in [None, Some(min), Some(PATIENCE_MAX)] {
                 let params =
                     Params::derive(&with_patience(members, preset, patience).expect("valid spec"));
@@ -134,6 +141,7 @@ fn r4_rebuttal_timeout_is_patience_plus_push_time() {
                     "{params:?}"
                 );
             }
+
             for patience in [min - Duration::from_millis(1), PATIENCE_MAX * 2] {
                 let expected_error = Err(ParamsError::Patience { min, members });
                 assert_eq!(with_patience(members, preset, Some(patience)), expected_error);
@@ -146,16 +154,17 @@ fn r4_rebuttal_timeout_is_patience_plus_push_time() {
 /// s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
 #[test]
 fn r4_crash_is_detected_shortly_after_patience() {
-    for (patience, later, pings) in
+    for (patience, margin, pings) in
         [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)]
     {
         let ms = Duration::from_millis;
         let params = Params::derive(
             &with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"),
         );
+
         let probes = params.ping_timeout_min * params.misses(params.loss_ppm);
-        let known = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
-        assert!(known <= ms(patience + later), "{known:?} with {patience} ms");
+        let detection = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
+        assert!(detection <= ms(patience + margin), "{detection:?} with {patience} ms");
         assert!(params.ping_period * pings >= ms(434), "{patience}");
     }
 }

@@ -11,8 +11,8 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Protocol {
-    /// Returns `true` if the network has audits, and this member has a view that they can correct. An expired
-    /// member would miss the members that only links or relays reach, because peers refuse it.
+    /// Returns `true` if the network has audits, and this member has a view that they can correct.
+    /// Peers refuse an expired member, so it would miss those that only links or relays reach.
     pub(super) fn is_auditing(&self) -> bool {
         let is_accepted = !self.own.is_leaving() && !self.validity.is_expired();
         self.membership.params().audits && self.has_view && is_accepted
@@ -29,7 +29,8 @@ impl Protocol {
         }
     }
 
-    /// Handles an alarm. Only ring neighbours may raise one, so an attacker can provoke checks at few members.
+    /// Handles an alarm. Only ring neighbours may raise one, so an attacker can provoke checks at
+    /// few members.
     pub(super) fn on_alarm(&mut self, from: MemberId, named: &[IdPrefix], now: Mono) {
         if self.detector.is_neighbour(&from) {
             self.work.charge(from, RING_STEP_WORK * named.len() as u64, self.links.len(), now);

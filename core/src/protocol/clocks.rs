@@ -13,10 +13,11 @@ impl Protocol {
     /// note's timestamp.
     pub(super) fn on_clock(&mut self, from: MemberId, wall: u64, now: Now) {
         let ahead_ms = ClockCheck::ahead(wall, now.wall);
-        if Duration::from_millis(ahead_ms.unsigned_abs()) > self.membership.params().max_clock_skew
-        {
+        let skew = Duration::from_millis(ahead_ms.unsigned_abs());
+        if skew > self.membership.params().max_clock_skew {
             self.start_clock_check(now.mono);
         }
+
         self.clock_check.on_response(&from, ahead_ms);
     }
 
@@ -32,6 +33,7 @@ impl Protocol {
         }
     }
 
+    /// Starts a vote on the local clock, which lasts at most Δ.
     pub(super) fn query_clocks(&mut self, now: Mono) {
         let until = now + self.membership.delta();
         let others = self.membership.non_skippable().saturating_sub(1);

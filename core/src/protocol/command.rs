@@ -14,9 +14,9 @@ use crate::{
 use alloc::sync::Arc;
 
 impl Protocol {
-    /// Checks whether an event can be accepted, before it has any effect.
-    pub(super) fn admit(&self, event: &Input<'_>, now: Mono) -> Result<(), Refused> {
-        match event {
+    /// Checks whether an input can be accepted, before it has any effect.
+    pub(super) fn admit(&self, input: &Input<'_>, now: Mono) -> Result<(), Refused> {
+        match input {
             Input::Wake
             | Input::Dialing { .. }
             | Input::LinkDown { .. }
@@ -44,18 +44,18 @@ impl Protocol {
             | Input::SeedUp { .. } => self.check_capacity(),
             Input::Packet { bytes, .. } => {
                 self.check_capacity()?;
+
                 let is_useful = Packet::parse(bytes, self.trust.network()).is_some()
                     || self.screen_will(bytes, now).is_some();
                 if is_useful { Ok(()) } else { Err(Refused::Backpressure) }
             }
             Input::Frame { from, .. } => {
                 self.check_capacity()?;
-                // R11: stop reading from a peer that has caused too much work.
-                if self.work.is_exhausted(from, self.links.len(), now) || self.inboxes.is_full(from)
-                {
-                    return Err(Refused::Backpressure);
-                }
-                Ok(())
+
+                // Stop reading from a peer that has caused too much work (R11).
+                let is_throttled = self.work.is_exhausted(from, self.links.len(), now)
+                    || self.inboxes.is_full(from);
+                if is_throttled { Err(Refused::Backpressure) } else { Ok(()) }
             }
             Input::Command(command) => {
                 self.check_capacity()?;
@@ -97,10 +97,8 @@ impl Protocol {
 
     /// Reports a change to the local member's tags or addresses. The view shows it immediately,
     /// although the note that carries it may be rate-limited (R12).
-    fn report_update(&mut self, has_changed: bool) {
-        if has_changed {
-            self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
-        }
+    fn report_update(&mut self) {
+        self.out.notify(Notification::Updated { member: self.me, epoch: self.own.epoch() });
     }
 
     pub(super) fn on_command(&mut self, command: Command, now: Now) -> Result<(), Refused> {
@@ -110,12 +108,19 @@ impl Protocol {
                 self.dialer.stop();
             }
             Command::SetTags(tags) => {
-                self.report_update(self.own.contents().1 != tags);
+                let (_, old_tags) = self.own.contents();
+                if old_tags != tags {
+                    self.report_update();
+                }
                 self.own.set_tags(tags, now.mono);
             }
             Command::SetAddrs(mut addrs) => {
                 canonicalise(&mut addrs);
-                self.report_update(self.own.contents().0 != addrs);
+                let (old_addrs, _) = self.own.contents();
+                if old_addrs != addrs {
+                    self.report_update();
+                }
+
                 self.detector.set_reachable(!addrs.is_empty());
                 self.own.set_addrs(addrs, now.mono);
             }

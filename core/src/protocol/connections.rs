@@ -10,50 +10,76 @@ use alloc::{sync::Arc, vec::Vec};
 
 impl Protocol {
     pub(super) fn on_link_up(&mut self, member: MemberId, der: &[u8], now: Now) {
-        let dialed = self.dialer.completed(&member);
-        if dialed {
+        let is_dialed = self.dialer.completed(&member);
+        if is_dialed {
             self.detector.on_dial_slot(now.mono);
         }
+
         let certificate = match self.check_certificate(&member, der, now) {
-            Ok(_) if self.membership.ignores(&member) => {
-                return self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
-            }
             Ok(certificate) => certificate,
-            Err(reason) => {
-                if let Some(kind) = reason {
-                    self.blame(member, kind);
-                    self.dialer.back_off(member, now.mono);
-                }
-                let reason =
-                    reason.map_or(DisconnectReason::Expired, |_| DisconnectReason::Misbehaviour);
-                self.remove_link(&member); // the link that this one has replaced
-                return self.out.push(Action::Disconnect { member, reason });
+            Err(Some(kind)) => {
+                self.blame(member, kind);
+                self.dialer.back_off(member, now.mono);
+                self.refuse_link(member, DisconnectReason::Misbehaviour);
+                return;
+            }
+            Err(None) => {
+                self.refuse_link(member, DisconnectReason::Expired);
+                return;
             }
         };
-        let is_crowded = !dialed && self.links.is_crowded_for(&member, self.detector.neighbours());
-        if is_crowded && !self.evict_link(now.mono) {
-            self.remove_link(&member);
-            return self.out.push(Action::Disconnect { member, reason: DisconnectReason::Crowded });
+        if self.membership.ignores(&member) {
+            self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
+            return;
         }
+
+        if !is_dialed && self.links.is_crowded_for(&member, self.detector.neighbours()) {
+            let Some(evicted) = self.least_needed_link(now.mono) else {
+                self.refuse_link(member, DisconnectReason::Crowded);
+                return;
+            };
+            self.disconnect(evicted, DisconnectReason::Crowded);
+        }
+
+        self.open_link(member, certificate, is_dialed, now);
+    }
+
+    /// Closes a new link, and forgets any link that it has replaced.
+    fn refuse_link(&mut self, member: MemberId, reason: DisconnectReason) {
+        self.remove_link(&member);
+        self.out.push(Action::Disconnect { member, reason });
+    }
+
+    /// Registers an accepted link with each component, and sends its first frames.
+    fn open_link(
+        &mut self,
+        member: MemberId,
+        certificate: Arc<Certificate>,
+        is_dialed: bool,
+        now: Now,
+    ) {
         // The driver may replace a link without closing the old one first, so drop any state kept
         // for it.
         self.remove_link(&member);
         let was_skippable =
             self.membership.ix(&member).is_some_and(|ix| self.membership.is_skippable(ix));
-        self.links.open(member, certificate, dialed, self.membership.params(), now);
+
+        self.links.open(member, certificate, is_dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
         self.liveness.on_contact(member, now.mono);
         self.reconciler.sync_mut().on_link_up(member, now.mono);
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
+
         self.greet(member, now.mono);
         self.messages.on_link_working(member, &mut self.out);
         if self.values.number(&self.me) > 0 {
-            // R22: the last change may have been pushed before this link existed.
+            // The last change may have been pushed before this link existed (R22).
             self.values.announce(&self.me, alloc::vec![member], &mut self.out);
         }
-        if dialed && (was_skippable || self.bootstrap.is_known(&member)) {
+
+        if is_dialed && (was_skippable || self.bootstrap.is_known(&member)) {
             self.reconcile().start_sync(member);
         }
         if !self.bootstrap.has_joined() {
@@ -81,8 +107,9 @@ impl Protocol {
                 self.trust.intern_certificate(certificate)
             }
         };
+
         let is_current = certificate.is_current(now.wall, self.membership.params().max_clock_skew);
-        is_current.then_some(certificate).ok_or(None)
+        if is_current { Ok(certificate) } else { Err(None) }
     }
 
     fn greet(&mut self, member: MemberId, now: Mono) {
@@ -92,8 +119,8 @@ impl Protocol {
         handshakes.send_records(member, self.my_ix, membership, out, now);
     }
 
-    /// Closes the least needed link to a non-neighbour (R16). Returns `true` if a link was closed.
-    fn evict_link(&mut self, now: Mono) -> bool {
+    /// Returns the non-neighbour whose link is the best to close in favour of a new one (R16).
+    fn least_needed_link(&self, now: Mono) -> Option<MemberId> {
         let delta = self.membership.slow_delta();
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
@@ -101,9 +128,8 @@ impl Protocol {
                 && self.inboxes.is_empty_for(peer)
                 && (is_silent || self.referrals.was_referred(peer, now - delta / 8))
         };
-        let least_needed =
-            self.links.least_needed(self.detector.neighbours(), is_served, delta, now);
-        least_needed.map(|member| self.disconnect(member, DisconnectReason::Crowded)).is_some()
+
+        self.links.least_needed(self.detector.neighbours(), is_served, delta, now)
     }
 
     pub(super) fn on_link_down(&mut self, member: MemberId) {
@@ -111,10 +137,12 @@ impl Protocol {
         if self.dialer.failed(&member) {
             self.detector.on_dial_failed(&member, self.now.mono);
         }
+
         self.remove_link(&member);
         self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, self.now.mono);
     }
 
+    /// Drops all state that is kept for the link to `member`, if there is one.
     fn remove_link(&mut self, member: &MemberId) {
         let Some(heard) = self.links.last_heard(member) else { return };
         self.links.close(member);
@@ -160,7 +188,8 @@ impl Protocol {
     }
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
-        if self.bootstrap.on_seed_up(seed, member, now) && self.links.contains(&member) {
+        let is_contact = self.bootstrap.on_seed_up(seed, member, now);
+        if is_contact && self.links.contains(&member) {
             self.links.adopt(&member, now);
             self.bootstrap.on_sync(now);
             self.reconcile().start_sync(member);

@@ -29,6 +29,7 @@ impl Protocol {
         }
         self.links.on_frame(&from, now.mono);
         self.counters.received.frame(bytes);
+
         let unpacked = unpack(bytes).ok_or(FrameError::Malformed);
         match unpacked.as_deref().map_err(|error| *error).and_then(Frame::decode) {
             Ok(Frame::Hello(hello)) => self.on_hello(from, hello, now.mono),
@@ -38,7 +39,8 @@ impl Protocol {
             Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
             Ok(Frame::WalkRequest(request)) => self.on_sync_request(from, &request, now.mono),
             Ok(Frame::WalkResponse(response)) => {
-                if self.reconcile().on_sync_response(from, &response) {
+                let is_complete = self.reconcile().on_sync_response(from, &response);
+                if is_complete {
                     self.bootstrap.wake(now.mono);
                 }
             }
@@ -88,6 +90,7 @@ impl Protocol {
             return;
         }
         self.counters.received.datagram(bytes);
+
         if let [DATAGRAM_PACKET, packet @ ..] = bytes {
             match Packet::parse(packet, self.trust.network()) {
                 Some(parsed) => _ = self.on_packet(Path::Link(from), &parsed, packet, now),
@@ -95,6 +98,7 @@ impl Protocol {
             }
             return;
         }
+
         let datagram = match Datagram::decode(bytes) {
             Ok(datagram) => datagram,
             Err(FrameError::Unknown) => {
@@ -102,33 +106,46 @@ impl Protocol {
                 return;
             }
             Err(FrameError::Malformed | FrameError::TooLarge) => {
-                return self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
+                self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
+                return;
             }
         };
+
         self.reconciler.sync_mut().on_digest(&from, datagram.digest);
-        if datagram.kind != Kind::Pong {
-            let pong = self.datagram(Kind::Pong, datagram.token);
-            if pong.values == datagram.values {
-                self.values.on_agreement(from);
-            }
-            let is_redundant = pong == Datagram { kind: Kind::Pong, ..datagram };
-            // R5: the transport-level acknowledgement may be sufficient.
-            if datagram.kind == Kind::Ping || !is_redundant {
-                let bytes = self.encode(&pong);
-                self.out.push(Action::Datagram { to: from, token: 0, bytes });
-            }
-            self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now.mono);
-            return;
+        if datagram.kind == Kind::Pong {
+            self.on_pong(from, &datagram, now);
+        } else {
+            self.on_ping(from, &datagram, now.mono);
         }
+    }
+
+    fn on_ping(&mut self, from: MemberId, ping: &Datagram, now: Mono) {
+        let pong = self.datagram(Kind::Pong, ping.token);
+        if pong.values == ping.values {
+            self.values.on_agreement(from);
+        }
+
+        // If the digests match, the transport's acknowledgement answers a quiet ping (R5).
+        let is_redundant = pong == Datagram { kind: Kind::Pong, ..*ping };
+        if ping.kind == Kind::Ping || !is_redundant {
+            let bytes = self.encode(&pong);
+            self.out.push(Action::Datagram { to: from, token: 0, bytes });
+        }
+
+        self.handshakes.notify_skippable(from, &self.membership, &mut self.out, now);
+    }
+
+    fn on_pong(&mut self, from: MemberId, pong: &Datagram, now: Now) {
         let params = self.membership.params();
-        let (is_response, round_trip) = self.detector.on_pong(&from, datagram.token, now, params);
+        let (is_response, round_trip) = self.detector.on_pong(&from, pong.token, now, params);
         if let Some(round_trip) = round_trip {
             self.on_round_trip(from, round_trip);
         }
         if is_response {
-            self.reconcile().on_pong(from, &datagram);
-            self.on_values_digest(from, &datagram, now.mono);
+            self.reconcile().on_pong(from, pong);
+            self.on_values_digest(from, pong, now.mono);
         }
+
         self.liveness.on_contact(from, now.mono);
         if self.membership.is_timed_out(&from) {
             self.on_pong_from_skippable(from, now.mono);
@@ -152,6 +169,7 @@ impl Protocol {
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
         planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
+
         if self.detector.is_slow(&peer, round_trip, self.membership.params()) {
             let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
             let is_distant = self.detector.is_distant(&peer, self.membership.params());
@@ -159,31 +177,30 @@ impl Protocol {
         }
     }
 
-    /// Handles a pong from a member that is skippable in the local view, which suggests that a partition
-    /// has healed.
+    /// Handles a pong from a member that is skippable in the local view, which suggests that a
+    /// partition has healed.
     fn on_pong_from_skippable(&mut self, member: MemberId, now: Mono) {
         let was_notified =
             self.handshakes.notify_skippable(member, &self.membership, &mut self.out, now);
         if !was_notified {
             return;
         }
+
         mark!(HealLinked);
         self.reconcile().start_sync(member);
     }
 
-    /// Handles a hello, which states whether the peer considers this member skippable. It is the first
-    /// frame on a link, and is resent to members that are skippable.
+    /// Handles a hello, which states whether the peer considers this member skippable. It is the
+    /// first frame on a link, and is resent to members that are skippable.
     fn on_hello(&mut self, from: MemberId, hello: Hello, now: Mono) {
         self.handshakes.on_hello(&from, hello);
         if hello.skippable_at == 0 {
             return;
         }
-        self.own.on_skipped_by_peer(
-            from,
-            self.detector.is_neighbour(&from),
-            hello.skippable_at,
-            now,
-        );
+
+        let is_neighbour = self.detector.is_neighbour(&from);
+        self.own.on_skipped_by_peer(from, is_neighbour, hello.skippable_at, now);
+
         if hello.skippable_at < self.own.epoch() {
             self.handshakes.send_note(from, self.my_ix, &self.membership, &mut self.out, now);
         }
@@ -192,16 +209,17 @@ impl Protocol {
     // ---- announcements and requests ----
 
     fn on_announce(&mut self, from: MemberId, summaries: &[Summary], now: Mono) {
-        if self.bootstrap.has_joined() {
-            if !self.detector.is_neighbour(&from) {
-                return self.referrals.refer(from, &self.membership, &mut self.out, now);
-            }
-        } else if summaries
-            .iter()
-            .any(|summary| self.membership.ix_by_prefix(&summary.id).is_none())
-        {
+        let has_joined = self.bootstrap.has_joined();
+        if has_joined && !self.detector.is_neighbour(&from) {
+            self.referrals.refer(from, &self.membership, &mut self.out, now);
+            return;
+        }
+
+        let is_unknown = |summary: &Summary| self.membership.ix_by_prefix(&summary.id).is_none();
+        if !has_joined && summaries.iter().any(is_unknown) {
             self.bootstrap.on_unknown_announced(&self.membership, now);
         }
+
         self.reconcile().request_differing(from, summaries);
     }
 
@@ -216,7 +234,8 @@ impl Protocol {
     }
 
     fn on_want(&mut self, from: MemberId, wants: &[Want], now: Mono) {
-        if !answers::respond(from, wants, &self.membership, &mut self.out, now) {
+        let is_served = answers::respond(from, wants, &self.membership, &mut self.out, now);
+        if !is_served {
             self.reply_busy(from, now);
         }
     }
@@ -224,11 +243,9 @@ impl Protocol {
     /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
     /// that it can sync with (R16).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
-        self.out.send(
-            peer,
-            Lane::Sync,
-            Frame::WalkResponse(WalkResponse { nodes: Vec::new() }).encode(),
-        );
+        let busy = Frame::WalkResponse(WalkResponse { nodes: Vec::new() });
+        self.out.send(peer, Lane::Sync, busy.encode());
+
         if !self.is_settled(&peer, now) {
             let Self { referrals, membership, out, rng, .. } = self;
             referrals.refer_to_suppliers(peer, &self.me, membership, out, rng, now);
@@ -243,7 +260,8 @@ impl Protocol {
     /// Handles a response from `from` that either contains a member's records or states that there
     /// are no newer ones.
     pub(super) fn on_records_response(&mut self, id: &IdPrefix, from: &MemberId, now: Mono) {
-        if self.reconcile().on_response(id, from) && !self.bootstrap.has_joined() {
+        let was_last = self.reconcile().on_response(id, from);
+        if was_last && !self.bootstrap.has_joined() {
             self.bootstrap.wake(now); // this may have been the last missing record
         }
     }
@@ -258,11 +276,13 @@ impl Protocol {
 
     fn on_sync_request(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
         if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
-            // R14: the difference may be in the revocation list.
+            // The difference may be in the revocation list (R14).
             self.lists.advertise(from, &self.membership, &mut self.out);
         }
+
         let is_settled = self.is_settled(&from, now);
-        if self.uploads().respond_to_sync(from, request, is_settled) == Err(Busy) {
+        let outcome = self.uploads().respond_to_sync(from, request, is_settled);
+        if outcome == Err(Busy) {
             self.reply_busy(from, now);
         }
     }

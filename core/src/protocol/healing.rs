@@ -23,6 +23,7 @@ impl Protocol {
             lost.extend(links.peers().filter(|peer| membership.is_timed_out(peer)));
             lost
         };
+
         for member in heal.poll(lost, membership.params().heal_period, rng, now) {
             if self.links.contains(&member) {
                 // The pong makes the two members synchronise.
@@ -31,6 +32,7 @@ impl Protocol {
                 self.probe_lost_member(member, now);
             }
         }
+
         Some(self.heal.next_round())
     }
 
@@ -39,6 +41,7 @@ impl Protocol {
         let Self { heal, me, membership, rng, .. } = self;
         let others =
             |_: &mut _| membership.iter().map(|(id, _)| *id).filter(|id| id != me).collect();
+
         for member in heal.poll(others, membership.params().heal_period, rng, now) {
             if !self.links.contains(&member) {
                 self.probe_lost_member(member, now);
@@ -54,14 +57,16 @@ impl Protocol {
             return;
         }
 
-        for addr in self.membership.by_id(&member).into_iter().flat_map(|peer| peer.note.addrs()) {
+        let Some(peer) = self.membership.by_id(&member) else { return };
+        for addr in peer.note.addrs() {
             let challenge = self.heal.challenge(member, addr, &mut self.rng);
             let probe = packet::probe(&member, &challenge, None, self.trust.network());
             Path::Addr(addr, None).send(probe, &mut self.out);
         }
     }
 
-    /// Dials the signer of `answer`, if it answers a probe of the current round. Returns `true` if so.
+    /// Dials the signer of `answer`, if it answers a probe of the current round. Returns `true`
+    /// if so.
     pub(super) fn on_heal_answer(&mut self, answer: &Answer<'_>, now: Mono) -> bool {
         let Some((member, addr)) = self.heal.take_probe(&answer.nonce) else { return false };
         let Some(peer) = self.membership.by_id(&member) else { return false };

@@ -1,6 +1,6 @@
 //! Joins the network (R16).
 
-use super::Protocol;
+use super::{Protocol, readiness::Validity};
 use crate::{
     Mono,
     api::action::{DisconnectReason, Notification},
@@ -26,19 +26,22 @@ impl Protocol {
             return;
         }
         if self.own.is_leaving() {
-            return self.bootstrap.sleep(None);
+            self.bootstrap.sleep(None);
+            return;
         }
-        let mut next = [None; 3];
-        if !self.bootstrap.has_joined() {
-            next[0] = self.join(now);
+
+        let next_step = if !self.bootstrap.has_joined() {
+            self.join(now)
         } else if self.bootstrap.is_unconfirmed() {
-            next[0] = self.confirm(now);
-        }
-        next[1] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
-        if self.bootstrap.has_joined() {
-            next[2] = self.heal_partition(now);
-        }
-        self.bootstrap.sleep(next.into_iter().flatten().min());
+            self.confirm(now)
+        } else {
+            None
+        };
+        let next_seed =
+            self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
+        let next_heal = if self.bootstrap.has_joined() { self.heal_partition(now) } else { None };
+
+        self.bootstrap.sleep([next_step, next_seed, next_heal].into_iter().flatten().min());
     }
 
     /// Advances the join. Returns the time of the next check.
@@ -47,6 +50,7 @@ impl Protocol {
         if self.bootstrap.poll_sync(exchange!(self), now) {
             self.begin_probing(now);
         }
+
         if let Phase::Probing { until } = self.bootstrap.phase() {
             self.review_members();
             if now < until && self.liveness.is_waiting(&self.membership) {
@@ -55,15 +59,18 @@ impl Protocol {
             self.on_joined(now);
             return Some(now);
         }
+
         if self.bootstrap.is_searching() {
             self.search_saved_view(now);
         }
         for member in self.bootstrap.find_more(exchange!(self), now) {
             self.links.on_useful(&member, now);
         }
+
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);
         bootstrap.dial_referred(dialer, membership, out, now);
+
         // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
         // for a busy seed must not take CPU time from members that are joining.
         let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
@@ -72,9 +79,12 @@ impl Protocol {
 
     /// Tests the members of the synced view (R30).
     fn begin_probing(&mut self, now: Mono) {
+        // Enter the phase first, because a newcomer reviews no members while it is syncing.
         self.bootstrap.begin_probing(now);
         self.review_members();
         self.poll_liveness();
+
+        // The real deadline is known only now that the tests are queued.
         let params = self.membership.params();
         let volley = params.stretch(params.volley_duration());
         self.bootstrap.begin_probing(self.liveness.backlog_ends(now) + volley);
@@ -85,11 +95,14 @@ impl Protocol {
         // Persist promptly, so that the contacts survive an early crash.
         self.persistence.save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !is_confirmed });
-        if !core::mem::replace(&mut self.has_view, true) {
+
+        if !self.has_view {
+            self.has_view = true;
             let Self { liveness, membership, me, .. } = self;
             let notifications = liveness.initial_notifications(me, membership);
             self.publish(notifications);
         }
+
         self.membership.end_joining(self.liveness.unlisted(), now);
         // Contacts announce this member to their neighbours. This member dials its own neighbours
         // once it starts monitoring them.
@@ -101,16 +114,18 @@ impl Protocol {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_confirmation() {
             // A member that is rejoining reports this once it is ready.
-            if self.validity == super::Validity::Valid {
+            if self.validity == Validity::Valid {
                 self.out.notify(Notification::Joined { unconfirmed: false });
             }
             return None;
         }
+
         let has_more = self.bootstrap.sample_more(exchange!(self), &mut self.rng, now);
         if has_more {
             let Self { bootstrap, dialer, membership, out, .. } = self;
             bootstrap.dial_contacts(dialer, membership, out, now);
         }
+
         let should_retry = has_more || self.bootstrap.waits_for_contacts(&self.links);
         should_retry.then(|| now + self.membership.params().stretch(self.membership.delta()) / 4)
     }
@@ -120,6 +135,7 @@ impl Protocol {
             if !self.links.contains(&contact) {
                 continue;
             }
+
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
                 Some(ContactStep::Compare) => self.reconcile().start_sync(contact),
                 Some(ContactStep::Disconnect) if !self.messages.has_pending(&contact) => {

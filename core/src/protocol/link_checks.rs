@@ -10,8 +10,8 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Protocol {
-    /// Handles the arrival of anything on the link to `peer`. Returns `false` if the link was already
-    /// closed locally.
+    /// Handles the arrival of anything on the link to `peer`. Returns `false` if the link was
+    /// already closed locally.
     pub(super) fn on_heard(&mut self, peer: MemberId, now: Mono) -> bool {
         if !self.links.on_heard(&peer, now) {
             return false;
@@ -24,8 +24,12 @@ impl Protocol {
 
     /// Starts to check the link to `peer`, if there is one.
     pub(super) fn check_link(&mut self, peer: MemberId, now: Mono) {
-        if self.links.contains(&peer) && self.link_checks.start(peer, self.membership.params(), now)
-        {
+        if !self.links.contains(&peer) {
+            return;
+        }
+
+        let has_started = self.link_checks.start(peer, self.membership.params(), now);
+        if has_started {
             self.send_datagram(peer, Kind::Ping, 0);
         }
     }
@@ -77,7 +81,7 @@ impl Protocol {
             // The test has probed the link too.
             self.disconnect(*member, DisconnectReason::Unresponsive);
         } else if let Notification::Died { member, .. } = notification {
-            // R25: an owner that is still alive needs the link to receive its will and rebut it.
+            // An owner that is still alive needs the link to receive its will and rebut it (R25).
             self.messages.outgoing().fail_in_flight(*member, &mut self.out);
             self.check_link(*member, self.now.mono);
         }

@@ -41,7 +41,8 @@ impl Protocol {
         result
     }
 
-    /// Handles a probe or an answer (R27), parsed from `bytes`. Returns `true` if a turn must follow.
+    /// Handles a probe or an answer (R27), parsed from `bytes`. Returns `true` if a turn must
+    /// follow.
     pub(super) fn on_packet(
         &mut self,
         from: Path,
@@ -69,7 +70,8 @@ impl Protocol {
         }
     }
 
-    /// Answers a probe, at once or in the next batch. Returns `true` if that changes the next deadline.
+    /// Answers a probe, at once or in the next batch. Returns `true` if that changes the next
+    /// deadline.
     fn on_probe(&mut self, from: Path, challenge: Challenge, now: Mono) -> bool {
         let deadline = self.responder.next();
         if [ANY_RUN, self.own.run()].contains(&challenge.run) {
@@ -118,18 +120,21 @@ impl Protocol {
         let Some((paths, challenges)) = self.responder.poll(now) else { return };
         self.counters.signed += 1;
         self.counters.answer_batches += 1;
-        // R33: the first set is signed only after the join, with a number of at least the run's.
+
+        // The first set is signed only after the join, with a number of at least the run's (R33).
         let first = if self.values.has_local() { self.own.run() } else { 0 };
         planted!(UnsignedOmitted => let first = 0);
-        let (values, network) = (self.values.number(&self.me).max(first), self.trust.network());
+        let values = self.values.number(&self.me).max(first);
+
+        let network = self.trust.network();
         let answers = packet::answers(&self.me, values, &challenges, network, &mut *self.signer);
         for (path, answer) in paths.into_iter().zip(answers) {
             path.send(answer, &mut self.out);
         }
     }
 
-    /// Passes on the changes to the records. While the view is being synced they accumulate, so that
-    /// each member is judged together with the accusations against it.
+    /// Passes on the changes to the records. While the view is being synced they accumulate, so
+    /// that each member is judged together with the accusations against it.
     pub(super) fn review_members(&mut self) {
         let mut notifications = self.membership.changes().take_notifications();
         for notification in &mut notifications {
@@ -140,14 +145,17 @@ impl Protocol {
             } else if let Notification::Updated { member, .. } = *notification
                 && self.liveness.unlisted().contains(&member)
             {
-                // `Updated` implies a live member, but the grant still decides what its values may say.
+                // `Updated` implies a live member, but the grant still decides what its values
+                // may say.
                 *notification = Notification::ValuesChanged { member };
             }
         }
         self.publish(notifications);
+
         if self.bootstrap.is_syncing() && !self.has_view {
             return;
         }
+
         self.membership.add_newcomers(self.now.mono);
         let mut changed = self.membership.changes().take_unreviewed();
         changed.remove(&self.my_ix);
@@ -171,7 +179,8 @@ impl Protocol {
         self.liveness.next().filter(|_| !self.own.is_leaving())
     }
 
-    /// Notifies the application. Before the join, it learns nothing about the state of other members.
+    /// Notifies the application. Before the join, it learns nothing about the state of other
+    /// members.
     pub(super) fn publish(&mut self, notifications: Vec<Notification>) {
         self.invalidate_values(&notifications);
         for notification in notifications {
@@ -184,12 +193,14 @@ impl Protocol {
             if self.has_view || is_about_records {
                 self.out.notify(notification.clone());
             }
+
             // Missing values are not reported while their owner is unlisted.
             if let Notification::Up { member, .. } = notification
                 && self.values.is_overdue(&member)
             {
                 self.out.notify(Notification::ValuesMissing { member });
             }
+
             self.end_link_if_down(&notification);
         }
     }

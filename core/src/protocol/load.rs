@@ -38,7 +38,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Upper bound on each value: its limit plus the amount that one event can add.
+    /// Upper bound on each value: its limit plus the amount that one input can add.
     pub const MAX: Self = Self {
         // Links to former neighbours are kept for a while.
         non_neighbours: 2 * NON_NEIGHBOUR_LINKS_MAX,
@@ -74,7 +74,6 @@ impl Load {
 impl Protocol {
     pub(super) fn load(&self) -> Load {
         let (inbox, inbox_bytes) = self.inboxes.fullest();
-        let value_sets = self.values.load();
         Load {
             non_neighbours: self.links.non_neighbours(self.detector.neighbours()),
             inbox,
@@ -84,7 +83,7 @@ impl Protocol {
             waiting_notes: self.notes.len(),
             pulls: self.reconciler.requests().pending(),
             failed: self.trust.cached_failures(),
-            value_sets,
+            value_sets: self.values.load(),
             outbox: self.out.bytes(),
         }
     }

@@ -19,6 +19,8 @@ impl Protocol {
         if len > MESSAGE_MAX {
             return Err(Refused::TooLarge { limit: MESSAGE_MAX });
         }
+
+        // A message to a member that is gone fails at once, so it needs no capacity.
         let has_capacity = self.messages.has_capacity(to, self.is_link_stale(to), &self.out);
         if self.is_gone(to) || has_capacity { Ok(()) } else { Err(Refused::Backpressure) }
     }
@@ -63,15 +65,17 @@ impl Protocol {
         false
     }
 
-    /// Handles a frame on [`Lane::App`].
+    /// Handles a frame on [`Lane::App`](crate::api::input::Lane::App).
     pub(super) fn on_message_frame(&mut self, from: MemberId, frame: &[u8], now: Mono) {
         self.message_work.charge(from, frame, self.links.len(), now);
         if !self.on_heard(from, now) {
             return;
         }
+
         self.links.on_frame(&from, now);
         self.links.on_used(&from, now);
         self.counters.received.frame(frame);
+
         match self.messages.on_frame(from, frame, &mut self.out) {
             Ok(true) => self.deliver(from),
             Ok(false) => {}
@@ -96,7 +100,9 @@ impl Protocol {
     /// Dials the recipients of queued messages, and fails the messages that cannot be sent.
     pub(super) fn poll_messages(&mut self, now: Mono) {
         self.messages.outgoing().postpone_dials(now);
-        for (to, deadline) in self.messages.outgoing().to_dial().collect::<Vec<_>>() {
+
+        let recipients: Vec<_> = self.messages.outgoing().to_dial().collect();
+        for (to, deadline) in recipients {
             if deadline <= now || self.own.is_leaving() || self.is_gone(&to) {
                 self.messages.outgoing().fail_queued(to, &mut self.out);
             } else {

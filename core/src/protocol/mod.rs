@@ -1,8 +1,8 @@
-//! The top-level state machine. It routes events, records and changes between the components that
+//! The top-level state machine. It routes inputs, records and changes between the components that
 //! implement the rules.
 //!
-//! Each event is followed by one turn: received records are processed, timers fire, and each
-//! component then reacts to the changes. This module defines the order.
+//! Each input is followed by one turn: received records are processed, timers fire, and each
+//! component then reacts to the changes. `Protocol::turn` defines the order.
 
 mod audits;
 mod clocks;
@@ -68,12 +68,12 @@ use view::View;
 ///   packets, frames, links, commands, Wake          datagrams, frames, dials, notifications
 ///            │                                                   ▲
 ///            ▼                                                   │
-///   handle(now, event) ──► the rules, over records ──► poll_action() … until Wait { until }
+///   handle(now, input) ──► the rules, over records ──► poll_action() … until Wait { until }
 /// ```
 ///
 /// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as
 ///   unchanged.
-/// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
+/// - After each input, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
 /// - At that deadline, send [`Input::Wake`]. An early wake-up has no effect. Late ones slow down
@@ -81,9 +81,9 @@ use view::View;
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `Dialing` and `LinkDown` are never rejected.
-/// - No event causes a panic, and peers cannot cause any other error.
+/// - No input causes a panic, and peers cannot cause any other error.
 ///
-/// The same configuration, identity, persisted state, seed and events produce the same actions, bit
+/// The same configuration, identity, persisted state, seed and inputs produce the same actions, bit
 /// for bit.
 pub struct Protocol {
     me: MemberId,
@@ -132,17 +132,24 @@ pub struct Protocol {
     outcomes: Outcomes,
 
     counters: Counters,
-    /// Remaining budget of accusation signatures for the current event.
+    /// Remaining budget of accusation signatures for the current input.
     signs_left: u32,
     next_sweep: Mono,
     /// Time at which this member closes its links after leaving.
     leave_deadline: Option<Mono>,
-    /// Time of the last event.
+    /// Time of the last input.
     now: Now,
-    /// Deadline and reason of the last `Wait`.
-    wake: (Option<Mono>, WaitReason),
+    /// Contents of the last `Wait`.
+    wait: Wait,
     /// Whether the driver has received the last `Wait` and nothing has changed since.
     is_waiting: bool,
+}
+
+/// When the member next needs an [`Input::Wake`], and why.
+#[derive(Clone, Copy)]
+struct Wait {
+    until: Option<Mono>,
+    reason: WaitReason,
 }
 
 impl core::fmt::Debug for Protocol {
@@ -168,7 +175,7 @@ impl Protocol {
         now: Now,
     ) -> Result<Self, ConfigError> {
         let membership = Membership::new(&config.root.params, now.mono);
-        Self::build(config, me, stored, (membership, Arc::new(NoInterning)), seed, now)
+        Self::build(config, me, stored, membership, Arc::new(NoInterning), seed, now)
     }
 
     /// Like [`Protocol::new`], but starts from `view`, whose timestamps must use the same monotonic
@@ -188,25 +195,31 @@ impl Protocol {
         let membership = view
             .membership(&network, now.mono)
             .unwrap_or_else(|| Membership::new(&network, now.mono));
-        Self::build(config, me, stored, (membership, view.store()), seed, now)
+        Self::build(config, me, stored, membership, view.store(), seed, now)
     }
 
     fn build(
         mut config: Config,
         me: LocalIdentity,
         stored: PersistedState,
-        (mut membership, store): (Membership, Arc<dyn RecordInterner>),
+        mut membership: Membership,
+        store: Arc<dyn RecordInterner>,
         seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
+        // The check replaces the root if a saved revocation list carries a newer one.
         let configured = config.root.clone();
         let (certificate, revoked) = config.check(&me, &stored, now)?;
         let Config { root, addrs, tags, seeds, has_packets, verifier } = config;
-        let (id, network, mono) = (certificate.id, root.params, now.mono);
-        let new_root = (root != configured).then(|| root_notification(&configured, &root));
+        let id = certificate.id;
+        let network = root.params;
+        let mono = now.mono;
+
+        let root_change = (root != configured).then(|| root_notification(&configured, &root));
         if network != configured.params {
             membership.change_timing(&network, mono);
         }
+
         let mut rng = seed.child("core").rng();
         let mut signer = me.signer;
         let is_reachable = !addrs.is_empty();
@@ -215,11 +228,13 @@ impl Protocol {
         let note = draft.fields.sign(&network, &mut *signer);
         let my_ix = membership.insert_self(certificate, note, now);
         membership.begin_joining();
+
         let contacts = membership.params().contacts;
         // The contacts get a head start, because they are a random sample (R16).
         let first_heal = membership.delta() * 2;
         let audit_period = membership.params().audit_period(has_packets);
         let liveness = Liveness::new(audit_period, &mut seed.child("audit").rng(), now);
+
         let mut member = Self {
             me: id,
             my_ix,
@@ -263,19 +278,22 @@ impl Protocol {
             next_sweep: mono,
             leave_deadline: None,
             now,
-            wake: (Some(mono), WaitReason::Idle),
+            wait: Wait { until: Some(mono), reason: WaitReason::Idle },
             is_waiting: false,
         };
+
         member.reserve(draft.reservation);
         member.membership.restore_revocations(revoked, my_ix, mono);
+
         // The members of a shared view are known to be live.
         if member.membership.len() > 1 {
             member.has_view = true;
             member.values.set_complete();
         }
-        if let Some(notification) = new_root {
+        if let Some(notification) = root_change {
             member.out.notify(notification);
         }
+
         member.restore(&stored.records, now);
         member.turn(true, now);
         Ok(member)
@@ -288,41 +306,61 @@ impl Protocol {
         membership.add_newcomers(now.mono);
         self.bootstrap.remember(membership, &restored, &mut self.rng);
 
+        // Skippable members are poor contacts, so they are added only now.
         for (certificate, note) in restored.skippable {
             membership.apply_note(certificate, note, now);
         }
         membership.add_newcomers(now.mono);
     }
 
-    /// Handles an event. This is the only way to mutate the member, so every change has a single
+    /// Handles an input. This is the only way to mutate the member, so every change has a single
     /// recorded cause.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the event was rejected, in which case nothing has changed. Peers can
+    /// Returns [`Refused`] if the input was rejected, in which case nothing has changed. Peers can
     /// only cause [`Refused::Backpressure`].
-    pub fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
+    pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
-        if let Err(refused) = self.admit(&event, now.mono) {
+        if let Err(refused) = self.admit(&input, now.mono) {
             self.counters.refused += 1;
             return Err(refused);
         }
-        let delay = if let Input::RunQueueDelay(delay) = event { delay } else { Duration::ZERO };
+
+        let delay = if let Input::RunQueueDelay(delay) = input { delay } else { Duration::ZERO };
         self.on_time(delay, now);
-        self.outcomes.on_event(&event);
-        // Set for events that cause no work before the next deadline.
-        let mut can_skip_turn = matches!(event, Input::Written { .. });
-        self.signs_left = SIGNS_PER_EVENT - 1;
+        self.outcomes.on_input(&input);
+
+        self.signs_left = SIGNS_PER_EVENT - 1; // one is reserved for the local note
+
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.
-        let is_wake = event == Input::Wake;
+        let is_wake = input == Input::Wake;
         if self.inboxes.is_empty() || is_wake {
             self.trust.refill();
         }
-        match event {
+
+        // The input that waited comes next, and no timer may fire before it has been read.
+        if matches!(input, Input::RunQueueDelay(_)) {
+            return Ok(());
+        }
+
+        let needs_turn = self.dispatch(input, now)?;
+        let is_due = self.wait.until.is_some_and(|at| at <= now.mono);
+        if needs_turn || is_due || !self.is_waiting {
+            self.turn(is_wake, now);
+        }
+        Ok(())
+    }
+
+    /// Passes an input to its handler. Returns `true` if a turn must follow, and `false` if the
+    /// input causes no work before the next deadline.
+    fn dispatch(&mut self, input: Input<'_>, now: Now) -> Result<bool, Refused> {
+        let mut needs_turn = true;
+        match input {
             Input::Datagram { from, bytes } => self.on_datagram(from, bytes, now),
             Input::Frame { from, lane: Lane::App, bytes } => {
                 self.on_message_frame(from, bytes, now.mono);
-                can_skip_turn = self.links.contains(&from);
+                needs_turn = !self.links.contains(&from);
             }
             Input::Frame { from, lane, bytes } => self.on_frame(from, lane, bytes, now),
             Input::LinkUp { member, certificate } => self.on_link_up(member, certificate, now),
@@ -337,9 +375,12 @@ impl Protocol {
             }
             Input::PeerAlive { member, round_trip } => {
                 self.on_heard(member, now.mono);
-                can_skip_turn = !self.on_acked(member, round_trip, now);
+                needs_turn = self.on_acked(member, round_trip, now);
             }
-            Input::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes),
+            Input::Written { member, lane, bytes } => {
+                self.out.on_written(&member, lane, bytes);
+                needs_turn = false;
+            }
             Input::Persisted { seq } => {
                 if let Some(ceiling) = self.persistence.on_persisted(seq) {
                     self.own.on_persisted(ceiling);
@@ -349,31 +390,24 @@ impl Protocol {
                 self.counters.received.probes += bytes.len() as u64;
                 match Packet::parse(bytes, self.trust.network()) {
                     Some(packet) => {
-                        can_skip_turn =
-                            !self.on_packet(Path::Addr(from, local), &packet, bytes, now)
+                        needs_turn = self.on_packet(Path::Addr(from, local), &packet, bytes, now);
                     }
                     None => self.on_will(bytes, now),
                 }
             }
             Input::Send { to, token, bytes } => {
-                can_skip_turn = !self.on_send(to, token, bytes, now.mono)
+                needs_turn = self.on_send(to, token, bytes, now.mono)
             }
-            Input::LinkUsed { member } => can_skip_turn = !self.on_link_used(member, now.mono),
+            Input::LinkUsed { member } => needs_turn = self.on_link_used(member, now.mono),
             Input::CloseLink { member } => {
                 self.links.on_used(&member, now.mono); // starts the idle timeout
                 self.drain_link(member);
             }
             Input::SetInbox(inbox) => self.set_inbox(inbox),
-            // No timer may fire before the input that waited is read.
-            Input::RunQueueDelay(_) => return Ok(()),
-            Input::Wake => {}
+            Input::Wake | Input::RunQueueDelay(_) => {}
             Input::Command(command) => self.on_command(command, now)?,
         }
-        let is_early = self.wake.0.is_none_or(|at| now.mono < at);
-        if !(can_skip_turn && self.is_waiting && is_early) {
-            self.turn(is_wake, now);
-        }
-        Ok(())
+        Ok(needs_turn)
     }
 
     /// Returns the next action. Call this until it returns [`Action::Wait`], which carries the next
@@ -385,11 +419,12 @@ impl Protocol {
         if let Some(action) = self.out.pop() {
             return action;
         }
+
         if !self.is_waiting {
-            self.wake = self.deadline();
+            self.wait = self.next_wait();
             self.is_waiting = true;
         }
-        let (until, reason) = self.wake;
+        let Wait { until, reason } = self.wait;
         Action::Wait { until, reason }
     }
 
@@ -402,7 +437,7 @@ impl Protocol {
     pub fn counters(&self) -> Counters {
         let Tally { sent, notifications, disconnects, dropped } = self.out.tally();
         let (verified, failed) = self.trust.counts();
-        let (work, pings_missed) = (self.work_done(), self.detector.missed());
+
         Counters {
             sent,
             notifications,
@@ -410,8 +445,8 @@ impl Protocol {
             dropped,
             verified,
             failed,
-            work,
-            pings_missed,
+            work: self.work_done(),
+            pings_missed: self.detector.missed(),
             syncs: self.reconciler.syncs(),
             unknown: self.counters.unknown + self.messages.unknown(),
             ..self.counters
@@ -422,7 +457,8 @@ impl Protocol {
     /// A driver can read frames until this value has grown by its budget, and then return to its
     /// socket.
     pub fn work_done(&self) -> u64 {
-        self.work.total() + self.message_work.total() + self.trust.counts().0 * CHECK_WORK
+        let (verified, _) = self.trust.counts();
+        self.work.total() + self.message_work.total() + verified * CHECK_WORK
     }
 
     /// Takes the signatures created since the last call, if the signer logs them for the recorder.
@@ -430,7 +466,7 @@ impl Protocol {
         self.signer.take_log()
     }
 
-    /// Returns the time of the last event.
+    /// Returns the time of the last input.
     pub(crate) fn now(&self) -> Mono {
         self.now.mono
     }
@@ -442,98 +478,159 @@ impl Protocol {
 
     // ---- turns ----
 
-    /// Processes the effects of an event and any work that is now due.
+    /// Processes the effects of an input and any work that is now due.
+    ///
+    /// The order matters: the records are brought up to date, the components react to them, and the
+    /// results are reported and sent. Even independent steps share the random number generator and
+    /// the action queue, so swapping them can change how a recorded run replays.
     fn turn(&mut self, is_wake: bool, now: Now) {
         self.is_waiting = false;
+
+        // What has arrived comes before any timeout, so that a queued rebuttal still counts (R4).
+        // New members must be on the rings before anything below queries them.
         self.process_inboxes(now);
         self.poll_clock_check(now.mono);
         self.membership.add_newcomers(now.mono);
+
+        // Expiries and timeouts change the view too, so they precede the reactions to it. The local
+        // certificate's validity also decides whether this member monitors anybody.
         self.run_timers(now);
         self.poll_validity(now);
+
+        // React once to all of the above: update the monitored set, and sign any note that is due,
+        // such as a rebuttal or the clock check's renewal. The pings then go to the updated set.
         self.propagate_changes(now);
         self.poll_detector(now);
+
+        // These follow the inboxes, so that a rebuttal cancels a deferred announcement and a
+        // response ends its request before that times out. `flush` sends what they queue.
         self.announcements.poll(&self.membership, now.mono);
         self.reconcile().poll();
+
+        // Answers need none of the other steps. Observers are waiting for them, so a batch that is
+        // due goes out in any turn, not only on `Wake`.
         self.answer_probes(now.mono);
+
+        // The tests must see the changed records first, because a newer note cancels a test (R29).
         self.review_members();
-        // R28: only `Wake` fails a test or a check, so that a driver can pass in waiting answers first.
+
+        // Only `Wake` fails a test or a check, so that the driver can first pass in the answers
+        // that are waiting (R28). An audit schedules a check for `poll_liveness` to start. A member
+        // that fails there joins an alarm that is due (R36), and one that goes down loses its link,
+        // which then needs no check (R38).
         if is_wake {
             self.poll_audit(now.mono);
             self.poll_liveness();
             self.send_alarm(now.mono);
             self.poll_link_checks(now.mono);
         }
+
+        // These depend on the verdicts above: the join and the values wait for members to be
+        // tested (R16, R33), and messages to a member that is down fail (R26). The join comes
+        // first, because values are exchanged only after it.
         self.poll_bootstrap(now.mono);
         self.poll_values(now);
         self.poll_messages(now.mono);
+
+        // This follows the steps that ask for a prompt snapshot, such as joining and leaving, so
+        // that the write is requested in the same turn.
         self.sweep(now);
+
+        // If this member has just made an accusation or joined, the view has changed again. Update
+        // the monitored set now rather than at the next input.
         if self.membership.changes().has_changed() {
-            // This member has just made an accusation or joined. Update the monitored set now
-            // rather than at the next event.
             self.propagate_changes(now);
             self.poll_detector(now);
         }
+
+        // These come last, so that the notifications, the batched frames and the new digest cover
+        // everything that this turn has changed.
         self.report();
         self.flush(now.mono);
     }
 
-    /// Measures the slowdown (R34), and detects wall-clock jumps (R9).
+    /// Advances the time. Measures the slowdown (R34), and detects stalls and clock jumps (R9).
     fn on_time(&mut self, run_queue_delay: Duration, now: Now) {
-        let lateness = |at: Option<Mono>| now.mono.since(at.unwrap_or(now.mono).max(self.now.mono));
-        // Anybody can arm other timers at will, and a loop that ticks would be late for each.
-        let own = if self.is_monitoring() { self.detector.next() } else { self.bootstrap.next() };
-        let Params { hop, ping_timeout_min, .. } = *self.membership.params();
-        // Timers can be coarse on an idle machine too.
-        let overdue = (lateness(own) + hop).saturating_sub(ping_timeout_min);
-        let late = lateness(self.wake.0);
-        self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now.mono);
-        let slowdown = self.slowdown.factor(hop, now.mono);
-        if self.membership.set_slowdown(slowdown) {
-            self.is_waiting = false;
-        }
-        if self.slowdown.poll_warning(slowdown, now.mono) {
-            self.out.notify(Notification::Overloaded { slowdown });
-        }
-        if slowdown == 1 && self.has_view {
-            self.liveness.on_full_speed(now.mono);
-        }
+        self.update_slowdown(run_queue_delay, now.mono);
+
+        let late = self.lateness(self.wait.until, now.mono);
         if late >= STALL_REPORT_MIN {
             self.out.notify(Notification::Stalled { late_ms: late.as_millis() as u64 });
         }
+
         if ClockCheck::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
             planted!(ClockExpires => self.expire_by_wall_clock(now));
             self.clock_check.on_jump();
             self.query_clocks(now.mono);
             self.is_waiting = false;
         }
+
+        // The steps above compare `now` with the time of the previous input.
         self.now = now;
     }
 
-    /// Fires timers: leases first, then accusations. All queued records about a
-    /// member are processed before its timer fires (R4).
+    /// Returns how late `now` is for a deadline, not counting the time before the previous input.
+    fn lateness(&self, deadline: Option<Mono>, now: Mono) -> Duration {
+        now.since(deadline.unwrap_or(now).max(self.now.mono))
+    }
+
+    /// Updates the slowdown with the time for which the event loop has just waited (R34).
+    fn update_slowdown(&mut self, run_queue_delay: Duration, now: Mono) {
+        // Only pings and join steps count. Anybody can arm other timers at will, and a loop that
+        // ticks would be late for each.
+        let own_timer =
+            if self.is_monitoring() { self.detector.next() } else { self.bootstrap.next() };
+        let Params { hop, ping_timeout_min, .. } = *self.membership.params();
+        // Timers can be coarse on an idle machine too.
+        let overdue = (self.lateness(own_timer, now) + hop).saturating_sub(ping_timeout_min);
+        self.slowdown.on_wait(overdue.max(run_queue_delay), hop, now);
+
+        let slowdown = self.slowdown.factor(hop, now);
+        let has_changed = self.membership.set_slowdown(slowdown);
+        if has_changed {
+            // Deadlines depend on the slowdown.
+            self.is_waiting = false;
+        }
+
+        if self.slowdown.poll_warning(slowdown, now) {
+            self.out.notify(Notification::Overloaded { slowdown });
+        }
+        if slowdown == 1 && self.has_view {
+            self.liveness.on_full_speed(now);
+        }
+    }
+
+    /// Fires timers: leases first, then accusations. All queued records about a member are
+    /// processed before its timer fires (R4).
     fn run_timers(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now);
+
         let mut processed = None;
         while let Some(ix) = self.membership.due(now.mono) {
             planted!(FireFirst => processed = Some(ix));
-            if processed != Some(ix) {
-                processed = Some(ix);
-                self.process_all_about(self.membership.id(ix), now);
-                if self.membership.due(now.mono) != Some(ix) {
-                    mark!(R4Saved);
-                }
+            if processed == Some(ix) {
+                self.membership.on_timeout(ix, now.mono);
                 continue;
             }
-            self.membership.on_timeout(ix, now.mono);
+
+            // The records may cancel the timer, so it fires only if it is still due afterwards.
+            processed = Some(ix);
+            self.process_all_about(self.membership.id(ix), now);
+            if self.membership.due(now.mono) != Some(ix) {
+                mark!(R4Saved);
+            }
         }
     }
 
     /// Propagates membership changes to the components that depend on them.
     fn propagate_changes(&mut self, now: Now) {
         if self.own.is_leaving() {
+            // A departing member monitors nobody, so this work is discarded.
             self.membership.changes().take_touched();
             self.detector.take_pending_accusations();
         }
+
+        // Signing an accusation changes the view again, hence the loop.
         while let Some(changes) = self.membership.changes().take_touched() {
             self.own.wake(now.mono);
             self.bootstrap.wake(now.mono);
@@ -544,6 +641,8 @@ impl Protocol {
                 self.sign_pending(now);
             }
         }
+
+        // Accusations may be left over from an input whose signing budget ran out.
         if self.signs_left > 0 {
             self.sign_pending(now);
         }
@@ -557,16 +656,19 @@ impl Protocol {
         if !has_joined {
             pushes.clear();
         }
+
         for accusation in pushes {
             let accused = accusation.accused;
             self.detector.on_accused(&accused, &self.membership, self.now);
             let is_frequent = self.notes.is_frequent(&accused, now);
             self.push().spread_accusation(&accusation, is_frequent, now);
         }
+
         if self.announcements.is_due(now) {
             let to = self.push().random_neighbours(None);
             self.announcements.send(to, &self.membership, &mut self.out, now);
         }
+
         self.reconcile().flush();
     }
 
@@ -578,10 +680,12 @@ impl Protocol {
         }
         self.lists.poll_closing(&mut self.out, now.mono);
         self.persistence.poll(self.reconciler.new_records(), &mut self.out, now.mono);
+
         if now.mono < self.next_sweep {
             return;
         }
         self.next_sweep = now.mono + self.membership.delta() * 4;
+
         self.membership.settle_timing(now.mono);
         self.dialer.sweep(now.mono);
         self.out.sweep(now.mono);
@@ -593,12 +697,16 @@ impl Protocol {
         self.values.sweep(now.mono);
         self.liveness.sweep(now.mono);
         self.forwarder.sweep(self.membership.slow_delta() * 2, now.mono);
-        // Links to skippable members help to heal a partition.
-        let is_needed = |id: &MemberId| {
-            let is_wanted = self.detector.is_neighbour(id) || self.membership.is_timed_out(id);
-            is_wanted && self.messages.is_open(id, &self.out) || self.messages.has_pending(id)
-        };
-        let idle = self.links.idle(is_needed, self.membership.slow_delta(), now.mono);
+
+        self.close_idle_links(now.mono);
+        self.check_silent_links(now.mono);
+        let expired = self.links.expired(&self.membership, now);
+        self.disconnect_all(expired, DisconnectReason::Expired);
+    }
+
+    /// Drains the links that are no longer needed, and closes those that have not drained (R26).
+    fn close_idle_links(&mut self, now: Mono) {
+        let idle = self.links.idle(|peer| self.needs_link(peer), self.membership.slow_delta(), now);
         for peer in idle {
             if self.messages.outgoing().is_draining(&peer) {
                 // The peer has not responded since the last sweep.
@@ -607,25 +715,33 @@ impl Protocol {
                 self.drain_link(peer);
             }
         }
-        self.check_silent_links(now.mono);
-        let expired = self.links.expired(&self.membership, now);
-        self.disconnect_all(expired, DisconnectReason::Expired);
+    }
+
+    /// Returns `true` if the link to `peer` must be kept even while it is unused.
+    fn needs_link(&self, peer: &MemberId) -> bool {
+        // Links to skippable members help to heal a partition.
+        let is_wanted = self.detector.is_neighbour(peer) || self.membership.is_timed_out(peer);
+        (is_wanted && self.messages.is_open(peer, &self.out)) || self.messages.has_pending(peer)
     }
 
     /// Returns the next wake-up deadline and its reason.
-    fn deadline(&mut self) -> (Option<Mono>, WaitReason) {
+    fn next_wait(&mut self) -> Wait {
         if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
-            return (Some(self.now.mono), WaitReason::Backlog);
+            return Wait { until: Some(self.now.mono), reason: WaitReason::Backlog };
         }
+
         let next_close = self.lists.next_close();
         if self.leave_deadline.is_some() && self.links.is_empty() {
-            return (next_close, WaitReason::Idle);
+            return Wait { until: next_close, reason: WaitReason::Idle };
         }
-        let (is_monitoring, values) = (self.is_monitoring(), self.next_values());
+
+        let is_monitoring = self.is_monitoring();
+        let next_values = self.next_values();
         let next_message = self.next_message_timer();
         let next_ping = self.detector.next();
         let next_dial = self.detector.next_dial(&self.out);
         let params = self.membership.params();
+
         let deadlines = [
             (self.leave_deadline, WaitReason::OwnNote),
             (self.clock_check.next(), WaitReason::OwnNote),
@@ -641,7 +757,7 @@ impl Protocol {
             (self.reconciler.requests().next(), WaitReason::Gossip),
             (self.notes.next(params.note_limit()), WaitReason::Gossip),
             (self.reconciler.sync().next(self.membership.slow_delta()), WaitReason::Gossip),
-            (values, WaitReason::Gossip),
+            (next_values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
             (next_message, WaitReason::Message),
             (self.outcomes.next(), WaitReason::Idle),
@@ -651,10 +767,14 @@ impl Protocol {
             ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
             (self.persistence.next(self.reconciler.new_records()), WaitReason::Idle),
         ];
-        let times = deadlines.into_iter().filter_map(|(at, reason)| at.map(|at| (at, reason)));
-        times
-            .min_by_key(|(at, _)| *at)
-            .map_or((None, WaitReason::Idle), |(at, reason)| (Some(at), reason))
+
+        // Of equal deadlines, the first in the list gives the reason.
+        deadlines
+            .into_iter()
+            .map(|(until, reason)| Wait { until, reason })
+            .filter(|wait| wait.until.is_some())
+            .min_by_key(|wait| wait.until)
+            .unwrap_or(Wait { until: None, reason: WaitReason::Idle })
     }
 
     // ---- failure detection ----
@@ -671,18 +791,22 @@ impl Protocol {
         if !self.is_monitoring() {
             return;
         }
+
         while let Some(step) = self.detector.poll(self.membership.params(), now) {
             match step {
                 Step::Ping(member) if self.out.is_connected(&member) => self.ping(member, now.mono),
                 Step::Ping(member) => {
                     let Self { detector, dialer, membership, out, .. } = self;
-                    if detector.dial_in_place_of_ping(member, dialer, membership, out, now.mono) {
+                    let is_unresponsive =
+                        detector.dial_in_place_of_ping(member, dialer, membership, out, now.mono);
+                    if is_unresponsive {
                         self.on_unresponsive(member, now);
                     }
                 }
                 Step::Accuse(member) => self.on_unresponsive(member, now),
             }
         }
+
         let Self { detector, dialer, membership, burst, out, .. } = self;
         detector.connect(dialer, membership, burst, out, now.mono);
     }
@@ -692,6 +816,7 @@ impl Protocol {
         self.check_link(member, now.mono);
         // The member may have disabled this monitor's rings, or attackers may void the accusation.
         self.check_members(&[member.prefix()], now.mono);
+
         for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
             mark!(R5Accuse);
             self.accuse(accused, ring, now);
@@ -701,6 +826,7 @@ impl Protocol {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
+
         let kind = if self.detector.is_acked(&member) { Kind::QuietPing } else { Kind::Ping };
         self.send_datagram(member, kind, token);
     }

@@ -55,9 +55,14 @@ impl Validity {
 
 impl Protocol {
     pub(super) fn readiness(&self) -> Readiness {
+        if self.membership.is_revoked(&self.me) {
+            return Readiness::Revoked;
+        }
+        if self.own.is_leaving() {
+            return Readiness::Left;
+        }
+
         match self.validity {
-            _ if self.membership.is_revoked(&self.me) => Readiness::Revoked,
-            _ if self.own.is_leaving() => Readiness::Left,
             Validity::Expired(_) => Readiness::Expired,
             Validity::Valid if self.bootstrap.has_joined() => Readiness::Ready,
             Validity::Valid | Validity::Renewed(_) => Readiness::Joining,
@@ -79,18 +84,23 @@ impl Protocol {
     /// Detects the expiry of the local certificate, and the rejoin that follows its renewal.
     pub(super) fn poll_validity(&mut self, now: Now) {
         let until = self.accepted_until();
-        match self.validity {
-            Validity::Expired(_) if now.wall > until => {}
-            _ if now.wall > until => {
+        if now.wall > until {
+            if !self.validity.is_expired() {
                 self.validity = Validity::Expired(until);
                 self.out.notify(Notification::Expired { member: self.me });
             }
+            return;
+        }
+
+        match self.validity {
             Validity::Expired(previous) => {
                 self.membership.changes().mark_all_changed();
                 // If the certificate is the same, only the local clock was wrong.
                 if previous == until || !self.bootstrap.has_joined() {
-                    return self.resume();
+                    self.resume();
+                    return;
                 }
+
                 self.validity = Validity::Renewed(now.mono);
                 self.reconciler.sync_mut().discard_results();
                 self.bootstrap.start_rejoin();
@@ -103,6 +113,7 @@ impl Protocol {
         }
     }
 
+    /// Marks the certificate as valid again, and reports that if the member has joined.
     fn resume(&mut self) {
         self.validity = Validity::Valid;
         if self.bootstrap.has_joined() {
@@ -110,17 +121,23 @@ impl Protocol {
         }
     }
 
-    /// As in R16, any peer's view is accepted, unconfirmed, once the contacts have had time to
-    /// respond.
+    /// Returns `true` if the rejoin is complete. As in a join, any peer's view is accepted,
+    /// unconfirmed, once the contacts have had time to respond (R16).
     fn has_rejoined(&self, elapsed: Duration) -> bool {
-        let has_same_view = |peer: &MemberId| {
-            self.membership.ix(peer).is_some_and(|ix| !self.membership.is_skippable(ix))
-                && (self.view().agrees_with(peer) == Some(true)
-                    || self.reconciler.sync().is_complete(peer)
-                        && self.reconciler.requests().is_idle(peer))
-        };
         let may_join =
             self.bootstrap.is_confirmed() || elapsed >= self.membership.slow_delta() * DIAL_DELTAS;
-        self.bootstrap.is_only_member() || may_join && self.links.peers().any(has_same_view)
+        self.bootstrap.is_only_member()
+            || (may_join && self.links.peers().any(|peer| self.has_caught_up_with(peer)))
+    }
+
+    /// Returns `true` if `peer` is not skippable, and its view equals the local one or was fetched.
+    fn has_caught_up_with(&self, peer: &MemberId) -> bool {
+        if self.membership.ix(peer).is_none_or(|ix| self.membership.is_skippable(ix)) {
+            return false;
+        }
+
+        self.view().agrees_with(peer) == Some(true)
+            || (self.reconciler.sync().is_complete(peer)
+                && self.reconciler.requests().is_idle(peer))
     }
 }

@@ -16,6 +16,7 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 
+/// Borrows the state that validating a record needs.
 macro_rules! intake {
     ($member:ident, $now:expr) => {
         Intake {
@@ -33,8 +34,10 @@ impl Protocol {
     /// Queues records for signature verification (R11).
     pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
         if is_too_large(&bundles, self.trust.network().rings) {
-            return self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
+            self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
+            return;
         }
+
         let sender = Sender {
             id: from,
             is_neighbour: self.detector.is_neighbour(&from),
@@ -43,13 +46,9 @@ impl Protocol {
         };
         let received = bundles.len();
         let network = self.trust.network();
-        sender.retain_acceptable(
-            &mut bundles,
-            self.me,
-            self.bootstrap.has_joined(),
-            &self.membership,
-            network,
-        );
+        let has_joined = self.bootstrap.has_joined();
+        sender.retain_acceptable(&mut bundles, self.me, has_joined, &self.membership, network);
+
         self.inboxes.put(from, &bundles, &self.me, &self.membership, now);
         if bundles.len() < received {
             self.referrals.refer(from, &self.membership, &mut self.out, now);
@@ -64,6 +63,7 @@ impl Protocol {
         {
             self.process_deferred_note(from, &bundle, false, now);
         }
+
         while !self.trust.is_exhausted()
             && let Some((from, bundle)) = self.inboxes.pop()
         {
@@ -79,6 +79,7 @@ impl Protocol {
                 self.process(from, &bundle, now);
             }
         }
+
         for (from, bundle) in self.notes.take_about(&subject) {
             mark!(R12OutOfTurn);
             self.process_deferred_note(from, &bundle, true, now);
@@ -97,11 +98,22 @@ impl Protocol {
         }
     }
 
-    /// Processes one bundle: first the certificate and note, then the accusations.
+    /// Processes one bundle, which may be the response to a request.
     fn process(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) {
-        let mut new_records = 0;
-        let mut is_disconnected = false;
-        let first = if self.membership.ignores(&bundle.id) {
+        let new_records = self.apply_bundle(from, bundle, now);
+        self.on_records_response(&bundle.id.prefix(), &from, now.mono);
+
+        self.counters.new_records += new_records;
+        self.reconciler.on_new_records(new_records);
+        if new_records > 0 {
+            self.links.on_useful(&from, now.mono);
+        }
+    }
+
+    /// Applies first the certificate and note, then the accusations, and stops if that closes the
+    /// link. Returns the number of new records.
+    fn apply_bundle(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> u64 {
+        let outcome = if self.membership.ignores(&bundle.id) {
             Some(Err(Rejection::Unacceptable))
         } else if bundle.id == self.me {
             Some(self.on_own_records(from, bundle, now))
@@ -110,35 +122,34 @@ impl Protocol {
         } else {
             bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now))
         };
-        let mut count = |member: &mut Self, outcome: Result<(), Rejection>| match outcome {
-            Ok(()) => {
-                new_records += 1;
-                false
-            }
-            Err(rejection) => {
-                member.count_rejection(&rejection);
-                member.on_rejection(from, rejection, now.mono)
-            }
-        };
-        if let Some(outcome) = first {
-            is_disconnected = count(self, outcome);
+
+        let mut new_records = 0;
+        let mut is_disconnected = false;
+        match outcome {
+            Some(Ok(())) => new_records += 1,
+            Some(Err(rejection)) => is_disconnected = self.reject(from, rejection, now.mono),
+            None => {}
         }
+
         for bytes in &bundle.accusations {
             if is_disconnected || self.membership.is_revoked(&bundle.id) {
                 break;
             }
-            let outcome = self.on_accusation(bundle.id, bytes, now);
-            is_disconnected = count(self, outcome);
+            match self.on_accusation(bundle.id, bytes, now) {
+                Ok(()) => new_records += 1,
+                Err(rejection) => is_disconnected = self.reject(from, rejection, now.mono),
+            }
         }
-        self.on_records_response(&bundle.id.prefix(), &from, now.mono);
-        self.counters.new_records += new_records;
-        self.reconciler.on_new_records(new_records);
-        if new_records > 0 {
-            self.links.on_useful(&from, now.mono);
-        }
+        new_records
     }
 
-    pub(super) fn count_rejection(&mut self, rejection: &Rejection) {
+    /// Counts and handles a rejected record. Returns `true` if the link was closed.
+    pub(super) fn reject(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
+        self.count_rejection(&rejection);
+        self.on_rejection(from, rejection, now)
+    }
+
+    fn count_rejection(&mut self, rejection: &Rejection) {
         match rejection {
             Rejection::Duplicate | Rejection::OwnerIsBehind => self.counters.duplicates += 1,
             Rejection::Unacceptable | Rejection::Needs(_) | Rejection::NeedsNewer(_) => {
@@ -149,7 +160,7 @@ impl Protocol {
     }
 
     /// Handles a rejected record. Returns `true` if the link was closed.
-    pub(super) fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
+    fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
         match rejection {
             Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
             Rejection::OwnerIsBehind => {
@@ -184,6 +195,7 @@ impl Protocol {
         if Arc::ptr_eq(&certificate, &self.membership.peer(ix).certificate) {
             return Err(Rejection::Duplicate);
         }
+
         self.membership.replace_certificate(ix, certificate, now);
         self.announcements.add(*id, Some(from));
         Ok(())
@@ -198,16 +210,20 @@ impl Protocol {
     ) -> Result<(), Rejection> {
         let intake = intake!(self, now);
         if let Some(stored) = intake.stored_note(bundle) {
-            let (run, has_skew) = (stored.run(), intake.reveals_clock_skew(&from, stored));
+            let run = stored.run();
+            let has_skew = intake.reveals_clock_skew(&from, stored);
             if from == bundle.id {
                 self.links.set_run(&from, run);
             }
             if has_skew {
                 self.on_clock_skew(from, now);
             }
+
+            // The note is known, but the certificate may be a renewal.
             let der = bundle.certificate.as_ref().ok_or(Rejection::Duplicate)?;
             return self.on_certificate(from, &bundle.id, der, now);
         }
+
         let note = intake.screen_note(&from, bundle)?;
         if intake.reveals_clock_skew(&from, &note) {
             self.on_clock_skew(from, now);
@@ -215,40 +231,41 @@ impl Protocol {
         if from == bundle.id {
             self.links.set_run(&from, note.run());
         }
-        let new = intake!(self, now).note(
-            from,
-            bundle,
-            note,
-            is_urgent,
-            self.detector.is_neighbour(&from),
-        )?;
+
+        let is_from_neighbour = self.detector.is_neighbour(&from);
+        let new = intake!(self, now).note(from, bundle, note, is_urgent, is_from_neighbour)?;
         self.apply_note(from, new, now)
     }
 
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Rejection> {
         let NewNote { certificate, note, is_pushed } = new;
         self.count_note(&note, now.mono);
-        let member = note.id();
         if !self.membership.resolve_equivocation(&note) {
             return Err(Rejection::Duplicate);
         }
+
+        let member = note.id();
         let is_new_member = self.membership.ix(&member).is_none();
         self.end_outdated_link(&note);
         self.dialer.renewed(&member);
+
+        // This compares with the stored note, so it cannot wait until that is replaced.
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.intern_note(note);
         let (ix, has_rebutted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
+
         if is_new_member {
             self.burst.on_new_member(now.mono, self.membership.slow_delta());
         }
         if has_rebutted && note.is_rebuttal() {
             self.detector.on_rebuttal(self.membership.params(), now.mono);
         }
+
         let is_urgent = has_rebutted || is_pushed;
         let has_joined = self.bootstrap.has_joined();
         self.push().spread_note(ix, is_urgent, Some(from), has_joined, now);
         if is_last_will {
-            // R25: if the owner is still alive, it must receive the will in order to rebut it.
+            // If the owner is still alive, it must receive the will in order to rebut it (R25).
             let frame = frames::note(&self.membership, ix, now.mono);
             self.out.send(member, Lane::Urgent, frame);
         }
@@ -266,6 +283,7 @@ impl Protocol {
         if accused == self.me {
             return self.on_accusation_against_self(accusation, now);
         }
+
         let accusation = intake!(self, now).accusation(accusation)?;
         self.announcements.on_accusation(accused, &self.membership, now.mono);
         self.membership.accuse(accusation, now.mono);
@@ -278,9 +296,11 @@ impl Protocol {
         if !self.bootstrap.has_joined() {
             return;
         }
+
         let suspicion = self.membership.ix(&note.id()).and_then(|ix| self.membership.suspicion(ix));
         let slots = suspicion.into_iter().flat_map(|suspicion| &suspicion.slots);
         let accusers = note.is_rebuttal().then(|| slots.map(|slot| slot.accusation.accuser));
+
         if let Some(flood) = self.floods.on_note(note.id(), accusers, now) {
             self.out.notify(flood);
         }
@@ -291,16 +311,15 @@ impl Protocol {
         accusation: Accusation,
         now: Now,
     ) -> Result<(), Rejection> {
-        let checked = intake!(self, now).accusation_against_self(accusation, &self.own);
-        let accusation = checked?;
-        self.membership
-            .changes()
-            .notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
-        if let Some(flood) =
-            self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono)
-        {
+        let accusation = intake!(self, now).accusation_against_self(accusation, &self.own)?;
+
+        let notification = Notification::AccusedMyself { accusation: Arc::clone(&accusation) };
+        self.membership.changes().notify(notification);
+        let flood = self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono);
+        if let Some(flood) = flood {
             self.out.notify(flood);
         }
+
         self.own.on_accusation(accusation);
         self.membership.changes().mark_self_changed();
         Ok(())
@@ -312,9 +331,11 @@ impl Protocol {
         if bytes.len() > RECORD_MAX || !self.notes.admits_will(now) {
             return None;
         }
+
         let note = Note::parse(bytes, self.trust.network()).ok()?;
         let stored = self.membership.by_id(&note.id())?;
-        (note.epoch() > stored.note.epoch() && self.membership.is_last_will(&note)).then_some(note)
+        let is_newer = note.epoch() > stored.note.epoch();
+        (is_newer && self.membership.is_last_will(&note)).then_some(note)
     }
 
     /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer
@@ -323,6 +344,7 @@ impl Protocol {
         let Some(note) = self.screen_will(bytes, now.mono) else { return };
         let id = note.id();
         self.notes.on_will(now.mono);
+
         let bundle = PendingBundle::from_note(id, bytes, now.mono);
         let outcome = if id == self.me {
             self.on_own_note(&bundle, now)
@@ -330,9 +352,10 @@ impl Protocol {
             let checked = intake!(self, now).note(id, &bundle, note, true, false);
             checked.and_then(|new| self.apply_note(id, new, now))
         };
-        let is_accepted = u64::from(outcome.is_ok());
-        self.counters.new_records += is_accepted;
-        self.reconciler.on_new_records(is_accepted);
+
+        let new_records = u64::from(outcome.is_ok());
+        self.counters.new_records += new_records;
+        self.reconciler.on_new_records(new_records);
     }
 
     /// Handles records about the local member (R14). After a restore from backup, peers may store a
@@ -343,12 +366,14 @@ impl Protocol {
         bundle: &PendingBundle,
         now: Now,
     ) -> Result<(), Rejection> {
-        match bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now))
-        {
-            Some(Ok(())) => self.handshakes.on_renewed(),
-            Some(Err(misbehaviour @ Rejection::Misbehaviour(_))) => return Err(misbehaviour),
-            Some(Err(_)) | None => {}
+        if let Some(der) = &bundle.certificate {
+            match self.on_certificate(from, &bundle.id, der, now) {
+                Ok(()) => self.handshakes.on_renewed(),
+                Err(misbehaviour @ Rejection::Misbehaviour(_)) => return Err(misbehaviour),
+                Err(_) => {}
+            }
         }
+
         self.on_own_note(bundle, now)
     }
 
@@ -357,11 +382,16 @@ impl Protocol {
     fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
         let key = self.signer.public_key();
         let note = intake!(self, now).foreign_note(bundle, &self.own, &key)?;
+
         let epoch = note.epoch();
-        if !self.own.on_will(&note, now.mono) && self.own.on_foreign(epoch, self.membership.delta())
-        {
-            self.out.notify(Notification::IdentityInUse { epoch });
+        let is_will = self.own.on_will(&note, now.mono);
+        if !is_will {
+            let should_notify = self.own.on_foreign(epoch, self.membership.delta());
+            if should_notify {
+                self.out.notify(Notification::IdentityInUse { epoch });
+            }
         }
+
         self.membership.changes().mark_self_changed();
         Ok(())
     }

@@ -33,12 +33,14 @@ impl Protocol {
         }
     }
 
-    /// Returns whose share a request uses. A packet must come from a host that the observer advertises.
+    /// Returns whose share a request uses. A packet must come from a host that the observer
+    /// advertises.
     fn requester(&self, from: Path, observer: &IdPrefix) -> Option<Requester> {
         match from {
             Path::Link(peer) => Some(Requester::Linked(peer)),
             Path::Addr(source, _) => {
-                let note = &self.membership.peer(self.membership.ix_by_prefix(observer)?).note;
+                let ix = self.membership.ix_by_prefix(observer)?;
+                let note = &self.membership.peer(ix).note;
                 let is_advertised = note.addrs().iter().any(|addr| addr.ip() == source.ip());
                 is_advertised.then(|| Requester::Unlinked(note.id()))
             }

@@ -17,8 +17,7 @@ impl Protocol {
                 self.apply_list(list, root, Some(from), now);
             }
             Err(rejection) => {
-                self.count_rejection(&rejection);
-                self.on_rejection(from, rejection, now.mono);
+                self.reject(from, rejection, now.mono);
             }
         }
     }
@@ -38,20 +37,24 @@ impl Protocol {
         if !self.membership.needs_list(&list, now.wall) {
             return;
         }
+
         self.reconciler.on_new_records(1);
         self.counters.new_records += 1;
         let list = Arc::new(list);
         self.membership.revoke(Arc::clone(&list), self.my_ix, now);
         // Persist promptly, so that revoked members are not accepted again after a crash.
         self.persistence.save_soon(now.mono);
+
         let revoked: Vec<MemberId> =
             self.links.peers().filter(|id| list.contains(id)).copied().collect();
         for member in revoked {
             self.on_link_down(member);
             self.lists.close_revoked(member, &self.membership, &mut self.out, now.mono);
         }
+
         let targets = self.push().targets(list.hash(), from);
         self.lists.spread(&list, &targets, &self.membership, &mut self.out, now.mono);
+
         if list.contains(&self.me) && !self.own.is_leaving() {
             // Peers no longer accept anything from this member, so it shuts down as if it had left.
             self.own.end();
@@ -66,20 +69,22 @@ impl Protocol {
     /// information about the former root.
     pub(super) fn set_root(&mut self, root: Root, now: Now) {
         let current = self.trust.root();
-        let is_next = root.key != current.key;
+        let has_new_key = root.key != current.key;
         let notification = root_notification(current, &root);
-        if is_next {
+
+        if has_new_key {
             self.membership.retire_lists();
         }
         if let Notification::RootRotated { until } = notification
-            && (is_next || current.former().is_some())
+            && (has_new_key || current.former().is_some())
         {
-            self.membership.rotate_root(until, is_next, now);
-            self.links.rotate_root(until, is_next, self.membership.params(), now);
+            self.membership.rotate_root(until, has_new_key, now);
+            self.links.rotate_root(until, has_new_key, self.membership.params(), now);
         }
         if root.params != current.params {
             self.membership.change_timing(&root.params, now.mono);
         }
+
         self.trust.set_root(root);
         self.out.notify(notification);
     }

@@ -26,11 +26,14 @@ impl Protocol {
             return;
         }
         if self.signs_left == 0 {
-            return self.detector.defer_accusation(accused, ring);
+            self.detector.defer_accusation(accused, ring);
+            return;
         }
+
         self.signs_left -= 1;
         self.counters.signed += 1;
         self.counters.accusations += 1;
+
         let note = &self.membership.peer(accused).note;
         let fields = accusation::AccusationFields {
             accused: note.id(),
@@ -42,11 +45,12 @@ impl Protocol {
         if self.membership.check(&accusation) != AccusationCheck::Fresh {
             return;
         }
+
         self.reconciler.on_new_records(1);
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
-        // R7: the accuser also sends the accusation and all its dependencies to the accused, even
-        // if another accuser's accusation is being pushed. A member that is skippable is notified when
-        // it responds again.
+
+        // The accused gets the accusation and all its dependencies directly, even if another
+        // accuser's is being pushed (R7). A skippable member is told when it responds again.
         if !self.membership.is_skippable(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
@@ -66,19 +70,20 @@ impl Protocol {
             self.counters.rebuttals += 1;
         }
         self.counters.signed += 1;
-        let later = self.handshakes.speaks_later_version();
-        let note = self.trust.intern_note(draft.fields.sign_as(
-            later,
-            self.trust.network(),
-            &mut *self.signer,
-        ));
+
+        let is_later_version = self.handshakes.speaks_later_version();
+        let note = draft.fields.sign_as(is_later_version, self.trust.network(), &mut *self.signer);
+        let note = self.trust.intern_note(note);
         let certificate = Arc::clone(self.certificate());
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
-        let (ix, has_joined) = (self.my_ix, self.bootstrap.has_joined());
-        self.push().spread_note(ix, note.is_urgent(), None, has_joined, now);
+
+        let my_ix = self.my_ix;
+        let has_joined = self.bootstrap.has_joined();
+        self.push().spread_note(my_ix, note.is_urgent(), None, has_joined, now);
         let Self { handshakes, membership, out, .. } = self;
-        handshakes.send_note_to_all(draft.previous, self.my_ix, membership, out, now.mono);
+        handshakes.send_note_to_all(draft.previous, my_ix, membership, out, now.mono);
+
         if note.leaving() {
             self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
             self.own.end();
@@ -89,6 +94,7 @@ impl Protocol {
         self.own.schedule(&self.membership, now.mono);
     }
 
+    /// Persists a new epoch ceiling, and reports if the reserved epochs have run out (R15).
     pub(super) fn reserve(&mut self, reservation: Reservation) {
         if let Some(ceiling) = reservation.ceiling {
             self.persistence.reserve_epochs(ceiling, &mut self.out);

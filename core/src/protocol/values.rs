@@ -1,4 +1,6 @@
 //! Routes value frames to [`values`](crate::values), and signs and verifies value sets.
+//!
+//! A member exchanges values only after joining, because it has no neighbours until then.
 
 use super::Protocol;
 use crate::{
@@ -6,22 +8,21 @@ use crate::{
     api::action::{Misbehaviour, Notification},
     limits::VALUES_PUSH_MAX,
     records::values::Change,
-    values::{Values, ValuesContext},
+    values::{Received, Values, ValuesContext},
     wire::{AdvertisedSet, Datagram},
 };
+use core::time::Duration;
 
 impl Protocol {
     /// Returns the values component together with the context it needs from other components.
     pub(super) fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
         let Self { me, values, membership: members, detector, out, rng, .. } = self;
-        (
-            values,
-            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now },
-        )
+        let context =
+            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+        (values, context)
     }
 
-    // A member exchanges values only after joining, because it has no neighbours until then.
-
+    /// Handles the set versions that a peer stores. If `wants` is set, it also requests newer ones.
     pub(super) fn on_values_advertised(
         &mut self,
         from: MemberId,
@@ -46,6 +47,7 @@ impl Protocol {
         if !self.is_monitoring() {
             return;
         }
+
         let network = *self.trust.network();
         let (values, mut context) = self.values(now);
         match values.on_change(from, change, pushed_on, &network, &mut context) {
@@ -68,9 +70,11 @@ impl Protocol {
         if !self.is_monitoring() {
             return;
         }
+
         self.publish_values(now.mono);
         let (values, mut context) = self.values(now.mono);
         values.poll(&mut context);
+
         // A member that is alone has no evidence of what others have published.
         if !self.values.is_complete() && self.view().live() > 1 {
             let may_grow = self.liveness.has_untested(&self.membership);
@@ -91,45 +95,47 @@ impl Protocol {
         self.values.expect(owner, number, deadline);
     }
 
-    fn on_value_set(
-        &mut self,
-        from: MemberId,
-        received: crate::values::Received,
-        was_pushed: bool,
-        now: Mono,
-    ) {
-        let id = received.set.head().owner();
-        let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else {
+    /// Verifies and stores a received set, and announces it in turn (R22).
+    fn on_value_set(&mut self, from: MemberId, received: Received, was_pushed: bool, now: Mono) {
+        let owner = received.set.head().owner();
+        let Some(key) = self.membership.by_id(&owner).map(|peer| peer.certificate.key()) else {
             return;
         };
         if !self.trust.verify(&key, received.set.head().signed()) {
-            return self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
-        }
-        let hash = *received.set.head().hash();
-        let (values, mut context) = self.values(now);
-        if !values.accept(received.set, &mut context) || received.is_backlog {
+            self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
             return;
         }
+
+        let hash = *received.set.head().hash();
+        let (values, mut context) = self.values(now);
+        let is_accepted = values.accept(received.set, &mut context);
+        if !is_accepted || received.is_backlog {
+            return;
+        }
+
         let mut to = self.push().targets(&hash, Some(from));
         if was_pushed {
-            // R22: the owner has pushed this change to its own ring neighbours.
-            let covered = self.membership.ring_neighbours(&id);
-            to.retain(|peer| *peer != id && !covered.contains(peer));
+            // The owner has pushed this change to its own ring neighbours (R22).
+            let covered = self.membership.ring_neighbours(&owner);
+            to.retain(|peer| *peer != owner && !covered.contains(peer));
         }
-        self.values.announce(&id, to, &mut self.out);
+        self.values.announce(&owner, to, &mut self.out);
     }
 
+    /// Signs the local changes if they are due, and pushes or announces them (R22).
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
         let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
         let context =
             ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+
         let base = values.number(me);
         let Some((hash, size)) = values.publish(epoch, trust.network(), &mut **signer, &context)
         else {
             return;
         };
         self.counters.signed += 1;
+
         // Those that receive a push assume that all ring neighbours did.
         if size <= VALUES_PUSH_MAX
             && self.detector.neighbours().iter().all(|id| self.out.is_connected(id))
@@ -165,7 +171,8 @@ impl Protocol {
             {
                 // A member that was not live gets `Up` first, so nothing is carried over.
                 let is_restart = matches!(notification, Notification::Restarted { .. });
-                let grace = self.membership.params().patience * is_restart.into();
+                let grace =
+                    if is_restart { self.membership.params().patience } else { Duration::ZERO };
                 self.values.on_returned(&peer.note, self.now.mono + grace);
                 self.expect_values(peer.note.id(), peer.note.values());
             } else if let Some((member, false)) = notification.liveness() {

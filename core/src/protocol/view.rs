@@ -8,7 +8,7 @@ use crate::{
     crypto::{Hash, PublicKey, ShortHash},
     liveness::Verdict,
     membership::{
-        Ix,
+        Ix, Slot,
         shared::{PreviousRun, Snapshot},
     },
     params::Params,
@@ -42,8 +42,8 @@ pub enum State {
     Expired,
     /// The member was revoked by the CA (R14).
     Revoked,
-    /// The member is known, from disk or from peers, but has not answered a probe yet (R30). All other
-    /// members are in this state until the local member has joined.
+    /// The member is known, from disk or from peers, but has not answered a probe yet (R30). All
+    /// other members are in this state until the local member has joined.
     Remembered,
 }
 
@@ -236,7 +236,8 @@ impl View<'_> {
     /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
         let others = self.known().saturating_sub(1 + self.0.liveness.unlisted().len());
-        usize::from(self.state(self.0.my_ix).is_live()) + if self.0.has_view { others } else { 0 }
+        let local = usize::from(self.state(self.0.my_ix).is_live());
+        if self.0.has_view { local + others } else { local }
     }
 
     /// Returns `true` if accusations may skip the member (R1): it has left, or an accusation against
@@ -253,10 +254,11 @@ impl View<'_> {
     /// Returns the number of members in each of [`State::ALL`], including the local member. O(N),
     /// no allocation.
     pub fn tally(&self) -> [usize; State::ALL.len()] {
-        self.0.membership.iter().fold([0; State::ALL.len()], |mut tally, (_, ix)| {
+        let mut tally = [0; State::ALL.len()];
+        for (_, ix) in self.0.membership.iter() {
             tally[self.state(ix) as usize] += 1;
-            tally
-        })
+        }
+        tally
     }
 
     /// Returns all members with a valid lease, including the local member, ordered by id. O(N).
@@ -303,11 +305,11 @@ impl View<'_> {
         self.0.values.carried_over(id).map(|(until, set)| (until, set.iter()))
     }
 
-    /// Returns `true` once the local member has the values that the live members named when it joined,
-    /// or has waited for them for a detection bound (R33).
-    /// Also returns `true` while no other member is live, even if the cause is a partition.
+    /// Returns `true` once the local member has the values that the live members named when it
+    /// joined, or has waited for them for a detection bound (R33). Also returns `true` while no
+    /// other member is live, even if the cause is a partition.
     pub fn has_all_values(&self) -> bool {
-        self.0.values.is_complete() || self.joined() && self.live() <= 1
+        self.0.values.is_complete() || (self.joined() && self.live() <= 1)
     }
 
     /// Returns the time until the budget allows the local member to publish its pending value
@@ -389,10 +391,12 @@ impl View<'_> {
     /// one entry if they are the same member, and is empty if the local member is alone or the ring
     /// does not exist.
     pub fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
-        let (members, me) = (&self.0.membership, &self.0.me);
+        let members = &self.0.membership;
+        let me = &self.0.me;
         if ring >= members.params().rings {
             return Vec::new();
         }
+
         let before = members.predecessor(ring, me).map(|ix| members.id(ix)).filter(|id| id != me);
         let mut neighbours: Vec<_> = before.into_iter().chain(self.successor(ring)).collect();
         neighbours.dedup();
@@ -403,7 +407,10 @@ impl View<'_> {
     /// member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
         let members = &self.0.membership;
-        let ring = Some(ring).filter(|ring| *ring < members.params().rings)?;
+        if ring >= members.params().rings {
+            return None;
+        }
+
         members.successor(ring, &self.0.me).map(|ix| members.id(ix))
     }
 
@@ -412,9 +419,11 @@ impl View<'_> {
     /// does not exist. O(N).
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
-        let mine = (ring < members.params().rings).then_some(self.0.my_ix);
-        let others = mine.into_iter().flat_map(move |_| members.successors(ring, &self.0.me));
-        mine.into_iter().chain(others).map(move |ix| {
+        // `None` if the ring does not exist, in which case it is never queried.
+        let local = (ring < members.params().rings).then_some(self.0.my_ix);
+        let others = local.into_iter().flat_map(move |_| members.successors(ring, &self.0.me));
+
+        local.into_iter().chain(others).map(move |ix| {
             let enabled = members.peer(ix).note.mask().enabled(ring);
             (members.id(ix), self.state(ix), enabled)
         })
@@ -473,12 +482,14 @@ impl View<'_> {
     pub fn explain(&self, id: &MemberId) -> Option<Explanation> {
         let members = &self.0.membership;
         let ix = members.ix(id)?;
+
         let rings = members.peer(ix).note.mask().rings();
         let monitors = rings
             .filter_map(|ring| {
                 members.predecessor(ring, id).map(|monitor| (ring, members.id(monitor)))
             })
             .collect();
+
         let minor = self.0.handshakes.minor(id);
         let down_at = self.0.liveness.down_at(id, members.params());
         let suspicion = self.suspicion_of(ix);
@@ -498,11 +509,12 @@ impl View<'_> {
 
     fn suspicion_of(&self, ix: Ix) -> Suspicion {
         let suspicion = self.0.membership.suspicion(ix);
-        let stored = |slot: &crate::membership::Slot| StoredAccusation {
+        let stored = |slot: &Slot| StoredAccusation {
             accusation: Arc::clone(&slot.accusation),
             valid: slot.valid,
             since: slot.since,
         };
+
         Suspicion {
             member: self.member_view(ix),
             deadline: suspicion.and_then(|suspicion| suspicion.timer),
@@ -550,28 +562,30 @@ impl View<'_> {
     /// later.
     pub fn saved(&self) -> Snapshot {
         let Protocol { membership, bootstrap, own, .. } = self.0;
-        let has_left_peers = own.is_leaving() && membership.len() > 1 || bootstrap.is_returning();
-        Snapshot::of(
-            membership,
-            PreviousRun { is_confirmed: bootstrap.is_confirmed(), has_left_peers },
-        )
+        let has_left_peers = (own.is_leaving() && membership.len() > 1) || bootstrap.is_returning();
+        let run = PreviousRun { is_confirmed: bootstrap.is_confirmed(), has_left_peers };
+        Snapshot::of(membership, run)
     }
 
     fn member_view(&self, ix: Ix) -> MemberView {
         let members = &self.0.membership;
         let peer = members.peer(ix);
+
+        // The local member's own changes show at once, even if their note is not signed yet.
         let (addrs, tags) = if ix == self.0.my_ix {
             let (addrs, tags) = self.0.own.contents();
             (addrs.to_vec(), tags)
         } else {
             (peer.note.addrs(), peer.note.tags())
         };
-        let judged = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
-        let since =
-            if self.state(ix) == State::Accused { members.suspected_since(ix) } else { judged };
+
+        let state = self.state(ix);
+        let judged_at = self.0.liveness.verdict(&peer.note.id()).map(|(_, since)| since);
+        let since = if state == State::Accused { members.suspected_since(ix) } else { judged_at };
+
         MemberView {
             id: peer.note.id(),
-            state: self.state(ix),
+            state,
             cause: peer.note.cause(),
             since: since.unwrap_or_else(|| members.status_since(ix)).min(self.0.now.mono),
             epoch: peer.note.epoch(),
@@ -600,9 +614,12 @@ impl View<'_> {
 
     fn state(&self, ix: Ix) -> State {
         let members = &self.0.membership;
-        let (is_me, note) = (ix == self.0.my_ix, &members.peer(ix).note);
+        let is_me = ix == self.0.my_ix;
+        let note = &members.peer(ix).note;
         let verdict =
             self.0.liveness.verdict(&note.id()).map_or(Verdict::Up, |(verdict, _)| verdict);
+
+        // The verdict counts only if neither the records nor the local member's state decide.
         match verdict {
             _ if is_me && members.is_revoked(&self.0.me) => State::Revoked,
             _ if is_me && self.0.validity.is_expired() => State::Expired,

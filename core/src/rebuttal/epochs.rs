@@ -19,6 +19,7 @@ pub(super) struct Epochs {
     /// Whether a different note with the current epoch was seen, meaning that a clone of this
     /// member reached the same epoch.
     has_twin: bool,
+    /// Earliest time of the next jump (see [`Epochs::next_jump`]).
     jump_next: Mono,
     jump_backoff: Duration,
     /// Epochs below `persisted` are marked as used on disk. Those below `reserved` will be once the
@@ -73,8 +74,9 @@ impl Epochs {
     /// Handles a note signed with this member's key by another process. Returns `true` if the
     /// application should be notified.
     pub(super) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
-        let is_new = epoch > self.highest() || epoch == self.current && !self.has_twin;
+        let is_new = epoch > self.highest() || (epoch == self.current && !self.has_twin);
         planted!(NoJump => return is_new);
+
         self.has_twin |= epoch == self.current;
         self.foreign = self.foreign.max(epoch);
         if is_new && self.jump_backoff.is_zero() {
@@ -118,21 +120,25 @@ impl Epochs {
                 (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
             self.jump_next = now.mono + self.jump_backoff;
         }
+
         self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
         if is_new_run {
             self.run = self.current;
         }
         self.has_twin = false;
+
         self.reserve()
     }
 
     /// Reserves blocks of epochs in advance, so that a rebuttal never waits for the disk.
     fn reserve(&mut self) -> Reservation {
         let is_overrun = self.current >= self.reserved && self.persisted < self.reserved;
-        let ceiling = (self.current.saturating_add(EPOCH_BLOCK / 2) >= self.reserved).then(|| {
+
+        let mut ceiling = None;
+        if self.current.saturating_add(EPOCH_BLOCK / 2) >= self.reserved {
             self.reserved = self.current.saturating_add(EPOCH_BLOCK);
-            self.reserved
-        });
+            ceiling = Some(self.reserved);
+        }
         Reservation { ceiling, is_overrun }
     }
 
@@ -163,9 +169,11 @@ mod tests {
         let mut epochs = Epochs::new(0, Mono(0));
         let reservation = epochs.advance(at(1_000), DELTA);
         assert_eq!((epochs.current(), reservation.ceiling), (1_000, Some(1_000 + EPOCH_BLOCK)));
+
         epochs.on_persisted(1_000 + EPOCH_BLOCK);
         assert_eq!(epochs.advance(at(1_000), DELTA), Reservation::default());
         assert_eq!(epochs.current(), 1_001 + Cause::WILLS);
+
         let mut restarted = Epochs::new(1_000 + EPOCH_BLOCK, Mono(0));
         restarted.advance(at(5), DELTA);
         assert_eq!(restarted.current(), 1_000 + EPOCH_BLOCK);
@@ -175,13 +183,16 @@ mod tests {
     fn r15_repeated_epoch_jumps_back_off() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
+
         assert!(
             epochs.on_foreign(5_000, DELTA) && !epochs.on_foreign(5_000, DELTA),
             "a foreign epoch is reported only once"
         );
         assert_eq!(epochs.next_jump(), Some(Mono(0)), "the first jump is immediate");
+
         epochs.advance(at(1_001), DELTA);
         assert_eq!(epochs.current(), 5_001 + Cause::WILLS);
+
         assert!(epochs.on_foreign(epochs.current(), DELTA) && epochs.has_twin());
         assert_eq!(epochs.next_jump(), Some(at(1_001).mono + DELTA * 2));
     }
@@ -191,6 +202,7 @@ mod tests {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
         assert!(!epochs.is_exhausted());
+
         epochs.on_foreign(u64::MAX, DELTA);
         assert!(epochs.is_exhausted());
     }

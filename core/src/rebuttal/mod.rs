@@ -1,14 +1,14 @@
 //! The local member's note, and its rebuttals of accusations (R3).
 //!
-//! A rebuttal is a new note with a higher epoch. [`rings`] decides which rings it disables, and [`epochs`]
-//! ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of
-//! [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
+//! A rebuttal is a new note with a higher epoch. [`rings`] decides which rings it disables, and
+//! [`epochs`] ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a
+//! burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
 //! `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an
-//! attacker precedes it with only attackers and skippable members in between. At most t rings are bad, except
-//! with probability ε. The number of rebuttals is therefore bounded as long as no correct member
-//! joins or leaves:
+//! attacker precedes it with only attackers and skippable members in between. At most t rings are
+//! bad, except with probability ε. The number of rebuttals is therefore bounded as long as no
+//! correct member joins or leaves:
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are
 //!   disabled, all by valid accusations, they are exactly the bad rings, so no further valid
 //!   accusation can re-enable one. A ring is re-enabled after 10 min, so this costs one
@@ -59,8 +59,8 @@ pub(crate) struct LocalNote {
     /// Mirror of the rate limit that peers apply to this member's notes (R12).
     notes: TokenBucket,
     last_signed: Option<Mono>,
-    /// Number of notes triggered by each peer that skips this member, and the time at which that count
-    /// expires.
+    /// Number of notes triggered by each peer that skips this member, and the time at which that
+    /// count expires.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
 }
 
@@ -174,6 +174,7 @@ impl LocalNote {
                 members.is_closer(accusation.ring, &self.me, &accusation.accuser, &stored.accuser)
             }
         };
+
         is_current
             && self.rings.is_enabled(accusation.ring)
             && self.accusations.get(&accusation.ring).is_none_or(is_better)
@@ -189,7 +190,7 @@ impl LocalNote {
     /// Replays of a known note cost nothing.
     pub(crate) fn is_foreign(&self, epoch: u64, is_same: bool) -> bool {
         epoch > self.epochs.highest()
-            || epoch == self.epoch() && !is_same && !self.epochs.has_twin()
+            || (epoch == self.epoch() && !is_same && !self.epochs.has_twin())
     }
 
     /// Handles evidence that another process has this member's key (R15). Returns `true` if the
@@ -211,8 +212,8 @@ impl LocalNote {
         is_will
     }
 
-    /// Schedules a new note when a connected peer considers this member skippable at `epoch` (R3). Each
-    /// ring neighbour may trigger only a few notes, and all other peers share one such quota,
+    /// Schedules a new note when a connected peer considers this member skippable at `epoch` (R3).
+    /// Each ring neighbour may trigger only a few notes, and all other peers share one such quota,
     /// because many of them may be Byzantine and every member has to process each note.
     pub(crate) fn on_skipped_by_peer(
         &mut self,
@@ -224,16 +225,20 @@ impl LocalNote {
         if epoch != self.epoch() || self.is_leaving {
             return;
         }
+
         self.renewals.retain(|_, (_, until)| *until > now);
-        let peer = if is_neighbour { peer } else { self.me };
-        planted!(RenewalsShared => let peer = self.me);
-        let (count, until) = self.renewals.entry(peer).or_insert((0, now + RENEW_FOR_PEER));
+
+        // The shared quota is stored under this member's own id.
+        let quota_key = if is_neighbour { peer } else { self.me };
+        planted!(RenewalsShared => let quota_key = self.me);
+        let (count, until) = self.renewals.entry(quota_key).or_insert((0, now + RENEW_FOR_PEER));
         if *count >= RENEWAL_BURST {
             mark!(R3ShownOften);
             return;
         }
         *count += 1;
         *until = now + RENEW_FOR_PEER;
+
         mark!(R3ShownOut);
         self.is_skipped_by_peer = true;
         self.wake(now);
@@ -258,10 +263,21 @@ impl LocalNote {
 
     /// Returns the next note if one is due.
     pub(crate) fn poll(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Option<Draft> {
-        self.next.filter(|at| *at <= now.mono)?;
+        if !self.is_check_due(now.mono) {
+            return None;
+        }
+
+        // `next` may only be a wake-up, so work out whether a note is really due.
         self.schedule(members, now.mono);
-        self.next.filter(|at| *at <= now.mono)?;
+        if !self.is_check_due(now.mono) {
+            return None;
+        }
+
         Some(self.draft(members, now, rng))
+    }
+
+    fn is_check_due(&self, now: Mono) -> bool {
+        self.next.is_some_and(|at| at <= now)
     }
 
     /// Recomputes the time at which the next note is due.
@@ -283,16 +299,18 @@ impl LocalNote {
         if self.must_rebut(members) {
             return Some(earliest.max(self.notes.ready_at(1, limit)));
         }
+
         let reserved = if self.is_leaving { 0 } else { u64::from(NOTE_BUCKET_REBUTTALS) };
-        let later = earliest.max(self.notes.ready_at(reserved + 1, limit));
+        let allowed_at = earliest.max(self.notes.ready_at(reserved + 1, limit));
         if self.is_stale {
-            return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
+            return Some(self.epochs.next_jump().map_or(allowed_at, |jump| allowed_at.max(jump)));
         }
         if self.rings.due(now).is_some() {
-            return Some(later);
+            return Some(allowed_at);
         }
-        let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
-        timed.filter(|at| *at != Mono::NEVER).map(|at| at.max(later))
+
+        let deadline = self.rings.next().map_or(self.renew_at, |at| at.min(self.renew_at));
+        (deadline != Mono::NEVER).then_some(deadline.max(allowed_at))
     }
 
     /// Creates the next note. The caller must sign, apply and disseminate it.
@@ -300,23 +318,28 @@ impl LocalNote {
         let previous = self.epoch();
         let rebutted = self.rebutted(members);
         let is_rebuttal = !rebutted.is_empty() || self.is_skipped_by_peer;
+
         if rebutted.is_empty()
-            && let Some(at) = self.rings.due(now.mono)
+            && let Some(index) = self.rings.due(now.mono)
         {
             mark!(R3RingBack);
-            self.rings.enable(at);
+            self.rings.enable(index);
         }
         for accusation in rebutted {
             self.rings.disable(accusation.ring, members, now.mono);
         }
+
         let reservation = self.epochs.advance(now, members.delta());
+
         // The new note rebuts all accusations for older epochs.
         self.accusations.clear();
         self.is_stale = false;
         self.is_skipped_by_peer = false;
+
         self.notes.take(1, members.params().note_limit(), now.mono);
         self.last_signed = Some(now.mono);
         self.renew_at = now.mono + renewal_delay(members.params(), rng);
+
         Draft { fields: self.fields(is_rebuttal), reservation, previous }
     }
 
@@ -336,7 +359,7 @@ impl LocalNote {
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),
             tags: self.tags.clone(),
-            run: Some(self.run()).filter(|run| *run != self.epoch()),
+            run: (self.run() != self.epoch()).then_some(self.run()),
             values: None,
         }
     }

@@ -47,27 +47,32 @@ impl DisabledRings {
 
     /// Returns the index of a disabled ring that is due to be re-enabled.
     pub(super) fn due(&self, now: Mono) -> Option<usize> {
-        self.disabled.iter().position(|it| it.until <= now)
+        self.disabled.iter().position(|disabled| disabled.until <= now)
     }
 
-    pub(super) fn enable(&mut self, at: usize) {
-        self.mask.enable(self.disabled.remove(at).ring);
+    /// Re-enables the ring at `index` in the list of disabled rings.
+    pub(super) fn enable(&mut self, index: usize) {
+        let disabled = self.disabled.remove(index);
+        self.mask.enable(disabled.ring);
     }
 
-    /// Disables the ring of a rebutted accusation, at the limit in place of the oldest.
+    /// Disables the ring of a rebutted accusation. At the limit, re-enables the oldest one first.
     pub(super) fn disable(&mut self, ring: u8, members: &Membership, now: Mono) {
         planted!(NoDisabling => return);
         if !self.is_enabled(ring) || limit(members) == 0 {
             return;
         }
+
         if self.disabled.len() >= limit(members) {
             mark!(R3Full);
             self.enable(0);
         }
+
         let times_disabled = self.times_disabled.entry(ring).or_insert(0);
         let delay =
             RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
         *times_disabled += 1;
+
         mark!(R3Disable);
         self.mask.disable(ring);
         self.disabled.push(DisabledRing { ring, until: now + delay });
@@ -91,10 +96,13 @@ mod tests {
     #[test]
     fn r3_ring_is_reenabled_with_exponential_backoff() {
         let members = world(&network(RINGS));
-        let (mut rings, mut now) = (DisabledRings::new(RINGS), Mono(0));
+        let mut rings = DisabledRings::new(RINGS);
+        let mut now = Mono(0);
+
         for delay in [RING_DISABLE_MIN, RING_DISABLE_MIN * 2] {
             rings.disable(RING, &members, now);
             assert!(!rings.is_enabled(RING) && rings.due(now + delay / 2).is_none());
+
             now = now + delay;
             let entry = rings.due(now).expect("delay has elapsed");
             rings.enable(entry);

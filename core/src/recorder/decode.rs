@@ -47,7 +47,8 @@ impl fmt::Debug for Decoder<'_> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Creates a decoder that expands the short ids on the wire with `view`, and calls members by `name`.
+    /// Creates a decoder that expands the short ids on the wire with `view`, and calls members by
+    /// `name`.
     pub fn new(view: View<'a>, name: &'a dyn Fn(&MemberId) -> String) -> Self {
         Self { view, name, members: Vec::new() }
     }
@@ -125,6 +126,7 @@ impl<'a> Decoder<'a> {
         Decoded { kind, text, members: mem::take(&mut self.members) }
     }
 
+    /// Returns the name of a member, and records that the current text mentions it.
     fn member(&mut self, id: &MemberId) -> String {
         if !self.members.contains(id) {
             self.members.push(*id);
@@ -205,9 +207,13 @@ impl<'a> Decoder<'a> {
                 let records = bundles.iter().flat_map(|bundle| self.bundle(bundle));
                 ("records", Vec::from_iter(records).join("; "))
             }
-            Frame::Announce(all) => ("announce", self.list(all.iter().map(|item| &item.id))),
-            Frame::Redirect(all) => ("redirect", self.list(all.iter().map(|item| &item.id))),
-            Frame::Want(all) => ("want", self.list(all.iter().map(|item| &item.id))),
+            Frame::Announce(summaries) => {
+                ("announce", self.list(summaries.iter().map(|summary| &summary.id)))
+            }
+            Frame::Redirect(summaries) => {
+                ("redirect", self.list(summaries.iter().map(|summary| &summary.id)))
+            }
+            Frame::Want(wants) => ("want", self.list(wants.iter().map(|want| &want.id))),
             Frame::UpToDate(ids) => ("up-to-date", self.list(ids.iter())),
             Frame::Alarm(ids) => ("alarm", self.list(ids.iter())),
             Frame::WalkRequest(walk) => ("walk-request", nodes(walk.nodes.len())),
@@ -236,12 +242,14 @@ impl<'a> Decoder<'a> {
         if bundle.certificate.is_some() {
             records.push(format!("certificate of {owner}"));
         }
+
         if let Some(bytes) = bundle.note {
             records.push(match Note::parse(bytes, &network) {
                 Ok(note) => self.note(&note),
                 Err(_) => format!("invalid note of {owner}"),
             });
         }
+
         for bytes in &bundle.accusations {
             records.push(match Accusation::parse(bytes, &network) {
                 Ok(accusation) => format!(

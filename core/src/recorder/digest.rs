@@ -1,4 +1,5 @@
-//! Running SHA-256 digest over all actions. It hashes their postcard encoding, which is the same on every machine.
+//! Running SHA-256 digest over all actions. It hashes their postcard encoding, which is the same on
+//! every machine.
 
 use crate::{api::action::Action, crypto::Hash};
 use sha2::{Digest, Sha256};
@@ -14,9 +15,9 @@ impl RunningDigest {
         self.0.clone().finalize().as_chunks().0[0]
     }
 
-    /// Adds the view's digest after an event to the running hash.
-    pub(super) fn root(&mut self, root: &Hash) {
-        self.0.update(root);
+    /// Adds the view's digest after an input to the running hash.
+    pub(super) fn view(&mut self, digest: &Hash) {
+        self.0.update(digest);
     }
 
     pub(super) fn action(&mut self, action: &Action) {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 /// The first bytes of every trace.
 pub const MAGIC: [u8; 8] = *b"ifrit tr";
-/// Trace format version, which also covers the encoding of events and digests. Readers reject all
+/// Trace format version, which also covers the encoding of inputs and digests. Readers reject all
 /// other versions.
 pub(super) const VERSION: u8 = 9;
 /// Size of a record prefix: kind, length and checksum.
@@ -25,7 +25,7 @@ const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;
 
 const HEADER: u8 = 1;
-const EVENT: u8 = 2;
+const INPUT: u8 = 2;
 const SIGNATURE: u8 = 3;
 const CHECK: u8 = 4;
 const GAP: u8 = 5;
@@ -76,7 +76,7 @@ impl<'a> Header<'a> {
 /// A record after the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record<'a> {
-    Event(Now, Input<'a>),
+    Input(Now, Input<'a>),
     Signature(Signature),
     Check { drained: u32, digest: ShortDigest },
     Gap,
@@ -95,7 +95,7 @@ pub(super) fn begin(header: &Header<'_>) -> Vec<u8> {
 /// Appends one record.
 pub(super) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
     match record {
-        Record::Event(now, event) => framed(EVENT, out, |out| write_postcard(&(now, event), out)),
+        Record::Input(now, input) => framed(INPUT, out, |out| write_postcard(&(now, input), out)),
         Record::Signature(signature) => framed(SIGNATURE, out, |out| out.extend(signature.0)),
         Record::Check { drained, digest } => framed(CHECK, out, |out| {
             out.extend(drained.to_be_bytes());
@@ -106,13 +106,16 @@ pub(super) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends a record whose payload is written by `payload`, then fills in its prefix.
 fn framed(kind: u8, out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.resize(start + PREFIX, 0);
     payload(out);
+
     // The largest record is the header with the stored view, which is far below 4 GiB.
     let len = ((out.len() - start - PREFIX) as u32).to_be_bytes();
     let sum = checksum(kind, len, &out[start + PREFIX..]);
+
     out[start] = kind;
     out[start + 1..start + 5].copy_from_slice(&len);
     out[start + 5..start + PREFIX].copy_from_slice(&sum);
@@ -159,17 +162,20 @@ pub(super) enum OpenError {
 impl<'a> Records<'a> {
     pub(super) fn open(bytes: &'a [u8]) -> Result<(Header<'a>, Self), OpenError> {
         let Some((start, rest)) = bytes.split_at_checked(MAGIC.len() + 1) else {
-            return Err(if MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) {
+            let is_truncated = MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]);
+            return Err(if is_truncated {
                 OpenError::Header(ReadError::Truncated)
             } else {
                 OpenError::Magic
             });
         };
+
         match start {
             [magic @ .., _] if *magic != MAGIC => return Err(OpenError::Magic),
             [.., version] if *version != VERSION => return Err(OpenError::Version(*version)),
             _ => {}
         }
+
         let mut records = Self { rest, number: 0 };
         let payload = match records.payload().map_err(OpenError::Header)? {
             Some((HEADER, payload)) => payload,
@@ -187,18 +193,22 @@ impl<'a> Records<'a> {
         parse(kind, payload).map(Some).ok_or(ReadError::Damaged)
     }
 
+    /// Reads the kind and payload of the next record, and verifies its checksum.
     fn payload(&mut self) -> Result<Option<(u8, &'a [u8])>, ReadError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
+
         let mut reader = Reader::new(self.rest);
-        let prefix = (|| Some((reader.u8()?, reader.array::<4>()?, reader.array::<CHECKSUM>()?)))();
-        let (kind, len, sum) = prefix.ok_or(ReadError::Truncated)?;
+        let kind = reader.u8().ok_or(ReadError::Truncated)?;
+        let len = reader.array::<4>().ok_or(ReadError::Truncated)?;
+        let sum = reader.array::<CHECKSUM>().ok_or(ReadError::Truncated)?;
         let payload = reader.take(u32::from_be_bytes(len) as usize).ok_or(ReadError::Truncated)?;
+
         if checksum(kind, len, payload) != sum {
             return Err(ReadError::Damaged);
         }
-        self.rest = &self.rest[PREFIX + payload.len()..];
+        self.rest = reader.rest();
         Ok(Some((kind, payload)))
     }
 }
@@ -206,9 +216,9 @@ impl<'a> Records<'a> {
 fn parse(kind: u8, payload: &[u8]) -> Option<Record<'_>> {
     let mut reader = Reader::new(payload);
     let record = match kind {
-        EVENT => {
-            let (now, event) = read(payload)?;
-            return Some(Record::Event(now, event));
+        INPUT => {
+            let (now, input) = read(payload)?;
+            return Some(Record::Input(now, input));
         }
         SIGNATURE => Record::Signature(Signature(reader.array()?)),
         CHECK => {
@@ -218,6 +228,7 @@ fn parse(kind: u8, payload: &[u8]) -> Option<Record<'_>> {
         END => Record::End,
         _ => return None,
     };
+
     reader.end()?;
     Some(record)
 }

@@ -1,14 +1,14 @@
 //! Records a member's run so that it can be reproduced with [`replay`].
 //!
 //! ```text
-//!   driver ──► Recorder::handle(member, now, event) ──► Protocol::handle
-//!                 │ the event, new signatures, a digest of the result
+//!   driver ──► Recorder::handle(member, now, input) ──► Protocol::handle
+//!                 │ the input, new signatures, a digest of the result
 //!                 ▼
 //!              bytes ──► a file ──► replay() ──► an identical Protocol, record by record
 //! ```
 //!
-//! [`replay_with`] also shows each step, which a [`Decoder`] turns into text. `ifrit-sim replay FILE --timeline`
-//! is built on them.
+//! [`replay_with`] also shows each step, which a [`Decoder`] turns into text.
+//! `ifrit-sim replay FILE --timeline` is built on them.
 //!
 //! A trace never contains the private key. It stores the signatures instead, which the replay
 //! verifies against the certificate's key and passes to the member. All other content comes from
@@ -23,17 +23,17 @@
 //!
 //! | kind | payload |
 //! |---|---|
-//! | 1 header * | crate version, root, addresses, tags, seeds, packet support, recovery policy, certificate, persisted state, seed, start |
-//! | 2 event * | time, [`Input`] |
-//! | 3 signature | 64 bytes; follows the event that caused it |
+//! | 1 header * | crate version, root, addresses, tags, seeds, packet support, certificate, persisted state, seed, start |
+//! | 2 input * | time, [`Input`] |
+//! | 3 signature | 64 bytes; follows the input that caused it |
 //! | 4 check | actions drained since the last check `u32`, running digest `[16]` |
 //! | 5 gap | empty; later records were lost, so the replay ends here |
 //! | 6 end | empty; the run ended normally |
 //!
-//! The header comes first, followed by a check covering the member's creation. Each event is
+//! The header comes first, followed by a check covering the member's creation. Each input is
 //! followed by its signatures and a check. The digest covers all actions drained so far, in the
-//! postcard encoding, and the digest of the view after each event. Rejected
-//! events have no effect and are not recorded.
+//! postcard encoding, and the digest of the view after each input. Rejected inputs have no effect
+//! and are not recorded.
 //!
 //! A trace may be truncated at any point. The replay runs up to that point and reports what is
 //! missing.
@@ -78,7 +78,7 @@ pub struct Recorder {
     digest: RunningDigest,
     /// Number of actions drained since the last check.
     drained: u32,
-    /// Whether a check must be written before the next event.
+    /// Whether a check must be written before the next input.
     needs_check: bool,
     /// Whether the last action was a wait. Consecutive waits are recorded only once.
     is_waiting: bool,
@@ -107,9 +107,11 @@ impl Recorder {
         buffered_max: usize,
     ) -> Result<(Protocol, Self), ConfigError> {
         let out = format::begin(&Header::of(&config, &me.certificate, &stored, seed, now));
+
         let signer = Box::new(LoggingSigner { signer: me.signer, signatures: Vec::new() });
         let me = LocalIdentity { certificate: me.certificate, signer };
         let mut member = Protocol::new(config, me, stored, seed, now)?;
+
         let mut recorder = Self {
             header: out.len(),
             out,
@@ -124,23 +126,26 @@ impl Recorder {
         Ok((member, recorder))
     }
 
-    /// Records the event, then calls [`Protocol::handle`].
+    /// Records the input, then calls [`Protocol::handle`].
     ///
     /// # Errors
-    /// Returns the same errors as [`Protocol::handle`]. A rejected event is not recorded.
+    /// Returns the same errors as [`Protocol::handle`]. A rejected input is not recorded.
     pub fn handle(
         &mut self,
         member: &mut Protocol,
         now: Now,
-        event: Input<'_>,
+        input: Input<'_>,
     ) -> Result<(), Refused> {
-        self.check();
-        let mark = self.out.len();
-        self.write(&Record::Event(now, event.clone()));
-        let result = member.handle(now, event);
+        self.write_pending_check();
+
+        // The member consumes the input, so write it first and take it back if it is rejected.
+        let record_start = self.out.len();
+        self.write(&Record::Input(now, input.clone()));
+
+        let result = member.handle(now, input);
         match result {
             Ok(()) => self.record_results(member),
-            Err(_) if self.is_running() => self.out.truncate(mark),
+            Err(_) if self.is_running() => self.out.truncate(record_start),
             Err(_) => {}
         }
         result
@@ -150,7 +155,9 @@ impl Recorder {
     pub fn poll_action(&mut self, member: &mut Protocol) -> Action {
         let action = member.poll_action();
         let is_waiting = matches!(action, Action::Wait { .. });
-        if self.is_running() && !(is_waiting && self.is_waiting) {
+        let is_repeated_wait = is_waiting && self.is_waiting;
+
+        if self.is_running() && !is_repeated_wait {
             self.is_waiting = is_waiting;
             self.digest.action(&action);
             self.drained += 1;
@@ -161,7 +168,7 @@ impl Recorder {
 
     /// Ends the recording normally.
     pub fn finish(&mut self) {
-        self.check();
+        self.write_pending_check();
         self.write(&Record::End);
         if self.is_running() {
             self.state = State::Ended;
@@ -184,31 +191,37 @@ impl Recorder {
         self.state == State::Running
     }
 
-    /// Records the signatures and the view that resulted from an event.
+    /// Records the signatures and the view that resulted from an input.
     fn record_results(&mut self, member: &mut Protocol) {
         for signature in member.take_signatures() {
             self.write(&Record::Signature(signature));
         }
-        self.digest.root(&member.view().digest());
+
+        self.digest.view(&member.view().digest());
         self.needs_check = true;
         self.is_waiting = false;
     }
 
-    fn check(&mut self) {
-        if mem::take(&mut self.needs_check) {
-            self.write(&Record::Check { drained: self.drained, digest: self.digest.value() });
-            self.drained = 0;
+    fn write_pending_check(&mut self) {
+        if !self.needs_check {
+            return;
         }
+
+        self.write(&Record::Check { drained: self.drained, digest: self.digest.value() });
+        self.needs_check = false;
+        self.drained = 0;
     }
 
+    /// Appends a record, or ends the recording with a gap if the record does not fit.
     fn write(&mut self, record: &Record<'_>) {
         if !self.is_running() {
             return;
         }
-        let mark = self.out.len();
+
+        let record_start = self.out.len();
         format::write(record, &mut self.out);
         if self.out.len() - self.header > self.buffered_max {
-            self.out.truncate(mark);
+            self.out.truncate(record_start);
             format::write(&Record::Gap, &mut self.out);
             self.state = State::Gap;
         }

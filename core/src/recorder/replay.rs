@@ -24,7 +24,7 @@ use core::{
 /// Maximum number of actions listed in a [`Difference`].
 const LISTED_ACTIONS_MAX: usize = 32;
 
-/// Maximum number of characters in the description of an event or action, which may hold a frame.
+/// Maximum number of characters in the description of an input or action, which may hold a frame.
 const DESCRIPTION_MAX: usize = 200;
 
 /// The result of a replay that matched the recording.
@@ -36,11 +36,11 @@ pub struct Replayed {
     pub version: String,
     /// Number of records read, including the header.
     pub records: u64,
-    /// Number of events that were replayed with identical results.
+    /// Number of inputs that were replayed with identical results.
     pub events: u64,
-    /// Number of actions that those events produced.
+    /// Number of actions that those inputs produced.
     pub actions: u64,
-    /// Time of the last replayed event, or the start time if there was none.
+    /// Time of the last replayed input, or the start time if there was none.
     pub end: Now,
     /// How the trace ends.
     pub ended: Ended,
@@ -67,7 +67,7 @@ pub enum Ended {
     Complete,
     /// The recorder's buffer overflowed, and later records were lost.
     Gap,
-    /// The trace was truncated, or its writer was killed. Actions after the last event may be
+    /// The trace was truncated, or its writer was killed. Actions after the last input may be
     /// missing.
     Truncated {
         /// Whether the trace ends in the middle of a record.
@@ -85,7 +85,7 @@ pub enum ReplayError {
     /// The trace has an unsupported format version.
     #[error("unsupported trace format {0} (expected {ours}): replay the trace with the version that recorded it", ours = VERSION)]
     UnsupportedFormat(u8),
-    /// The trace ends before its first event.
+    /// The trace ends before its first input.
     #[error("the trace header is truncated")]
     NoHeader,
     /// A record is damaged. All earlier records were replayed successfully.
@@ -93,7 +93,7 @@ pub enum ReplayError {
     Damaged {
         /// Index of the damaged record. The header is record 0.
         record: u64,
-        /// Number of events before the damaged record.
+        /// Number of inputs before the damaged record.
         events: u64,
     },
     /// The root or certificate in the header is invalid.
@@ -110,19 +110,19 @@ pub enum ReplayError {
 /// The first divergence between a replay and its recording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Difference {
-    /// Record index of the event, or 0 if the replay diverged at startup.
+    /// Record index of the input, or 0 if the replay diverged at startup.
     pub record: u64,
-    /// Number of preceding events, all of which matched.
+    /// Number of preceding inputs, all of which matched.
     pub events: u64,
-    /// Time of the event.
+    /// Time of the input.
     pub at: Now,
-    /// A description of the event.
+    /// A description of the input.
     pub event: String,
     /// Kind of mismatch.
     pub mismatch: Mismatch,
-    /// Descriptions of the first 32 actions that followed the event in the replay.
+    /// Descriptions of the first 32 actions that followed the input in the replay.
     pub actions: Vec<String>,
-    /// Number of actions that the recorded run drained before its next event, if known.
+    /// Number of actions that the recorded run drained before its next input, if known.
     pub recorded: Option<u32>,
     /// The version of this crate that recorded the trace.
     pub version: String,
@@ -134,7 +134,7 @@ pub struct Difference {
 pub enum Mismatch {
     /// The actions or the view differ.
     Actions,
-    /// The replay rejected the event.
+    /// The replay rejected the input.
     Refused(Refused),
     /// The replay signed different or additional messages.
     UnexpectedSignature,
@@ -150,6 +150,7 @@ impl fmt::Display for Difference {
             "  after {} matching events, at {} ns: {}",
             self.events, self.at.mono.0, self.event
         )?;
+
         match self.mismatch {
             Mismatch::Actions => {
                 writeln!(f, "  the actions or the view differ from the recording")?
@@ -162,11 +163,15 @@ impl fmt::Display for Difference {
                 writeln!(f, "  the replay did not sign a message that is in the recording")?
             }
         }
+
         if let Some(recorded) = self.recorded {
             writeln!(f, "  the recorded run produced {recorded} actions at this point")?;
         }
         writeln!(f, "  actions in the replay:")?;
-        self.actions.iter().try_for_each(|action| writeln!(f, "    {action}"))?;
+        for action in &self.actions {
+            writeln!(f, "    {action}")?;
+        }
+
         write!(
             f,
             "  recorded with version {}, replayed with version {}",
@@ -176,7 +181,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Recreates the recorded member, feeds it the recorded events, and compares the results.
+/// Recreates the recorded member, feeds it the recorded inputs, and compares the results.
 ///
 /// `verifier` must accept the same signatures as the recorded member's verifier, which any correct
 /// verifier does.
@@ -221,18 +226,26 @@ fn describe(item: &impl fmt::Debug) -> String {
     alloc::format!("{item:?}").chars().take(DESCRIPTION_MAX).collect()
 }
 
+/// A replay in progress.
 struct Run<'a> {
     records: Records<'a>,
     header: Header<'a>,
     member: Protocol,
-    check: Arc<SignatureCheck>,
+    signature_check: Arc<SignatureCheck>,
     digest: RunningDigest,
     /// Number of signature records read.
     signatures: usize,
-    /// The last event with its record index. `awaits_check` is set until its check has been read.
-    last: Option<(u64, Now, Input<'a>)>,
+    last_input: Option<RecordedInput<'a>>,
+    /// Whether the check that follows the header or the last input has yet to be read.
     awaits_check: bool,
     result: Replayed,
+}
+
+struct RecordedInput<'a> {
+    /// Index of the record.
+    record: u64,
+    now: Now,
+    input: Input<'a>,
 }
 
 impl<'a> Run<'a> {
@@ -240,18 +253,19 @@ impl<'a> Run<'a> {
         let (header, records) = Records::open(bytes)?;
         let root = Root::from_bundle(&header.root, &*verifier)?;
         let certificate = Certificate::parse(header.certificate, &root)?;
-        let check = Arc::new(SignatureCheck::default());
+
+        let signature_check = Arc::new(SignatureCheck::default());
         let signer = ReplaySigner {
             key: certificate.key(),
             signatures: signatures(records.clone()).into_iter(),
             verifier: Arc::clone(&verifier),
-            check: Arc::clone(&check),
+            check: Arc::clone(&signature_check),
         };
-        let (addrs, tags) = (header.addrs.clone(), header.tags.to_vec());
+
         let config = Config {
             root,
-            addrs,
-            tags,
+            addrs: header.addrs.clone(),
+            tags: header.tags.to_vec(),
             seeds: header.seeds,
             has_packets: header.has_packets,
             verifier,
@@ -263,6 +277,7 @@ impl<'a> Run<'a> {
             records: header.records.to_vec(),
         };
         let member = Protocol::new(config, me, stored, header.seed, header.now)?;
+
         let result = Replayed {
             member: certificate.id,
             version: header.version.to_owned(),
@@ -272,68 +287,72 @@ impl<'a> Run<'a> {
             end: header.now,
             ended: Ended::Truncated { mid_record: false },
         };
-        let mut run = Self {
+
+        let mut digest = RunningDigest::default();
+        digest.view(&member.view().digest());
+
+        Ok(Self {
             records,
             header,
             member,
-            check,
-            digest: RunningDigest::default(),
+            signature_check,
+            digest,
             signatures: 0,
-            last: None,
+            last_input: None,
             awaits_check: true,
             result,
-        };
-        run.digest.root(&run.member.view().digest());
-        Ok(run)
+        })
     }
 
     fn run(mut self, on_step: &mut dyn FnMut(Step<'_>)) -> Result<Replayed, ReplayError> {
-        loop {
-            let next = self.records.next();
-            self.result.records += u64::from(matches!(next, Ok(Some(_))));
-            self.result.ended = match next {
-                Ok(Some(Record::Event(now, event))) => {
-                    self.feed(now, event)?;
-                    continue;
-                }
-                Ok(Some(Record::Signature(_))) => {
-                    self.signatures += 1;
-                    continue;
-                }
-                Ok(Some(Record::Check { drained, digest })) => {
-                    let actions = self.compare(drained, &digest)?;
-                    self.finish_step(&actions, on_step);
-                    continue;
-                }
-                Ok(Some(Record::Gap)) => Ended::Gap,
-                Ok(Some(Record::End)) => Ended::Complete,
-                Ok(None) => Ended::Truncated { mid_record: false },
-                Err(ReadError::Truncated) => Ended::Truncated { mid_record: true },
+        let ended = loop {
+            let record = match self.records.next() {
+                Ok(Some(record)) => record,
+                Ok(None) => break Ended::Truncated { mid_record: false },
+                Err(ReadError::Truncated) => break Ended::Truncated { mid_record: true },
                 Err(ReadError::Damaged) => return Err(self.damaged()),
             };
-            return Ok(self.result);
-        }
+            self.result.records += 1;
+
+            match record {
+                Record::Input(now, input) => self.feed(now, input)?,
+                Record::Signature(_) => self.signatures += 1,
+                Record::Check { drained, digest } => {
+                    let actions = self.compare(drained, &digest)?;
+                    self.finish_step(&actions, on_step);
+                }
+                Record::Gap => break Ended::Gap,
+                Record::End => break Ended::Complete,
+            }
+        };
+
+        Ok(Replayed { ended, ..self.result })
     }
 
-    fn feed(&mut self, now: Now, event: Input<'a>) -> Result<(), ReplayError> {
+    fn feed(&mut self, now: Now, input: Input<'a>) -> Result<(), ReplayError> {
         if self.awaits_check {
-            // The previous event has no check record.
+            // The previous input has no check record.
             return Err(self.damaged());
         }
-        self.last = Some((self.records.number, now, event.clone()));
+
+        self.last_input =
+            Some(RecordedInput { record: self.records.number, now, input: input.clone() });
         self.awaits_check = true;
-        if let Err(refused) = self.member.handle(now, event) {
+
+        if let Err(refused) = self.member.handle(now, input) {
             return Err(self.differs(Mismatch::Refused(refused), None, &[]));
         }
-        self.digest.root(&self.member.view().digest());
+        self.digest.view(&self.member.view().digest());
         Ok(())
     }
 
-    /// Returns the actions that follow the last event, if they match the recording.
+    /// Returns the actions that follow the last input, if they match the recording.
     fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<Vec<Action>, ReplayError> {
         let actions = self.drain(drained);
-        let signed = self.check.signed.load(Ordering::Relaxed);
-        let mismatch = if self.check.is_wrong.load(Ordering::Relaxed) || signed > self.signatures {
+        let signed = self.signature_check.signed.load(Ordering::Relaxed);
+        let is_wrong = self.signature_check.is_wrong.load(Ordering::Relaxed);
+
+        let mismatch = if is_wrong || signed > self.signatures {
             Mismatch::UnexpectedSignature
         } else if signed < self.signatures {
             Mismatch::MissingSignature
@@ -348,19 +367,19 @@ impl<'a> Run<'a> {
     /// Counts a step that has matched the recording, and passes it to the caller.
     fn finish_step(&mut self, actions: &[Action], on_step: &mut dyn FnMut(Step<'_>)) {
         let is_first_check = core::mem::take(&mut self.awaits_check);
-        let event = self.last.as_ref().filter(|_| is_first_check);
+        let fed = self.last_input.as_ref().filter(|_| is_first_check);
 
         self.result.actions += actions.len() as u64;
-        if let Some((_, now, _)) = event {
+        if let Some(fed) = fed {
             self.result.events += 1;
-            self.result.end = *now;
+            self.result.end = fed.now;
         }
 
-        let input = event.map(|(_, _, input)| input);
+        let input = fed.map(|fed| &fed.input);
         on_step(Step { now: self.result.end, input, actions, view: self.member.view() });
     }
 
-    /// Drains up to `wanted` actions.
+    /// Drains up to `wanted` actions, stopping after a wait.
     fn drain(&mut self, wanted: u32) -> Vec<Action> {
         let mut actions = Vec::new();
         while actions.len() < wanted as usize
@@ -383,10 +402,11 @@ impl<'a> Run<'a> {
         recorded: Option<u32>,
         actions: &[Action],
     ) -> ReplayError {
-        let (record, at, event) = match &self.last {
-            Some((record, now, event)) => (*record, *now, describe(event)),
+        let (record, at, event) = match &self.last_input {
+            Some(last) => (last.record, last.now, describe(&last.input)),
             None => (0, self.header.now, String::from("the start")),
         };
+
         ReplayError::Differs(Box::new(Difference {
             record,
             events: self.result.events,
@@ -413,13 +433,13 @@ impl From<OpenError> for ReplayError {
 
 /// Collects all signatures in a trace, in order. Read errors are left for the main pass to report.
 fn signatures(mut records: Records<'_>) -> Vec<Signature> {
-    let mut all = Vec::new();
+    let mut signatures = Vec::new();
     while let Ok(Some(record)) = records.next() {
         if let Record::Signature(signature) = record {
-            all.push(signature);
+            signatures.push(signature);
         }
     }
-    all
+    signatures
 }
 
 /// A signer that returns the recorded signatures and verifies that they match the messages.
@@ -434,15 +454,18 @@ struct ReplaySigner {
 /// State shared between the signer and the replay.
 #[derive(Debug, Default)]
 struct SignatureCheck {
+    /// Number of messages that the replay has signed.
     signed: AtomicUsize,
+    /// Whether a recorded signature did not match the message that the replay signed.
     is_wrong: AtomicBool,
 }
 
 impl Signer for ReplaySigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         self.check.signed.fetch_add(1, Ordering::Relaxed);
-        // Either the trace is truncated here or the replay diverged. The next comparison determines
-        // which.
+
+        // If no signature is left, either the trace is truncated here or the replay has diverged.
+        // The next comparison determines which.
         let Some(signature) = self.signatures.next() else { return Signature([0; 64]) };
         if !self.verifier.verify(&self.key, message, &signature) {
             self.check.is_wrong.store(true, Ordering::Relaxed);

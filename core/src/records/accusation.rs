@@ -90,6 +90,7 @@ impl Accusation {
             [BODY_VERSION, BODY_ACCUSATION, ..] => {}
             _ => return Err(AccusationError::Malformed),
         }
+
         let fields = parse_fields(signed.body()).ok_or(AccusationError::Malformed)?;
         if fields.ring >= network.rings || fields.accused == fields.accuser {
             return Err(AccusationError::Malformed);
@@ -105,8 +106,11 @@ impl Accusation {
     /// Encodes a frame containing only this accusation, for simulating attackers in demos and
     /// tests. Receivers treat it like any other frame.
     pub fn frame(&self) -> Vec<u8> {
-        let none: Option<&[u8]> = None;
-        let bundle = (self.accused, none, none, alloc::vec![self.signed.bytes()]);
+        // A frame of records is a list of bundles, and postcard encodes this tuple like a `Bundle`.
+        let certificate: Option<&[u8]> = None;
+        let note: Option<&[u8]> = None;
+        let bundle = (self.accused, certificate, note, alloc::vec![self.signed.bytes()]);
+
         postcard::to_extend(&alloc::vec![bundle], alloc::vec![FRAME_RECORDS])
             .expect("serialising to a Vec cannot fail")
     }
@@ -128,6 +132,7 @@ impl core::ops::Deref for Accusation {
 fn parse_fields(body: &[u8]) -> Option<AccusationFields> {
     let mut reader = Reader::new(body);
     reader.take(2 + 8)?;
+
     let fields = AccusationFields {
         accused: MemberId(reader.array()?),
         epoch: reader.u64()?,

@@ -10,7 +10,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Identifies the broadcasts to one name in one run of an author's process, which are numbered from 0.
+/// Identifies the broadcasts to one name in one run of an author's process. They are numbered
+/// from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RunId {
     /// The author.
@@ -24,8 +25,10 @@ pub struct RunId {
 impl RunId {
     /// Returns the first 8 bytes of the name's SHA-256 hash, or zeros for the default name.
     pub fn name_hash(name: &str) -> [u8; 8] {
-        let [a, b, c, d, e, f, g, h, ..] = hash(b"", &[name.as_bytes()]);
-        if name.is_empty() { [0; 8] } else { [a, b, c, d, e, f, g, h] }
+        if name.is_empty() {
+            return [0; 8];
+        }
+        hash(b"", &[name.as_bytes()]).as_chunks().0[0]
     }
 }
 
@@ -89,9 +92,11 @@ impl BroadcastMessage {
         out.extend((bytes.len() as u32).to_be_bytes());
         out.extend_from_slice(bytes);
         out.extend_from_slice(name.as_bytes());
+
         let signature = sign(&out);
         out.extend(signature.0);
         let signed = Signed::from_bytes(&out).expect("buffer includes a signature");
+
         let run_id = RunId { name: RunId::name_hash(name), ..run_id };
         Self { run_id, sequence, at, len: bytes.len(), signed }
     }
@@ -101,6 +106,7 @@ impl BroadcastMessage {
         if bytes.len() > Self::MAX {
             return Err(BroadcastMessageError::Malformed);
         }
+
         let signed = Signed::from_bytes(bytes).ok_or(BroadcastMessageError::Malformed)?;
         match signed.body() {
             [version, BODY_BROADCAST, ..] if *version > BODY_VERSION => {
@@ -114,9 +120,30 @@ impl BroadcastMessage {
             [BODY_VERSION, BODY_BROADCAST, ..] => {}
             _ => return Err(BroadcastMessageError::Malformed),
         }
-        let (run_id, sequence, at, len) =
-            parse_fields(&signed.body()[10..]).ok_or(BroadcastMessageError::Malformed)?;
-        Ok(Self { run_id, sequence, at, len, signed })
+
+        Self::parse_fields(signed).ok_or(BroadcastMessageError::Malformed)
+    }
+
+    /// Parses the fields that follow the version, domain and network. Rejects the sequence number
+    /// `u64::MAX`, which has no successor.
+    fn parse_fields(signed: Signed) -> Option<Self> {
+        let mut reader = Reader::new(signed.body());
+        reader.take(2 + 8)?;
+
+        let author = MemberId(reader.array()?);
+        let run = reader.u64()?;
+        let sequence = reader.u64().filter(|sequence| *sequence < u64::MAX)?;
+        let at = Wall(reader.u64()?);
+
+        let len = u32::from_be_bytes(reader.array()?) as usize;
+        reader.take(len)?;
+        let name = core::str::from_utf8(reader.rest()).ok()?;
+        if len > BROADCAST_MAX || name.len() > NAME_MAX {
+            return None;
+        }
+
+        let run_id = RunId { author, run, name: RunId::name_hash(name) };
+        Some(Self { run_id, sequence, at, len, signed })
     }
 
     /// Returns the author and its run.
@@ -149,19 +176,6 @@ impl BroadcastMessage {
     pub fn signed(&self) -> &Signed {
         &self.signed
     }
-}
-
-/// Parses the fields. Rejects the sequence number `u64::MAX`, which has no successor.
-fn parse_fields(rest: &[u8]) -> Option<(RunId, u64, Wall, usize)> {
-    let mut reader = Reader::new(rest);
-    let (author, run) = (MemberId(reader.array()?), reader.u64()?);
-    let sequence = reader.u64().filter(|sequence| *sequence < u64::MAX)?;
-    let at = Wall(reader.u64()?);
-    let len = u32::from_be_bytes(reader.array()?) as usize;
-    reader.take(len)?;
-    let name = core::str::from_utf8(reader.rest()).ok()?;
-    let run_id = RunId { author, run, name: RunId::name_hash(name) };
-    (len <= BROADCAST_MAX && name.len() <= NAME_MAX).then_some((run_id, sequence, at, len))
 }
 
 #[cfg(test)]

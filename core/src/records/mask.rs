@@ -19,7 +19,8 @@ impl Mask {
 
     /// Returns `true` if `ring` is enabled.
     pub fn enabled(&self, ring: u8) -> bool {
-        self.0[usize::from(ring / 64)] >> (ring % 64) & 1 == 1
+        let word = self.0[usize::from(ring / 64)];
+        ((word >> (ring % 64)) & 1) == 1
     }
 
     /// Enables `ring`.
@@ -42,6 +43,7 @@ impl Mask {
     pub fn is_legal(&self, k: u8) -> bool {
         let t = u32::from(k.saturating_sub(1) / 2);
         planted!(ExtraRing => let t = t + 1);
+
         (k..=254).all(|ring| !self.enabled(ring))
             && !self.enabled(255)
             && self.count() + t >= u32::from(k)

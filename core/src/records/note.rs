@@ -60,12 +60,15 @@ impl NoteFields {
         out.extend(self.epoch.to_be_bytes());
         out.push(self.flags());
         self.mask.write(network.rings, &mut out);
+
         out.push(self.addrs.len() as u8);
         for addr in &self.addrs {
             write_addr(addr, &mut out);
         }
+
         out.extend((self.tags.len() as u16).to_be_bytes());
         out.extend_from_slice(&self.tags);
+
         for (field, value) in [(FIELD_RUN, self.run), (FIELD_VALUES, self.values)] {
             if let Some(value) = value {
                 write_number(field, value, &mut out);
@@ -79,16 +82,16 @@ impl NoteFields {
         self.sign_as(false, network, signer)
     }
 
-    /// Signs the note. If `later` is set, adds unknown flags and an unknown field to imitate a
-    /// later version in mixed-version tests.
+    /// Signs the note. If `is_later_version` is set, adds unknown flags and an unknown field to
+    /// imitate a later version in mixed-version tests.
     pub(crate) fn sign_as(
         &self,
-        later: bool,
+        is_later_version: bool,
         network: &NetworkParams,
         signer: &mut dyn Signer,
     ) -> Note {
         let mut body = self.body(network);
-        if later {
+        if is_later_version {
             body[FLAGS_AT] |= !FLAGS_KNOWN;
             body.extend([u8::MAX, 3, 1, 2, 3]);
         }
@@ -96,11 +99,12 @@ impl NoteFields {
     }
 
     fn flags(&self) -> u8 {
-        let flag = |set: bool, bit: u8| if set { bit } else { 0 };
+        let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
         flag(self.leaving, FLAG_LEAVING) | flag(self.rebuttal, FLAG_REBUTTAL)
     }
 }
 
+/// Writes an 8-byte extension field.
 fn write_number(field: u8, value: u64, out: &mut Vec<u8>) {
     out.extend([field, 8]);
     out.extend(value.to_be_bytes());
@@ -110,8 +114,9 @@ fn write_number(field: u8, value: u64, out: &mut Vec<u8>) {
 fn read_number(field: u8, fields: &[u8]) -> Option<u64> {
     let mut reader = Reader::new(fields);
     loop {
-        let (number, len) = (reader.u8()?, usize::from(reader.u8()?));
-        if (number, len) == (field, 8) {
+        let number = reader.u8()?;
+        let len = usize::from(reader.u8()?);
+        if number == field && len == 8 {
             return reader.u64();
         }
         reader.take(len)?;
@@ -193,6 +198,7 @@ impl Note {
             [BODY_VERSION, BODY_NOTE, ..] => {}
             _ => return Err(NoteError::Malformed),
         }
+
         let fields = parse_fields(signed.body(), network).ok_or(NoteError::Malformed)?;
         if !fields.mask.is_legal(network.rings) {
             return Err(NoteError::IllegalMask);
@@ -245,6 +251,7 @@ impl Note {
 
     /// Returns the cause of termination if this note is a will (R25).
     pub fn cause(&self) -> Option<Cause> {
+        // `parse` has checked that the cause is the last field of a will.
         let (_, cause) = self.signed.body().split_last_chunk()?;
         (self.flags() & FLAG_WILL != 0).then(|| Cause::decode(*cause))
     }
@@ -254,13 +261,16 @@ impl Note {
     /// notes of the owner share an epoch.
     pub fn wills(&self, signer: &mut dyn Signer) -> impl Iterator<Item = (Cause, Signed)> {
         Cause::SIGNED.into_iter().zip(1..).map(|(cause, number)| {
+            let epoch = self.epoch().saturating_add(number);
             let mut body = self.signed.body().to_vec();
-            body[EPOCH_AT..FLAGS_AT]
-                .copy_from_slice(&self.epoch().saturating_add(number).to_be_bytes());
+            body[EPOCH_AT..FLAGS_AT].copy_from_slice(&epoch.to_be_bytes());
             body[FLAGS_AT] = FLAG_LEAVING | FLAG_WILL;
+
+            // Without this field, the will would look like the first note of another run.
             if self.number(FIELD_RUN).is_none() {
                 write_number(FIELD_RUN, self.epoch(), &mut body);
             }
+
             body.extend([FIELD_CAUSE, Cause::LEN as u8]);
             body.extend(cause.encode());
             (cause, Signed::sign(&body, &mut *signer))
@@ -292,6 +302,7 @@ impl Note {
         self.number(FIELD_VALUES).unwrap_or(0)
     }
 
+    /// Returns the value of an 8-byte extension field.
     fn number(&self, field: u8) -> Option<u64> {
         let mut reader = Reader::new(&self.signed.body()[MASK_AT + usize::from(self.mask_len)..]);
         read_tail(&mut reader)?;
@@ -318,24 +329,28 @@ impl Note {
 fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     let mut reader = Reader::new(body);
     reader.take(2 + 8)?;
+
     let id = MemberId(reader.array()?);
     let epoch = reader.u64()?;
     let flags = reader.u8()?;
     let mask = Mask::read(reader.take(usize::from(network.rings).div_ceil(8))?);
     let (addrs, tags) = read_tail(&mut reader)?;
     let fields = reader.rest();
-    let last = read_last_field(reader)?;
-    let is_will =
-        flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
-    if flags & FLAG_WILL != 0 && !is_will {
+    let last_field = read_last_field(reader)?;
+
+    // A will is leaving, is not a rebuttal, and ends with its cause.
+    let has_flag = |bit: u8| flags & bit != 0;
+    let is_valid_will = (flags & FLAGS_KNOWN) == (FLAG_LEAVING | FLAG_WILL)
+        && last_field == (FIELD_CAUSE, Cause::LEN);
+    if has_flag(FLAG_WILL) && !is_valid_will {
         return None;
     }
-    let set = |bit: u8| flags & bit != 0;
+
     Some(NoteFields {
         id,
         epoch,
-        leaving: set(FLAG_LEAVING),
-        rebuttal: set(FLAG_REBUTTAL),
+        leaving: has_flag(FLAG_LEAVING),
+        rebuttal: has_flag(FLAG_REBUTTAL),
         mask,
         addrs,
         tags: tags.to_vec(),
@@ -344,32 +359,39 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     })
 }
 
+/// Reads the addresses and the tags, which follow the mask.
 fn read_tail<'a>(reader: &mut Reader<'a>) -> Option<(Vec<SocketAddr>, &'a [u8])> {
     let count = usize::from(reader.u8()?);
     if count > ADDRS_MAX {
         return None;
     }
+
     let mut addrs = Vec::with_capacity(count);
     for _ in 0..count {
         addrs.push(read_addr(reader)?);
     }
-    let len = usize::from(reader.u16()?);
-    if len > TAGS_MAX {
+
+    let tags_len = usize::from(reader.u16()?);
+    if tags_len > TAGS_MAX {
         return None;
     }
-    Some((addrs, reader.take(len)?))
+    Some((addrs, reader.take(tags_len)?))
 }
 
 /// Reads the extension fields after the tags, each consisting of a number, a length and a value.
 /// Returns the number and length of the last field, or zeros if there are none.
 fn read_last_field(mut reader: Reader<'_>) -> Option<(u8, usize)> {
-    let (mut last, mut total_len) = ((0, 0), 0);
+    let mut last = (0, 0);
+    let mut total_len = 0;
+
     while !reader.is_empty() {
-        let (number, len) = (reader.u8()?, usize::from(reader.u8()?));
+        let number = reader.u8()?;
+        let len = usize::from(reader.u8()?);
         reader.take(len)?;
         last = (number, len);
         total_len += 2 + len;
     }
+
     (total_len <= NOTE_FIELDS_MAX).then_some(last)
 }
 
@@ -431,20 +453,21 @@ mod tests {
     #[test]
     fn r25_wills_have_distinct_epochs() {
         let network = network(RINGS);
-        let (note, mut signer) = (
-            note(&network, 1, 1_000, &[], false),
-            P256Signer::from_scalar(&[7; 32]).expect("valid scalar"),
-        );
+        let note = note(&network, 1, 1_000, &[], false);
+        let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
         let wills: Vec<(Cause, Signed)> = note.wills(&mut signer).collect();
+
         let mut epochs = BTreeSet::new();
         for (cause, signed) in &wills {
             assert!(
                 signed.verify(&P256Verifier, &signer.public_key())
                     && network.is_packet(signed.bytes())
             );
+
             let will = Note::parse(signed.bytes(), &network).expect("valid note");
             assert_eq!((will.cause(), will.leaving(), will.id()), (Some(*cause), true, note.id()));
             epochs.insert(will.epoch() - note.epoch());
+
             let mut live = signed.bytes().to_vec();
             live[FLAGS_AT] = FLAG_WILL;
             assert_eq!(
@@ -453,6 +476,7 @@ mod tests {
                 "a will must have the leaving flag"
             );
         }
+
         assert_eq!(epochs, (1..=Cause::WILLS).collect(), "wills fill the reserved epoch range");
         assert_eq!(note.cause(), None);
     }

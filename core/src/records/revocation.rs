@@ -61,9 +61,11 @@ impl RevocationFields {
     /// Returns `None` if there are more than [`REVOKED_MAX`] entries, the bundle exceeds
     /// [`BUNDLE_MAX`], or the sequence number is 0.
     pub fn sign(mut self, network: &NetworkParams, root: &mut dyn Signer) -> Option<Revocations> {
+        // In descending order, the latest expiry of each id comes first and is the one kept.
         self.entries.sort_unstable_by(|a, b| b.cmp(a));
         self.entries.dedup_by_key(|entry| entry.id);
         self.entries.reverse();
+
         if self.entries.len() > REVOKED_MAX
             || self.succession.len() > BUNDLE_MAX
             || self.sequence == 0
@@ -78,14 +80,17 @@ impl RevocationFields {
             Vec::with_capacity(HEADER_LEN + self.entries.len() * ENTRY_LEN + self.succession.len());
         let version =
             if self.succession.is_empty() { BODY_VERSION } else { BODY_VERSION_SUCCESSION };
+
         out.extend([version, BODY_REVOCATION]);
         out.extend(network.id.prefix());
         out.extend(self.sequence.to_be_bytes());
         out.extend((self.entries.len() as u16).to_be_bytes());
+
         for entry in &self.entries {
             out.extend(entry.id.0);
             out.extend(entry.until.0.to_be_bytes());
         }
+
         out.extend(&self.succession);
         out
     }
@@ -149,7 +154,8 @@ impl Revocations {
             }
             _ => return Err(RevocationsError::Malformed),
         }
-        check(signed.body()).ok_or(RevocationsError::Malformed)?;
+
+        check_canonical(signed.body()).ok_or(RevocationsError::Malformed)?;
         Ok(Self::new(signed))
     }
 
@@ -190,13 +196,14 @@ impl Revocations {
         min_id: &[u8],
     ) -> impl ExactSizeIterator<Item = RevocationEntry> + use<'_> {
         let (entries, _) = self.signed.body()[HEADER_LEN..self.end()].as_chunks::<ENTRY_LEN>();
-        let entries = entries[entries.partition_point(|entry| entry[..] < *min_id)..].iter();
-        entries.map(|entry| RevocationEntry { id: id_of(entry), until: Wall(number(&entry[32..])) })
+        let start = entries.partition_point(|entry| entry[..] < *min_id);
+        entries[start..].iter().map(decode_entry)
     }
 
     /// Returns the offset just past the last entry.
     fn end(&self) -> usize {
-        HEADER_LEN + number(&self.signed.body()[COUNT_AT..HEADER_LEN]) as usize * ENTRY_LEN
+        let count = decode_number(&self.signed.body()[COUNT_AT..HEADER_LEN]) as usize;
+        HEADER_LEN + count * ENTRY_LEN
     }
 
     /// Returns the unverified root [bundle](Root::bundle), which is empty except during a root
@@ -243,27 +250,33 @@ impl Revocations {
     }
 }
 
-fn id_of(entry: &[u8]) -> MemberId {
+fn decode_entry(entry: &[u8; ENTRY_LEN]) -> RevocationEntry {
     let mut id = [0; 32];
     id.copy_from_slice(&entry[..32]);
-    MemberId(id)
+    RevocationEntry { id: MemberId(id), until: Wall(decode_number(&entry[32..])) }
 }
 
-fn number(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+/// Decodes a big-endian integer of at most 8 bytes.
+fn decode_number(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
 
 /// Checks that the encoding is canonical: the count matches and the ids are strictly ascending.
-fn check(body: &[u8]) -> Option<()> {
+fn check_canonical(body: &[u8]) -> Option<()> {
     let mut reader = Reader::new(body);
     reader.take(SEQUENCE_AT)?;
-    let (sequence, count) = (reader.u64()?, usize::from(reader.u16()?));
+    let sequence = reader.u64()?;
+    let count = usize::from(reader.u16()?);
     let entries = reader.take(count * ENTRY_LEN)?;
-    let succession = body.len() - HEADER_LEN - entries.len();
-    let allowed_len = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
+    let succession = reader.rest();
+
     let is_sorted = entries.chunks_exact(ENTRY_LEN).is_sorted_by(|a, b| a[..32] < b[..32]);
-    (sequence > 0 && count <= REVOKED_MAX && is_sorted && allowed_len.contains(&succession))
-        .then_some(())
+    let succession_lens = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
+    let is_valid = sequence > 0
+        && count <= REVOKED_MAX
+        && is_sorted
+        && succession_lens.contains(&succession.len());
+    is_valid.then_some(())
 }
 
 #[cfg(test)]
@@ -370,10 +383,12 @@ mod tests {
             succession: vec![9; 30],
         };
         let list = fields.clone().sign(&network(), &mut root()).expect("list is within limits");
+
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3)]);
         assert_eq!(list.succession(), [9; 30]);
         assert!(list.contains(&MemberId([4; 32])) && !list.contains(&MemberId([9; 32])));
         assert_eq!(Revocations::parse(list.signed().bytes(), &network()), Ok(list));
+
         let long = RevocationFields { succession: vec![9; BUNDLE_MAX + 1], ..fields };
         assert_eq!(long.sign(&network(), &mut root()), None);
     }

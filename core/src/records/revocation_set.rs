@@ -51,6 +51,7 @@ impl RevocationSet {
             let end = latest.entry(id).or_insert(until);
             *end = until.max(*end);
         }
+
         latest.retain(|id, _| RoleChange::from_key(id).is_none());
         latest.into_iter().map(|(id, until)| RevocationEntry { id, until }).collect()
     }
@@ -67,7 +68,9 @@ impl RevocationSet {
     /// Returns what a certificate grants, without the roles that the CA has withdrawn since.
     pub fn grant(&self, certificate: &Certificate) -> Grant {
         let mut grant = certificate.grant();
-        self.role_changes(&certificate.id).for_each(|it| it.apply(&mut grant));
+        for change in self.role_changes(&certificate.id) {
+            change.apply(&mut grant);
+        }
         grant
     }
 
@@ -113,28 +116,45 @@ impl RevocationSet {
     fn add(&mut self, new: Stored, now: Wall, max_clock_skew: Duration) {
         planted!(OlderList => self.lists.clear());
         planted!(OmissionReadmits => self.lists.retain(|old| old.list.version() > new.list.version()));
+
+        // The comparison is reversed, because the newest list comes first.
         let position = |stored: &Stored| new.list.version().cmp(&stored.list.version());
         let Err(at) = self.lists.binary_search_by(position) else { return };
         self.lists.insert(at, new);
+
         let is_needed =
             |stored: &&Stored| self.is_needed(&stored.list, stored.is_current, now, max_clock_skew);
         self.lists = self.lists.iter().filter(is_needed).cloned().collect();
     }
 
+    /// Returns `true` if `list` is the newest, or the best source for an entry that has not ended.
     fn is_needed(&self, list: &Revocations, is_current: bool, now: Wall, skew: Duration) -> bool {
+        if self.all().next().is_none_or(|newest| newest.version() <= list.version()) {
+            return true;
+        }
+
         // An entry ends only if both the CA's clock, which numbers the lists, and the local clock
         // say so. A single wrong clock therefore readmits nobody, and correct clocks always agree.
         let issued = Wall(self.sequence());
         let has_ended = |until: Wall| until + skew * 2 < issued && until + skew < now;
-        let has_better_source = |entry: &RevocationEntry| {
-            let own = (Some(entry.until), is_current, list.version());
-            let rank = |other: &Stored| {
-                (other.list.until(&entry.id), other.is_current, other.list.version())
-            };
-            self.lists.iter().any(|other| rank(other) > own)
-        };
-        self.all().next().is_none_or(|newest| newest.version() <= list.version())
-            || list.entries().any(|entry| !has_ended(entry.until) && !has_better_source(&entry))
+
+        list.entries().any(|entry| {
+            !has_ended(entry.until) && !self.has_better_source(&entry, list, is_current)
+        })
+    }
+
+    /// Returns `true` if a stored list outranks `list` as the source of `entry`. Precedence goes to
+    /// the later end of the entry, then the current root, then the newer list.
+    fn has_better_source(
+        &self,
+        entry: &RevocationEntry,
+        list: &Revocations,
+        is_current: bool,
+    ) -> bool {
+        let rank = (Some(entry.until), is_current, list.version());
+        self.lists.iter().any(|other| {
+            (other.list.until(&entry.id), other.is_current, other.list.version()) > rank
+        })
     }
 }
 
@@ -181,8 +201,10 @@ mod tests {
 
     #[test]
     fn r14_covered_list_is_dropped_and_not_needed_again() {
-        let (old, new) = (list(1, &[(7, 100)]), list(2, &[(7, 100), (8, 100)]));
+        let old = list(1, &[(7, 100)]);
+        let new = list(2, &[(7, 100), (8, 100)]);
         let set = set([&old, &new], 0);
+
         assert_eq!(set.lists().collect::<Vec<_>>(), [&*new]);
         assert!(!set.needs(&old, Wall(0), SKEW) && !set.needs(&new, Wall(0), SKEW));
     }
@@ -195,6 +217,7 @@ mod tests {
             let lists: Vec<_> = lists.iter().map(|(sequence, entries)| list(*sequence, entries)).collect();
             let forwards = set(&lists, 40);
             prop_assert_eq!(&forwards, &set(lists.iter().rev(), 40));
+
             for entry in lists.iter().flat_map(|list| list.entries()) {
                 prop_assert!(entry.until < Wall(40) || forwards.contains(&entry.id));
             }

@@ -6,8 +6,9 @@ use core::ops::RangeInclusive;
 /// Starts the key of a role change. A member's id does so with probability 2⁻⁶⁴.
 const MARKER: [u8; 8] = *b"ifritrol";
 
-/// Withdraws a role from a member, unless it was [granted again](Grant::regranted) later. It also asks the
-/// member to renew a certificate of an earlier [revision](Grant::revision); with an empty role, it does only that.
+/// Withdraws a role from a member, unless it was [granted again](Grant::regranted) later. It also
+/// asks the member to renew a certificate of an earlier [revision](Grant::revision); with an empty
+/// role, it does only that.
 ///
 /// In a revocation list, its [key](RoleChange::key) takes the place of a member's id, so it spreads
 /// and expires like a revocation.
@@ -26,7 +27,8 @@ impl RoleChange {
         Self { member: member.suffix(), revision, role: role_hash(role) }
     }
 
-    /// Decodes the id in a [`RevocationEntry`](super::RevocationEntry). Returns `None` for a member's id.
+    /// Decodes the id in a [`RevocationEntry`](super::RevocationEntry). Returns `None` for a
+    /// member's id.
     pub fn from_key(key: &MemberId) -> Option<Self> {
         let &[MARKER, member, revision, role] = key.0.as_chunks().0 else { return None };
         Some(Self { member, revision: u64::from_be_bytes(revision), role })
@@ -46,10 +48,13 @@ impl RoleChange {
 
     /// Removes the role from a grant, unless it was granted again later.
     pub fn apply(&self, grant: &mut Grant) {
-        grant.regranted.retain(|role, at| role_hash(role) != self.role || *at > self.revision);
-        grant
-            .roles
-            .retain(|role| role_hash(role) != self.role || grant.regranted.contains_key(role));
+        // Forget a regrant that this change overrides. One that remains protects the role.
+        grant.regranted.retain(|role, revision| !self.affects(role) || *revision > self.revision);
+        grant.roles.retain(|role| !self.affects(role) || grant.regranted.contains_key(role));
+    }
+
+    fn affects(&self, role: &str) -> bool {
+        role_hash(role) == self.role
     }
 }
 

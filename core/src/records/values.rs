@@ -102,7 +102,8 @@ impl Head {
     fn sign(
         network: &NetworkParams,
         owner: &MemberId,
-        (number, floor): (u64, u64),
+        number: u64,
+        floor: u64,
         pairs: &[u8],
         signer: &mut dyn Signer,
     ) -> Self {
@@ -134,6 +135,7 @@ impl Head {
         u64::from_be_bytes(self.array(NUMBER_AT))
     }
 
+    /// Returns the number up to which tombstones have been dropped.
     fn floor(&self) -> u64 {
         u64::from_be_bytes(self.array(FLOOR_AT))
     }
@@ -161,8 +163,8 @@ struct Pair<'a> {
 
 impl<'a> Pair<'a> {
     fn read(reader: &mut Reader<'a>) -> Option<Self> {
-        let len = usize::from(reader.u8()?);
-        let key = core::str::from_utf8(reader.take(len)?).ok()?;
+        let key_len = usize::from(reader.u8()?);
+        let key = core::str::from_utf8(reader.take(key_len)?).ok()?;
         let number = reader.u64()?;
         let value = match reader.u16()? {
             REMOVED => None,
@@ -182,10 +184,12 @@ impl<'a> Pair<'a> {
 
 /// Decodes pairs. Returns `None` if they are malformed or unsorted.
 fn read(bytes: &[u8]) -> Option<Vec<Pair<'_>>> {
-    let (mut reader, mut pairs) = (Reader::new(bytes), Vec::new());
+    let mut reader = Reader::new(bytes);
+    let mut pairs = Vec::new();
     while !reader.is_empty() {
         pairs.push(Pair::read(&mut reader)?);
     }
+
     let is_well_formed = pairs.is_sorted_by(|a, b| a.key < b.key)
         && pairs.iter().all(|pair| pair.key.len() <= VALUE_KEY_MAX);
     is_well_formed.then_some(pairs)
@@ -218,27 +222,34 @@ impl ValueSet {
         signer: &mut dyn Signer,
     ) -> Self {
         let stored = previous.and_then(|previous| read(&previous.pairs)).unwrap_or_default();
-        // Keys that are no longer present become tombstones.
+
+        // Start with a tombstone for every stored key. Only those of removed keys will remain.
         let tombstones = stored.iter().map(|pair| match pair.value {
             Some(_) => Pair { number, value: None, ..*pair },
             None => *pair,
         });
-        let mut all: BTreeMap<&str, Pair<'_>> = tombstones.map(|pair| (pair.key, pair)).collect();
+        let mut by_key: BTreeMap<&str, Pair<'_>> =
+            tombstones.map(|pair| (pair.key, pair)).collect();
+
+        // An unchanged pair keeps its number, so that deltas omit it (R20).
         for (key, value) in pairs {
-            let same = stored.binary_search_by(|pair| pair.key.cmp(key)).map(|at| stored[at]);
-            let same = same.ok().filter(|pair| pair.value == Some(value));
-            all.insert(key, same.unwrap_or(Pair { key, number, value: Some(value) }));
+            let old = stored.binary_search_by(|pair| pair.key.cmp(key)).ok().map(|at| stored[at]);
+            let unchanged = old.filter(|pair| pair.value == Some(value));
+            by_key.insert(key, unchanged.unwrap_or(Pair { key, number, value: Some(value) }));
         }
-        let is_removed = |pair: &&Pair<'_>| pair.value.is_none();
-        let removed: usize =
-            all.values().filter(is_removed).map(|pair| pair.key.len() + PAIR_OVERHEAD).sum();
+
+        // Dropping the tombstones raises the floor, so peers with an older set receive a full one.
+        let removed = by_key.values().filter(|pair| pair.value.is_none());
+        let removed_size: usize = removed.map(|pair| pair.key.len() + PAIR_OVERHEAD).sum();
         let mut floor = previous.map_or(number, |previous| previous.head.floor());
-        if removed > VALUES_REMOVED_MAX {
-            all.retain(|_, pair| pair.value.is_some());
+        if removed_size > VALUES_REMOVED_MAX {
+            by_key.retain(|_, pair| pair.value.is_some());
             floor = number;
         }
-        let pairs = write(all.values());
-        Self { head: Head::sign(network, owner, (number, floor), &pairs, signer), pairs }
+
+        let pairs = write(by_key.values());
+        let head = Head::sign(network, owner, number, floor, &pairs, signer);
+        Self { head, pairs }
     }
 
     /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match
@@ -251,10 +262,11 @@ impl ValueSet {
     ) -> Option<Self> {
         let pairs = if is_whole { pairs.to_vec() } else { merge(stored, pairs, head.floor())? };
         planted!(MixedValues => return Some(Self { head, pairs }));
-        let is_signed = pairs.len() <= VALUES_MAX + VALUES_REMOVED_MAX
+
+        let is_valid = pairs.len() <= VALUES_MAX + VALUES_REMOVED_MAX
             && head.array(PAIRS_AT) == hash(HASH_VALUES, &[&pairs])
             && read(&pairs)?.iter().all(|pair| pair.number <= head.number());
-        is_signed.then_some(Self { head, pairs })
+        is_valid.then_some(Self { head, pairs })
     }
 
     /// Returns the change to send to a peer whose set has the given `number` (0 if it has no set).
@@ -272,8 +284,7 @@ impl ValueSet {
     /// Returns the bytes charged to the owner for updating `stored` to this set (R21): the size of
     /// the delta, or of all pairs if the delta does not reproduce this set.
     pub(crate) fn update_size(&self, stored: Option<&Self>) -> usize {
-        let change = self.delta_from(stored);
-        change.map_or(self.pairs.len(), |pairs| pairs.len())
+        self.delta_from(stored).map_or(self.pairs.len(), |delta| delta.len())
     }
 
     /// Returns the delta that turns `stored` into this set, or `None` if there is no such delta
@@ -301,11 +312,17 @@ impl ValueSet {
     }
 }
 
-/// Merges changed pairs into a set.
+/// Merges changed pairs into a set, and drops the tombstones at or below `floor`.
 fn merge(stored: Option<&ValueSet>, changes: &[u8], floor: u64) -> Option<Vec<u8>> {
-    let stored = stored.map_or(Some(Vec::new()), |stored| read(&stored.pairs))?;
-    let both = stored.into_iter().chain(read(changes)?);
-    let mut merged: BTreeMap<&str, Pair<'_>> = both.map(|pair| (pair.key, pair)).collect();
+    let stored = match stored {
+        Some(stored) => read(&stored.pairs)?,
+        None => Vec::new(),
+    };
+    let changes = read(changes)?;
+
+    // The changes come last, so they replace stored pairs with the same key.
+    let pairs = stored.into_iter().chain(changes);
+    let mut merged: BTreeMap<&str, Pair<'_>> = pairs.map(|pair| (pair.key, pair)).collect();
     merged.retain(|_, pair| pair.value.is_some() || pair.number > floor);
     Some(write(merged.values()))
 }
@@ -356,7 +373,10 @@ mod tests {
         fn r20_delta_updates_any_older_set(
             steps in proptest::collection::vec((0..12u8, proptest::option::of(0..3u8), any::<bool>()), 1..60),
         ) {
-            let (mut pairs, mut own, mut stored) = (Pairs::new(), None, None);
+            let mut pairs = Pairs::new();
+            let mut own = None;
+            let mut stored = None;
+
             for (number, (key, value, is_read)) in (5..).zip(steps) {
                 // Use long keys so that tombstones are occasionally pruned.
                 let key = format!("{key:0100}");
@@ -365,6 +385,7 @@ mod tests {
                     None => drop(pairs.remove(&key)),
                 }
                 own = Some(sign(number, own.as_ref(), &pairs));
+
                 if is_read && let Some(own) = &own {
                     stored = if stored.as_ref() == Some(own) { stored } else { receive(own, stored.as_ref()).1 };
                     prop_assert_eq!(stored.as_ref(), Some(own));
@@ -388,6 +409,7 @@ mod tests {
         let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
         assert!(head.signed().verify(&P256Verifier, &signer().public_key()));
         assert_eq!((head.owner(), head.version()), (OWNER, set.head.version()));
+
         let with = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut pairs = set.pairs.clone();
             change(&mut pairs);
@@ -400,6 +422,7 @@ mod tests {
             None,
             "an omitted pair is detected"
         );
+
         let longer = [set.head.signed.bytes(), &[0]].concat();
         assert_eq!(Head::parse(&longer, &network()), Err(HeadError::Malformed));
     }
@@ -415,17 +438,20 @@ mod tests {
     fn r20_deltas_are_small_and_tombstones_are_bounded() {
         let mut pairs: Pairs = (0..100).map(|n| (format!("{n:03}"), vec![0; 100])).collect();
         let mut own = sign(5, None, &pairs);
+
         for number in 6..2_000 {
             let stored = own.clone();
             pairs.insert(format!("job/{number}"), vec![0; 20]);
             pairs.remove(&format!("job/{}", number - 1));
             own = sign(number, Some(&own), &pairs);
+
             let (bytes, received) = receive(&own, Some(&stored));
             assert_eq!(received.as_ref(), Some(&own));
             assert_eq!(own.update_size(Some(&stored)), bytes);
             assert!(bytes < 100 || own.head.floor() == number, "{bytes} bytes for one key");
             assert!(own.pairs.len() < 100 * 120 + VALUES_REMOVED_MAX);
         }
+
         assert!(own.head.floor() < 1_999 && own.head.floor() > 1_900, "full transfers are rare");
     }
 }

@@ -39,8 +39,8 @@ impl Ids for Vec<MemberId> {
 /// greater, so validate ring numbers received from peers first.
 ///
 /// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id.
-/// Members are ordered by position, then by id. [`Rings`] contains all known members, live or not;
-/// searches skip members that are not live.
+/// Members are ordered by position, then by id. [`Rings`] contains all known members, including
+/// skippable ones.
 ///
 /// An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's
 /// member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case
@@ -79,12 +79,12 @@ impl Rings {
     /// Adds the member at `index` to every ring. Returns `false` and does nothing if its id is
     /// already present. Costs k hashes and k short copies.
     pub fn insert<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
-        let mut new = false;
+        let mut is_new = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
-            new = table.insert(&self.hasher.order(ring, ids), index);
+            is_new = table.insert(&self.hasher.order(ring, ids), index);
         }
-        self.len += usize::from(new);
-        new
+        self.len += usize::from(is_new);
+        is_new
     }
 
     /// Adds the members at `indices` to every ring, skipping any that are already present. Rewrites
@@ -123,7 +123,8 @@ impl Rings {
         ring: u8,
         of: &MemberId,
     ) -> impl Iterator<Item = u32> + use<'_, I> {
-        let (table, order) = (&self.tables[usize::from(ring)], self.hasher.order(ring, ids));
+        let table = &self.tables[usize::from(ring)];
+        let order = self.hasher.order(ring, ids);
         let (before, after) = table.around(&order, &order.sort_key(of));
         table.span(Cursor::START, before).rev().chain(table.span(after, table.end()).rev())
     }
@@ -138,7 +139,8 @@ impl Rings {
         ring: u8,
         of: &MemberId,
     ) -> impl Iterator<Item = u32> + use<'_, I> {
-        let (table, order) = (&self.tables[usize::from(ring)], self.hasher.order(ring, ids));
+        let table = &self.tables[usize::from(ring)];
+        let order = self.hasher.order(ring, ids);
         let (before, after) = table.around(&order, &order.sort_key(of));
         table.span(after, table.end()).chain(table.span(Cursor::START, before))
     }
@@ -155,13 +157,18 @@ impl Rings {
     ) -> impl Iterator<Item = u32> + use<'_, I> {
         let table = &self.tables[usize::from(ring)];
         let order = self.hasher.order(ring, ids);
-        let (first, last) = (order.sort_key(accuser), order.sort_key(accused));
-        let (to, _) = table.around(&order, &last);
-        let (_, from) = table.around(&order, &first);
-        let wraps = first >= last;
-        let (near, far) = match wraps {
-            true => (table.span(Cursor::START, to), table.span(from, table.end())),
-            false => (table.span(from, to), table.span(Cursor::START, Cursor::START)),
+        let accuser_key = order.sort_key(accuser);
+        let accused_key = order.sort_key(accused);
+
+        let (to, _) = table.around(&order, &accused_key);
+        let (_, from) = table.around(&order, &accuser_key);
+
+        // If the range does not wrap around, `far` is empty.
+        let wraps = accuser_key >= accused_key;
+        let (near, far) = if wraps {
+            (table.span(Cursor::START, to), table.span(from, table.end()))
+        } else {
+            (table.span(from, to), table.span(Cursor::START, Cursor::START))
         };
         near.rev().chain(far.rev())
     }
@@ -170,6 +177,9 @@ impl Rings {
     /// accused itself counts as the farthest. Returns `false` if `a` equals `b`.
     pub fn is_closer(&self, ring: u8, accused: &MemberId, a: &MemberId, b: &MemberId) -> bool {
         let accused = self.hasher.sort_key(ring, accused);
+
+        // Walking backwards reaches the keys below the accused's first, and the others after
+        // wrapping around. Within each group, a greater key is closer.
         let closeness = |id| {
             let sort_key = self.hasher.sort_key(ring, id);
             (sort_key < accused, sort_key)

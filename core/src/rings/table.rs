@@ -45,14 +45,17 @@ pub(super) struct Table {
 }
 
 impl Table {
+    /// Inserts a member. Returns `false` if it is already present.
     pub(super) fn insert<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, index: u32) -> bool {
         let key = order.sort_key(order.ids.id(index));
         let entry = order.entry(index, &key.position);
+
         let Some((run, found)) = self.find(order, &key) else {
             self.replace(0..0, &[entry]);
             return true;
         };
         let Err(at) = found else { return false };
+
         let entries = &self.runs[run].entries;
         let mut grown = Vec::with_capacity(entries.len() + 1);
         grown.extend_from_slice(&entries[..at]);
@@ -68,48 +71,56 @@ impl Table {
         order: &Order<'_, I>,
         indices: &[u32],
     ) -> usize {
-        let entry =
-            |index: &u32| order.entry(*index, &order.sort_key(order.ids.id(*index)).position);
-        let mut batch: Vec<Entry> = indices.iter().map(entry).collect();
-        batch.sort_unstable_by(|a, b| order.cmp(a, b));
-        batch.dedup_by(|a, b| order.cmp(a, b).is_eq());
+        let batch = sorted_entries(order, indices);
         let mut rest = batch.as_slice();
+
         let mut old = core::mem::take(Arc::make_mut(&mut self.runs)).into_iter();
-        let (mut runs, mut added) = (Vec::with_capacity(old.len()), 0);
+        let mut runs = Vec::with_capacity(old.len());
+        let mut added = 0;
         let mut merged = Vec::new();
+
         while let Some(first) = rest.first() {
-            // An entry that sorts before all existing entries belongs in the first run.
-            let begun = old.as_slice().partition_point(|run| {
+            // Find the run in which `first` belongs, and keep the earlier runs unchanged. An entry
+            // that sorts before all existing entries belongs in the first run.
+            let begins_after = old.as_slice().partition_point(|run| {
                 run.first < first.prefix
-                    || run.first == first.prefix && order.cmp(&run.entries[0], first).is_le()
+                    || (run.first == first.prefix && order.cmp(&run.entries[0], first).is_le())
             });
-            runs.extend(old.by_ref().take(begun.saturating_sub(1)));
+            runs.extend(old.by_ref().take(begins_after.saturating_sub(1)));
             let Some(run) = old.next() else { break };
-            let here = match old.as_slice().first() {
+
+            // This run receives all entries that sort before the next run.
+            let count = match old.as_slice().first() {
                 Some(next) => {
                     rest.partition_point(|entry| order.cmp(entry, &next.entries[0]).is_lt())
                 }
                 None => rest.len(),
             };
-            let (batch, later) = rest.split_at(here);
+            let (for_run, later) = rest.split_at(count);
             rest = later;
+
             merged.clear();
-            merge(order, &run.entries, batch, &mut merged);
+            merge(order, &run.entries, for_run, &mut merged);
             added += merged.len() - run.entries.len();
             runs.extend(split_into_runs(&merged));
         }
         runs.extend(old);
+
         // Entries are left over only if the ring was empty.
         added += rest.len();
         runs.extend(split_into_runs(rest));
+
         self.runs = Arc::new(runs);
         added
     }
 
+    /// Removes a member. Returns `false` if it is not present.
     pub(super) fn remove<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, id: &MemberId) -> bool {
         let Some((run, Ok(at))) = self.find(order, &order.sort_key(id)) else { return false };
         let entries = &self.runs[run].entries;
         let mut remaining = [&entries[..at], &entries[at + 1..]].concat();
+
+        // A short run is merged with the next run, or with the previous one if it is the last.
         let mut range = run..run + 1;
         if remaining.len() < RUN_MIN && self.runs.len() > 1 {
             match self.runs.get(run + 1) {
@@ -123,6 +134,7 @@ impl Table {
                 }
             }
         }
+
         self.replace(range, &remaining);
         true
     }
@@ -162,25 +174,38 @@ impl Table {
             let cmp = run.first.cmp(&prefix);
             cmp.then_with(|| order.cmp_full(run.entries[0].index, key)).is_le()
         });
+
         let run = begins_after.saturating_sub(1);
         let entries = &self.runs.get(run)?.entries;
         Some((run, entries.binary_search_by(|entry| order.cmp_key(entry, key))))
     }
 
     fn cursor(&self, run: usize, at: usize) -> Cursor {
-        match at < self.runs[run].entries.len() {
-            true => Cursor { run, at },
-            false => Cursor { run: run + 1, at: 0 },
+        if at < self.runs[run].entries.len() {
+            Cursor { run, at }
+        } else {
+            Cursor { run: run + 1, at: 0 }
         }
     }
 
+    /// Replaces the runs in `range` with as many runs as `entries` needs.
     fn replace(&mut self, range: Range<usize>, entries: &[Entry]) {
         let runs = Arc::make_mut(&mut self.runs);
-        match range.len() == 1 && (1..=RUN_MAX).contains(&entries.len()) {
-            true => runs[range.start] = Run::new(entries),
-            false => drop(runs.splice(range, split_into_runs(entries))),
+        if range.len() == 1 && (1..=RUN_MAX).contains(&entries.len()) {
+            runs[range.start] = Run::new(entries);
+        } else {
+            runs.splice(range, split_into_runs(entries));
         }
     }
+}
+
+/// Returns the entries for the members at `indices`, in ring order and without duplicates.
+fn sorted_entries<I: Ids + ?Sized>(order: &Order<'_, I>, indices: &[u32]) -> Vec<Entry> {
+    let entry = |index: &u32| order.entry(*index, &order.sort_key(order.ids.id(*index)).position);
+    let mut entries: Vec<Entry> = indices.iter().map(entry).collect();
+    entries.sort_unstable_by(|a, b| order.cmp(a, b));
+    entries.dedup_by(|a, b| order.cmp(a, b).is_eq());
+    entries
 }
 
 /// Splits entries evenly into runs of at most [`RUN_MAX`].
@@ -201,8 +226,9 @@ fn merge<I: Ids + ?Sized>(
     out: &mut Vec<Entry>,
 ) {
     for entry in new {
-        let (before, after) =
-            old.split_at(old.partition_point(|existing| order.cmp(existing, entry).is_lt()));
+        let at = old.partition_point(|existing| order.cmp(existing, entry).is_lt());
+        let (before, after) = old.split_at(at);
+
         out.extend_from_slice(before);
         if after.first().is_none_or(|existing| order.cmp(existing, entry).is_ne()) {
             out.push(*entry);
@@ -227,6 +253,7 @@ impl Iterator for Span<'_> {
         if self.from == self.to {
             return None;
         }
+
         let Cursor { run, at } = self.from;
         let entries = &self.runs[run].entries;
         self.from = if at + 1 < entries.len() {
@@ -243,6 +270,7 @@ impl DoubleEndedIterator for Span<'_> {
         if self.from == self.to {
             return None;
         }
+
         if self.to.at == 0 {
             self.to.run -= 1;
             self.to.at = self.runs[self.to.run].entries.len();

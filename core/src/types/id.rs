@@ -41,8 +41,8 @@ impl PartialOrd for MemberId {
 pub(crate) type IdPrefix = [u8; 8];
 
 impl MemberId {
-    /// Returns the last 8 bytes, which identify a member in role changes. If a restored CA gives a workload a
-    /// second id, both have the same suffix.
+    /// Returns the last 8 bytes, which identify a member in role changes. If a restored CA gives a
+    /// workload a second id, both have the same suffix.
     pub fn suffix(&self) -> [u8; 8] {
         self.0.as_chunks().0[3]
     }
@@ -143,7 +143,7 @@ impl NetworkId {
 
 impl fmt::Display for NetworkId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.prefix().iter().try_for_each(|b| write!(f, "{b:02x}"))
+        self.prefix().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! A map and a set for per-peer state, ordered by member id.
 //!
-//! Each event looks up its peer in several of these maps, which are cache-cold because the member
-//! has slept since the previous event. A lookup reads about three cache lines where a `BTreeMap`
+//! Each input looks up its peer in several of these maps, which are cache-cold because the member
+//! has slept since the previous input. A lookup reads about three cache lines where a `BTreeMap`
 //! reads ten, and the map needs two thirds of the memory. However, insertion and removal shift the
 //! other entries, so do not use it for data that a single frame can fill.
 
@@ -33,6 +33,7 @@ impl<V> IdMap<V> {
         if self.entries[at].0 == *id {
             Ok(at)
         } else {
+            // The prefix belongs to another id, so compare whole ids.
             self.entries.binary_search_by_key(id, |(id, _)| *id)
         }
     }
@@ -67,10 +68,13 @@ impl<V> IdMap<V> {
     }
 
     pub(crate) fn get_or_insert_with(&mut self, id: MemberId, new: impl FnOnce() -> V) -> &mut V {
-        let at = self.find(&id).unwrap_or_else(|at| {
-            self.insert_at(at, id, new());
-            at
-        });
+        let at = match self.find(&id) {
+            Ok(at) => at,
+            Err(at) => {
+                self.insert_at(at, id, new());
+                at
+            }
+        };
         &mut self.entries[at].1
     }
 
@@ -136,7 +140,9 @@ impl FromIterator<MemberId> for IdSet {
         let mut entries: Vec<_> = ids.into_iter().map(|id| (id, ())).collect();
         entries.sort_unstable();
         entries.dedup();
-        Self(IdMap { prefixes: entries.iter().map(|(id, ())| id_prefix(id)).collect(), entries })
+
+        let prefixes = entries.iter().map(|(id, ())| id_prefix(id)).collect();
+        Self(IdMap { prefixes, entries })
     }
 }
 

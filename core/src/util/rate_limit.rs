@@ -113,8 +113,10 @@ mod tests {
     #[test]
     fn r21_spending_is_bounded_by_burst_plus_rate() {
         let limit = RateLimit::per_second(5_000, 20);
-        let (mut bucket, mut spent) = (TokenBucket::default(), 0);
+        let mut bucket = TokenBucket::default();
+        let mut spent = 0;
         let start = Mono(1_000_000_000_000);
+
         for second in 0..1_000 {
             let now = start + Duration::from_secs(second);
             while bucket.has(1, limit, now) {
@@ -122,6 +124,7 @@ mod tests {
                 spent += 900;
             }
         }
+
         assert!((25_000..=26_800).contains(&spent), "{spent} bytes in 1000 s at 20 B/s");
         assert!(!bucket.is_full(start) && bucket.is_full(start + Duration::from_secs(2_000)));
     }

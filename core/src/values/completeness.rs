@@ -12,7 +12,8 @@ pub(super) struct Completeness {
     is_complete: bool,
     /// The sequence number that each owner has named, until such a set arrives.
     missing: BTreeMap<MemberId, u64>,
-    /// Start of the wait, which is limited because a Byzantine owner can name a set that it never provides.
+    /// Start of the wait, which is limited because a Byzantine owner can name a set that it never
+    /// provides.
     since: Option<Mono>,
 }
 
@@ -46,7 +47,8 @@ impl Completeness {
     /// or `timeout` after the first call.
     pub(super) fn poll(&mut self, may_grow: bool, timeout: Duration, now: Mono) {
         let is_waiting = may_grow || !self.missing.is_empty();
-        if !is_waiting || now >= *self.since.get_or_insert(now) + timeout {
+        let since = *self.since.get_or_insert(now);
+        if !is_waiting || now >= since + timeout {
             self.set_complete();
         }
     }

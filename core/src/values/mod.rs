@@ -4,10 +4,11 @@
 //! neighbours. Each neighbour requests a delta against its own version from the first announcer,
 //! merges it into its copy, verifies the signed hash, and announces the new version in turn.
 //! Most of that work is per packet, so a small change is pushed to all the owner's ring neighbours
-//! instead, and announced only to members beyond them. As
-//! with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of
-//! all sets, and members whose digests differ compare their sets. A new member starts without any
-//! sets, so its first comparison finds all of them.
+//! instead, and announced only to members beyond them.
+//!
+//! As with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest
+//! of all sets, and members whose digests differ compare their sets. A new member starts without
+//! any sets, so its first comparison finds all of them.
 //!
 //! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members
 //! combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange
@@ -57,7 +58,7 @@ use completeness::Completeness;
 use core::time::Duration;
 use overdue::Overdue;
 use own::LocalValues;
-use requests::{Request, Requests};
+use requests::{Due, Request, Requests};
 use stored::SetStore;
 
 /// All published values known to this member.
@@ -81,12 +82,21 @@ pub(crate) struct Values {
     signed_at: Option<Mono>,
     confirmed: BTreeSet<MemberId>,
     /// For members that have returned with newer values, the lowest set that may be shown (R24).
-    required: BTreeMap<MemberId, (u64, Mono)>,
+    required: BTreeMap<MemberId, Required>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
     /// Members that signed two sets with the same sequence number since the last
     /// [`Values::take_equivocations`], mapped to that number.
     equivocations: BTreeMap<MemberId, u64>,
+}
+
+/// The set that a returned member's values are waiting for (R24).
+#[derive(Debug)]
+struct Required {
+    /// The lowest sequence number that may be shown.
+    number: u64,
+    /// Time until which the hidden set is [carried over](Values::carried_over).
+    until: Mono,
 }
 
 /// An ongoing comparison with a peer.
@@ -173,6 +183,7 @@ impl Values {
         if self.local.expire(now) {
             self.changed.insert(me);
         }
+
         let last = self.store.get(&me)?.head().version().number;
         if !self.local.is_stale() && last >= run {
             return Some(last);
@@ -195,43 +206,42 @@ impl Values {
         signer: &mut dyn Signer,
         ctx: &ValuesContext<'_>,
     ) -> Option<(Hash, usize)> {
-        let (me, limit, now) = (ctx.me, publish_limit(ctx.members), ctx.now);
+        let ValuesContext { me, now, .. } = *ctx;
+        let limit = publish_limit(ctx.members);
         if self.local.expire(now) {
             self.changed.insert(me);
         }
+
         let is_due = self.local.is_due(limit, now);
         if !is_due && !self.local.has_withdrawals() {
             return None;
         }
-        let pairs: Vec<_> = if is_due {
-            self.local.iter().collect()
-        } else {
-            // R21: only the withdrawals bypass the limit. They empty a value instead of removing
-            // its key, because removed keys accumulate until a change is sent as a full set (R20).
-            let signed = self.store.get(&me).into_iter().flat_map(ValueSet::iter);
-            signed
-                .map(|(key, value)| {
-                    (key, if self.local.is_withdrawn(key) { &[][..] } else { value })
-                })
-                .collect()
-        };
+        // Only withdrawals bypass the rate limit (R21).
+        let pairs: Vec<_> =
+            if is_due { self.local.iter().collect() } else { self.pairs_after_withdrawals(&me) };
+
+        // Peers may store a foreign set, to which a delta would not apply.
         let last = self.store.version(&me).number;
         let foreign = self.local.foreign_since(last);
         let previous = if foreign.is_none() { self.store.get(&me) } else { None };
-        // This can only overflow if another process with this member's key has used the maximum
-        // sequence number.
-        let lowest = if is_due { epoch.max(self.local.promised().unwrap_or(0)) } else { 0 };
-        let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(lowest));
+
         let has_changed =
             previous.is_none_or(|previous| !previous.iter().eq(pairs.iter().copied()));
-        let number = number.filter(|_| has_changed || !is_due || self.local.promised().is_some());
-        let sign =
-            |number| ValueSet::sign(network, &me, number, previous, pairs.into_iter(), signer);
-        let Some(set) = number.map(sign) else {
+        let must_sign = has_changed || !is_due || self.local.promised().is_some();
+        // This can only overflow if another process with this member's key has used the maximum
+        // sequence number.
+        let next = foreign.unwrap_or(last).checked_add(1);
+        let Some(next) = next.filter(|_| must_sign) else {
             self.local.on_unchanged();
             return None;
         };
-        let (hash, size) = (*set.head().hash(), set.update_size(previous));
+
+        let lowest = if is_due { epoch.max(self.local.promised().unwrap_or(0)) } else { 0 };
+        let set =
+            ValueSet::sign(network, &me, next.max(lowest), previous, pairs.into_iter(), signer);
+        let hash = *set.head().hash();
+        let size = set.update_size(previous);
+
         let cost = VALUES_CHANGE + size;
         if is_due {
             self.local.on_signed(cost, limit, now);
@@ -239,19 +249,29 @@ impl Values {
             self.local.on_withdrawn(cost, limit, now);
         }
         self.put(set, cost, limit, ctx);
-        (self.signed_at, self.confirmed) = (Some(now), BTreeSet::new());
+        self.signed_at = Some(now);
+        self.confirmed.clear();
         Some((hash, size))
     }
 
-    /// Records a ping with the same digest. The last member to leave has nobody left to ask, and one
-    /// confirmation is all that it needs.
+    /// Returns the last signed pairs, with the withdrawn values emptied. Their keys stay, because
+    /// removed keys accumulate until a change is sent as a full set (R20).
+    fn pairs_after_withdrawals(&self, me: &MemberId) -> Vec<(&str, &[u8])> {
+        let signed = self.store.get(me).into_iter().flat_map(ValueSet::iter);
+        signed
+            .map(|(key, value)| (key, if self.local.is_withdrawn(key) { &[][..] } else { value }))
+            .collect()
+    }
+
+    /// Counts a ping with the same digest as the first confirmation of the local set. The last
+    /// member to leave has nobody left to ask, and one confirmation is all that it needs.
     pub(crate) fn on_agreement(&mut self, peer: MemberId) {
         if self.confirmed.is_empty() {
             self.confirmed.insert(peer);
         }
     }
 
-    /// Asks the neighbours that have not confirmed the last local set for the version that they store.
+    /// Asks the neighbours that have not confirmed the last local set which version they store.
     pub(crate) fn request_confirmations(&self, ctx: &mut ValuesContext<'_>) {
         let own = AdvertisedSet { id: ctx.me.prefix(), version: self.store.version(&ctx.me) };
         for peer in ctx.neighbours.iter().filter(|peer| !self.confirmed.contains(peer)) {
@@ -263,8 +283,8 @@ impl Values {
         self.local.iter().next().is_some()
     }
 
-    /// Returns `true` if a local change is unsigned, or has been confirmed by fewer than `neighbours`. One
-    /// suffices if it was signed before `since`, because it has then had time to spread.
+    /// Returns `true` if a local change is unsigned, or has fewer than `neighbours` confirmations.
+    /// One suffices if it was signed before `since`, because it has then had time to spread.
     pub(crate) fn is_unconfirmed(&self, neighbours: usize, since: Mono) -> bool {
         let needed = self.signed_at.map_or(0, |at| if at > since { neighbours } else { 1 });
         neighbours > 0 && (self.local.is_stale() || self.confirmed.len() < needed)
@@ -315,6 +335,7 @@ impl Values {
         for advertised in sets {
             let Some(ix) = ctx.members.ix_by_prefix(&advertised.id) else { continue };
             let id = ctx.members.id(ix);
+
             let may_exchange = is_neighbour || id == from || id == ctx.me;
             if may_exchange && self.store.version(&id) < advertised.version {
                 self.add_request(id, from, Some(advertised.version), ctx);
@@ -322,6 +343,7 @@ impl Values {
             if is_neighbour && id == ctx.me && self.store.version(&id) == advertised.version {
                 self.confirmed.insert(from);
             }
+
             if wants {
                 self.serve(from, &id, advertised.version, may_exchange, ctx);
             } else if let Some(request) = self.requests.get(&id, &from)
@@ -360,19 +382,18 @@ impl Values {
         let may_serve = may_exchange && self.may_serve(to, ctx);
         let newer =
             self.store.get(id).filter(|set| may_serve && set.head().version() > peer_version);
-        match newer {
-            Some(set) => {
-                self.send(to, Frame::Values(set.change_since(peer_version.number)).encode(), ctx)
-            }
-            // An echo is no larger than its request. Charging for it would let a third party spend
-            // the requester's budget.
-            None => {
-                // An owner learns whether its set has arrived.
-                let stored = if to == *id { self.store.version(id) } else { peer_version };
-                let echo = AdvertisedSet { id: id.prefix(), version: stored.min(peer_version) };
-                ctx.out.send(to, Lane::Sync, Frame::ValuesAnnounce(alloc::vec![echo]).encode());
-            }
+        if let Some(set) = newer {
+            let frame = Frame::Values(set.change_since(peer_version.number)).encode();
+            self.send(to, frame, ctx);
+            return;
         }
+
+        // The owner is told if an older version is stored, and so learns whether its set arrived.
+        let stored = if to == *id { self.store.version(id) } else { peer_version };
+        let echo = AdvertisedSet { id: id.prefix(), version: stored.min(peer_version) };
+        // An echo is no larger than its request. Charging for it would let a third party spend the
+        // requester's budget.
+        ctx.out.send(to, Lane::Sync, Frame::ValuesAnnounce(alloc::vec![echo]).encode());
     }
 
     fn may_serve(&self, to: MemberId, ctx: &ValuesContext<'_>) -> bool {
@@ -381,45 +402,61 @@ impl Values {
         has_capacity && self.served.get(&to).is_none_or(|served| served.has(1, limit, ctx.now))
     }
 
+    /// Sends a frame, and charges it to the peer's rate limit.
     fn send(&mut self, to: MemberId, frame: Vec<u8>, ctx: &mut ValuesContext<'_>) {
-        let (limit, now) = (ctx.peer_limit(self.store.bytes()), ctx.now);
         if !self.served.contains_key(&to) {
-            self.served.retain(|_, served| !served.is_full(now));
+            self.served.retain(|_, served| !served.is_full(ctx.now));
         }
-        self.served.entry(to).or_default().take(frame.len() as u64, limit, now);
+
+        let limit = ctx.peer_limit(self.store.bytes());
+        self.served.entry(to).or_default().take(frame.len() as u64, limit, ctx.now);
         ctx.out.send(to, Lane::Sync, frame);
     }
 
     /// Requests the sets that peers have offered, and starts the comparisons that are due.
     pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
-        let (delta, now) = (ctx.members.slow_delta(), ctx.now);
+        self.send_requests(ctx);
+        self.poll_walks(ctx);
+    }
+
+    /// Sends the requests that are due, in one frame per peer.
+    fn send_requests(&mut self, ctx: &mut ValuesContext<'_>) {
         let base = |id: &MemberId| self.store.may_fetch(id, ctx).then(|| self.store.version(id));
+        let due = self.requests.due(base, ctx.members.slow_delta(), ctx.now);
+
         let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
-        for (peer, id, version) in self.requests.due(base, delta, now) {
-            wants.entry(peer).or_default().push(AdvertisedSet { id: id.prefix(), version });
+        for Due { peer, owner, base } in due {
+            wants
+                .entry(peer)
+                .or_default()
+                .push(AdvertisedSet { id: owner.prefix(), version: base });
         }
         for (peer, sets) in wants {
             ctx.out.send(peer, Lane::Sync, Frame::ValuesWant(sets).encode());
         }
+    }
+
+    /// Ends the comparisons that have timed out, and starts those that are due.
+    fn poll_walks(&mut self, ctx: &mut ValuesContext<'_>) {
+        let now = ctx.now;
         self.walks.retain(|_, walk| walk.deadline > now);
+
         // Concurrent comparisons would find the same sets, so they are staggered.
-        while (self.next_walk <= now || self.walks.is_empty() && self.requests.is_idle())
+        while (self.next_walk <= now || (self.walks.is_empty() && self.requests.is_idle()))
             && let Some((peer, pong)) = self.differing.pop_front()
         {
-            if pong.values != self.digest(pong.token) {
-                self.next_walk = now + ctx.members.delta() / 4;
-                let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
-                let budget = WALK_MAX + ctx.members.len();
-                self.request_nodes(
-                    peer,
-                    Walk {
-                        deadline: now + ctx.members.params().stretch(ctx.members.delta() * 4),
-                        frontier,
-                        budget,
-                    },
-                    ctx,
-                );
+            if pong.values == self.digest(pong.token) {
+                continue;
             }
+
+            let delta = ctx.members.delta();
+            self.next_walk = now + delta / 4;
+            let walk = Walk {
+                deadline: now + ctx.members.params().stretch(delta * 4),
+                frontier: alloc::vec![(Prefix::ROOT, self.store.root().into())],
+                budget: WALK_MAX + ctx.members.len(),
+            };
+            self.request_nodes(peer, walk, ctx);
         }
     }
 
@@ -428,10 +465,10 @@ impl Values {
     /// Handles a response, or a change that its owner has pushed on top of the set `pushed_on`.
     /// Returns the set if its signature must be verified.
     ///
-    /// R20: if a delta does not match the hash, the full set is requested from the same peer to
-    /// determine who is at fault. If a correct delta would have matched, the peer sent a bad one.
-    /// Otherwise the owner signed a set that does not derive from the previous one, and is charged
-    /// for the full set.
+    /// If a delta does not match the hash, the full set is requested from the same peer to
+    /// determine who is at fault (R20). If a correct delta would have matched, the peer sent a bad
+    /// one. Otherwise the owner signed a set that does not derive from the previous one, and is
+    /// charged for the full set.
     pub(crate) fn on_change(
         &mut self,
         from: MemberId,
@@ -448,11 +485,15 @@ impl Values {
             Err(HeadError::Foreign) => return Ok(None),
             Ok(_) | Err(HeadError::Malformed) => return Err(Misbehaviour::Malformed),
         };
-        let (id, version) = (head.owner(), head.version());
-        let (base, pending) = (self.store.version(&id), self.requests.get(&id, &from));
+        let id = head.owner();
+        let version = head.version();
+
+        let base = self.store.version(&id);
+        let pending = self.requests.get(&id, &from);
         let request = match (pushed_on, pending) {
             // A delta that is late, because the full set has been requested since, is ignored.
             (None, Some(request)) if request.failed_delta.is_none() || change.is_whole => request,
+            // A push that can be applied counts as the response to an implicit request.
             (Some(number), None)
                 if (change.is_whole || number == base.number)
                     && self.store.may_fetch(&id, ctx)
@@ -460,22 +501,27 @@ impl Values {
             {
                 Request { base, is_announced: true, failed_delta: None, since: ctx.now }
             }
+            // Any other push counts as an announcement.
             (Some(_), _) => {
                 self.add_request(id, from, Some(version), ctx);
                 return Ok(None);
             }
             (None, _) => return Ok(None),
         };
+
         if version <= base {
-            // After a bad delta, only a new set or the timeout frees the slot, which bounds hashing.
-            self.requests.set(id, from, request.failed_delta.map(|_| request));
+            // After a bad delta, only a new set or the timeout frees the slot, which bounds the
+            // hashing that a peer can cause.
+            let kept = request.failed_delta.is_some().then_some(request);
+            self.requests.set(id, from, kept);
             return Ok(None);
         }
+
+        // The peer forged its earlier delta if a correct one exists between the same two versions.
         let stored = self.store.get(&id);
-        let was_forged = |set: &ValueSet| {
-            (request.base, request.failed_delta) == (base, Some(version))
-                && set.delta_from(stored).is_some()
-        };
+        let is_retry = request.base == base && request.failed_delta == Some(version);
+        let was_forged = |set: &ValueSet| is_retry && set.delta_from(stored).is_some();
+
         match ValueSet::assemble(head, change.is_whole, &change.pairs, stored) {
             Some(set) if !was_forged(&set) => {
                 self.requests.set(id, from, None);
@@ -485,8 +531,10 @@ impl Values {
             None if !change.is_whole => {
                 let request = Request { failed_delta: Some(version), since: ctx.now, ..request };
                 self.requests.set(id, from, Some(request));
-                let all = AdvertisedSet { id: id.prefix(), version: SetVersion::default() };
-                ctx.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![all]).encode());
+
+                // Advertising no version at all asks for the full set.
+                let want = AdvertisedSet { id: id.prefix(), version: SetVersion::default() };
+                ctx.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![want]).encode());
                 Ok(None)
             }
             Some(_) | None => Err(Misbehaviour::BadSignature),
@@ -496,32 +544,38 @@ impl Values {
     /// Stores a set with a valid signature. Returns `false` if it is the local member's.
     pub(crate) fn accept(&mut self, set: ValueSet, ctx: &mut ValuesContext<'_>) -> bool {
         let id = set.head().owner();
+        let number = set.head().version().number;
         if id == ctx.me {
             planted!(OldRunKept => return false);
-            // R23: signed by an earlier run, or by another process with this member's key.
-            self.local.on_foreign(set.head().version().number);
+            // An earlier run or another process with this member's key signed the set, so it must
+            // be superseded (R23).
+            self.local.on_foreign(number);
             return false;
         }
-        let number = set.head().version().number;
+
         if self.store.version(&id).number == number {
             self.equivocations.insert(id, number);
         }
         let size = set.update_size(self.store.get(&id));
         let limit = owner_limit(ctx.members);
         self.put(set, VALUES_CHANGE + size, limit, ctx);
-        if self.required.get(&id).is_some_and(|(required, _)| number >= *required) {
+
+        if self.required.get(&id).is_some_and(|required| number >= required.number) {
             self.required.remove(&id);
         }
         self.changed.insert(id);
         self.completeness.on_set(&id, number);
         self.overdue.on_set(&id, number);
-        // R22: a correct member rarely uses more than half of its limit. A peer may be replaying old
-        // sets one by one, so query a random neighbour, which probably has the newest.
-        if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, ctx.now) {
-            let at = ctx.rng.below(ctx.neighbours.len() as u64) as usize;
-            if let Some(other) = ctx.neighbours.iter().nth(at).filter(|it| ctx.out.is_connected(it))
+
+        // A correct member rarely uses more than half of its limit. A peer may be replaying old
+        // sets one by one, so query a random neighbour, which probably has the newest (R22).
+        let half_limit = RateLimit { burst: limit.burst / 2, ..limit };
+        if self.store.is_rate_limited(&id, half_limit, ctx.now) {
+            let index = ctx.rng.below(ctx.neighbours.len() as u64) as usize;
+            if let Some(neighbour) = ctx.neighbours.iter().nth(index)
+                && ctx.out.is_connected(neighbour)
             {
-                self.add_request(id, *other, None, ctx);
+                self.add_request(id, *neighbour, None, ctx);
             }
         }
         true
@@ -544,7 +598,9 @@ impl Values {
     pub(crate) fn on_pong(&mut self, from: MemberId, pong: &Datagram, ctx: &ValuesContext<'_>) {
         let differs =
             pong.values != ValuesDigest::default() && pong.values != self.digest(pong.token);
-        let may_walk = self.walked.get(&from).is_none_or(|it| it.has(1, ctx.walk_limit(), ctx.now));
+        let may_walk =
+            self.walked.get(&from).is_none_or(|walked| walked.has(1, ctx.walk_limit(), ctx.now));
+
         if let Some((_, queued)) = self.differing.iter_mut().find(|(peer, _)| *peer == from) {
             *queued = *pong;
         } else if differs && may_walk && !self.walks.contains_key(&from) {
@@ -556,6 +612,7 @@ impl Values {
     fn request_nodes(&mut self, peer: MemberId, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
         let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
         walk.budget = walk.budget.saturating_sub(nodes.len());
+
         let frame = Frame::ValuesWalkRequest(WalkRequest { nodes }).encode();
         self.walked.entry(peer).or_default().take(frame.len() as u64, ctx.walk_limit(), ctx.now);
         ctx.out.send(peer, Lane::Sync, frame);
@@ -585,10 +642,12 @@ impl Values {
     ) {
         let Some(mut walk) = self.walks.remove(&from) else { return };
         self.walked.entry(from).or_default().take(bytes as u64, ctx.walk_limit(), ctx.now);
+
         let differences = self.store.compare(response);
         for id in &differences.members {
             self.add_request(*id, from, None, ctx);
         }
+
         walk.frontier.extend(differences.deeper);
         if !walk.frontier.is_empty() && walk.budget > 0 {
             self.request_nodes(from, walk, ctx);
@@ -597,7 +656,8 @@ impl Values {
 
     // ---- completeness ----
 
-    /// Waits for the set that a live member has named in a note or an answer (R33). It is overdue at `deadline`.
+    /// Waits for the set that a live member has named in a note or an answer (R33). It is overdue
+    /// at `deadline`.
     pub(crate) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
         if number > self.number(&owner) {
             self.completeness.expect(owner, number);
@@ -638,14 +698,27 @@ impl Values {
 
     /// Hides the stored set of a member that has restarted or is live again, if its `note` shows
     /// that the set is out of date (R24).
-    /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do not extend.
+    ///
+    /// [`Values::carried_over`] returns that set with the deadline `until`, which later notes do
+    /// not extend.
     pub(crate) fn on_returned(&mut self, note: &Note, until: Mono) {
-        let (id, required) = (note.id(), note.values().max(note.run()));
+        let id = note.id();
+        let number = note.values().max(note.run());
         let stored = self.store.get(&id).map(|set| set.head().version().number);
-        // Without a stored set, a peer may still supply an outdated one.
-        if stored.map_or_else(|| note.values() > 0, |number| number < required) {
-            self.required.entry(id).or_insert((0, until)).0 = required;
-            self.changed.extend(stored.map(|_| id));
+
+        let must_hide = match stored {
+            Some(stored) => stored < number,
+            // Without a stored set, a peer may still supply an outdated one.
+            None => note.values() > 0,
+        };
+        if !must_hide {
+            return;
+        }
+
+        let required = self.required.entry(id).or_insert(Required { number, until });
+        required.number = number;
+        if stored.is_some() {
+            self.changed.insert(id);
         }
     }
 
@@ -688,8 +761,9 @@ impl Values {
         own.into_iter().flatten().chain(others.into_iter().flatten())
     }
 
+    /// Returns the hidden set of a returned member, and the time until which it may be used (R24).
     pub(crate) fn carried_over(&self, id: &MemberId) -> Option<(Mono, &ValueSet)> {
-        Some((self.required.get(id)?.1, self.store.get(id)?))
+        Some((self.required.get(id)?.until, self.store.get(id)?))
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -713,14 +787,12 @@ impl Values {
 
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
-        let overdue = self
-            .completeness
-            .deadline(ctx.members.params().slow_detection())
-            .filter(|at| *at > ctx.now);
-        let overdue = overdue.into_iter().chain(self.overdue.next());
+        let local = self.local.next(publish_limit(ctx.members), ctx.now);
+        let requests = self.requests.next(ctx.members.slow_delta());
         let walk = (!self.differing.is_empty()).then_some(self.next_walk);
-        let requests =
-            self.requests.next(ctx.members.slow_delta()).into_iter().chain(walk).chain(overdue);
-        self.local.next(publish_limit(ctx.members), ctx.now).into_iter().chain(requests).min()
+        let timeout = ctx.members.params().slow_detection();
+        let complete = self.completeness.deadline(timeout).filter(|at| *at > ctx.now);
+
+        [local, requests, walk, complete, self.overdue.next()].into_iter().flatten().min()
     }
 }

@@ -1,9 +1,10 @@
 //! Notices when a set that its owner has named does not arrive (R33).
 //!
-//! Probes need no link, but values do. A member can therefore stay live while its stored values grow old.
+//! Probes need no link, but values do. A member can therefore stay live while its stored values
+//! grow old.
 
 use crate::{MemberId, Mono};
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 #[derive(Debug, Default)]
 pub(super) struct Overdue {
@@ -21,17 +22,17 @@ struct Missing {
 
 impl Overdue {
     pub(super) fn expect(&mut self, owner: MemberId, number: u64, deadline: Mono) {
-        self.missing.entry(owner).or_insert_with(|| {
+        if let Entry::Vacant(entry) = self.missing.entry(owner) {
             self.deadlines.insert((deadline, owner));
-            Missing { number, deadline: Some(deadline) }
-        });
+            entry.insert(Missing { number, deadline: Some(deadline) });
+        }
     }
 
     pub(super) fn on_set(&mut self, owner: &MemberId, number: u64) {
-        let Some(missing) = self.missing.get(owner).filter(|missing| number >= missing.number)
-        else {
+        let Some(missing) = self.missing.get(owner) else { return };
+        if number < missing.number {
             return;
-        };
+        }
 
         if let Some(deadline) = missing.deadline {
             self.deadlines.remove(&(deadline, *owner));
@@ -49,7 +50,10 @@ impl Overdue {
 
     /// Returns an owner whose set has just become overdue.
     pub(super) fn poll(&mut self, now: Mono) -> Option<MemberId> {
-        self.next().filter(|deadline| *deadline <= now)?;
+        if self.next()? > now {
+            return None;
+        }
+
         let (_, owner) = self.deadlines.pop_first()?;
         self.missing.get_mut(&owner)?.deadline = None;
         Some(owner)
@@ -62,7 +66,9 @@ mod tests {
 
     #[test]
     fn r33_set_is_overdue_from_its_first_deadline_until_it_arrives() {
-        let (mut overdue, owner) = (Overdue::default(), MemberId([1; 32]));
+        let mut overdue = Overdue::default();
+        let owner = MemberId([1; 32]);
+
         for number in [10, 20] {
             overdue.expect(owner, number, Mono(number));
             overdue.expect(owner, number + 1, Mono(number + 5));

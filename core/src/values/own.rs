@@ -39,24 +39,36 @@ struct Published {
     is_withdrawable: bool,
 }
 
+/// What one value counts towards the size limits.
+struct Footprint {
+    len: usize,
+    is_withdrawable: bool,
+}
+
 impl LocalValues {
     /// Checks the changes against the size limits.
     pub(super) fn check(&self, changes: &[SetValue]) -> Result<(), Refused> {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
             return Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         }
-        let stored = self.pairs.iter().map(|(key, published)| {
-            (key.as_str(), Some((published.value.len(), published.is_withdrawable)))
-        });
-        let new = changes.iter().map(|SetValue { key, value, is_withdrawable, .. }| {
-            (key.as_str(), value.as_ref().map(|value| (value.len(), *is_withdrawable)))
-        });
-        let after: BTreeMap<&str, Option<(usize, bool)>> = stored.chain(new).collect();
-        let (mut size, mut withdrawable) = (0, 0);
-        for (key, (len, is_withdrawable)) in after.iter().filter_map(|(k, v)| Some((k, (*v)?))) {
-            size += PAIR_OVERHEAD + key.len() + len;
-            withdrawable += usize::from(is_withdrawable);
+
+        // The pairs as they would be after the changes.
+        let mut pairs: BTreeMap<&String, Footprint> = BTreeMap::new();
+        for (key, Published { value, is_withdrawable, .. }) in &self.pairs {
+            pairs.insert(key, Footprint { len: value.len(), is_withdrawable: *is_withdrawable });
         }
+        for SetValue { key, value, is_withdrawable, .. } in changes {
+            if let Some(value) = value {
+                pairs
+                    .insert(key, Footprint { len: value.len(), is_withdrawable: *is_withdrawable });
+            } else {
+                pairs.remove(key);
+            }
+        }
+
+        let size: usize =
+            pairs.iter().map(|(key, value)| PAIR_OVERHEAD + key.len() + value.len).sum();
+        let withdrawable = pairs.values().filter(|value| value.is_withdrawable).count();
         if size > VALUES_MAX {
             Err(Refused::TooLarge { limit: VALUES_MAX })
         } else if withdrawable > VALUES_WITHDRAWABLE_MAX {
@@ -70,18 +82,17 @@ impl LocalValues {
     pub(super) fn set(&mut self, changes: Vec<SetValue>, now: Mono) -> bool {
         let mut has_changed = false;
         for SetValue { key, value, lifetime, is_withdrawable } in changes {
-            let until = lifetime.map(|lifetime| now + lifetime);
-            let before = match value {
-                Some(value) => {
-                    has_changed |= self.pairs.get(&key).is_none_or(|stored| {
-                        stored.value != value || stored.is_withdrawable != is_withdrawable
-                    });
-                    self.pairs.insert(key, Published { value, until, is_withdrawable });
-                    continue;
-                }
-                None => self.pairs.remove(&key),
+            let Some(value) = value else {
+                has_changed |= self.pairs.remove(&key).is_some();
+                continue;
             };
-            has_changed |= before.is_some();
+
+            // Lifetimes are not signed, so a new lifetime alone is not a change (R23).
+            has_changed |= self.pairs.get(&key).is_none_or(|stored| {
+                stored.value != value || stored.is_withdrawable != is_withdrawable
+            });
+            let until = lifetime.map(|lifetime| now + lifetime);
+            self.pairs.insert(key, Published { value, until, is_withdrawable });
         }
         self.finish_update(has_changed)
     }
@@ -95,12 +106,15 @@ impl LocalValues {
         self.finish_update(true)
     }
 
+    /// Recomputes the state that derives from the pairs, and returns `has_changed`.
     fn finish_update(&mut self, has_changed: bool) -> bool {
         self.expires = self.pairs.values().filter_map(|published| published.until).min();
+
         let has_withdrawable = self.pairs.values().any(|published| published.is_withdrawable);
         let size: usize =
             self.iter().map(|(key, value)| PAIR_OVERHEAD + key.len() + value.len()).sum();
         self.reserved = if has_withdrawable { (VALUES_CHANGE + size) as u64 } else { 0 };
+
         self.is_stale |= has_changed;
         has_changed
     }
@@ -121,11 +135,13 @@ impl LocalValues {
     }
 
     /// Returns the lowest number of the next full update, given that of the `last` set. Withdrawals
-    /// may be signed before it, and must not pass for it.
+    /// may be signed before it and must not be mistaken for it, so each has a number reserved.
     pub(super) fn promise(&mut self, last: u64) -> u64 {
         self.is_stale = true;
         let next = last.saturating_add(1 + self.withdrawable.len() as u64);
-        *self.promised.insert(next.max(self.promised.unwrap_or(0)))
+        let promised = next.max(self.promised.unwrap_or(0));
+        self.promised = Some(promised);
+        promised
     }
 
     pub(super) fn promised(&self) -> Option<u64> {
@@ -196,10 +212,13 @@ mod tests {
 
     #[test]
     fn r23_values_expire_locally_and_refresh_without_traffic() {
-        let (mut own, at) = (LocalValues::default(), |s| Mono(0) + Duration::from_secs(s));
+        let mut own = LocalValues::default();
+        let at = |seconds| Mono(0) + Duration::from_secs(seconds);
+
         assert!(own.set(vec![change("a", Some(1), Some(60)), change("b", Some(1), None)], at(0)));
         own.on_unchanged();
         assert!(!own.set(vec![change("a", Some(1), Some(60))], at(30)) && !own.is_stale);
+
         assert!(!own.expire(at(89)) && own.iter().count() == 2);
         assert!(own.expire(at(90)) && own.is_stale && own.iter().map(|(key, _)| key).eq(["b"]));
         assert_eq!(own.expires, None);
@@ -210,13 +229,16 @@ mod tests {
         let mut own = LocalValues::default();
         let too_large = Err(Refused::TooLarge { limit: VALUES_MAX });
         let half = VALUES_MAX / 2;
+
         own.set(vec![change("a", Some(half), None)], Mono(0));
         assert_eq!(own.check(&[change("b", Some(half), None)]), too_large);
         assert_eq!(own.check(&[change("b", Some(half), None), change("a", None, None)]), Ok(()));
         assert_eq!(own.check(&[change("a", Some(half + 99), None)]), Ok(()));
+
         let long = "k".repeat(VALUE_KEY_MAX + 1);
         let too_long = Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         assert_eq!(own.check(&[change(&long, None, None)]), too_long);
+
         let claim = |n| SetValue { is_withdrawable: true, ..change(&"k".repeat(n), Some(0), None) };
         let claims: Vec<_> = (0..=VALUES_WITHDRAWABLE_MAX).map(|n| claim(n + 1)).collect();
         assert!(own.check(&claims).is_err() && own.check(&claims[1..]).is_ok());

@@ -19,6 +19,13 @@ struct Peer {
     in_flight: BTreeMap<MemberId, Request>,
 }
 
+impl Peer {
+    /// Returns `true` if another request may be in flight.
+    fn has_capacity(&self) -> bool {
+        self.in_flight.len() < VALUES_ASKED_PER_PEER
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Offer {
     /// The announced version, or `None` if a comparison merely found a difference.
@@ -34,6 +41,22 @@ pub(super) struct Request {
     /// The version of a delta that did not match its signed hash. The full set was requested (R20).
     pub(super) failed_delta: Option<SetVersion>,
     pub(super) since: Mono,
+}
+
+impl Request {
+    /// Returns the time at which the request times out.
+    fn deadline(&self, delta: Duration) -> Mono {
+        self.since + delta * 2
+    }
+}
+
+/// A request that must be sent to `peer`.
+#[derive(Debug)]
+pub(super) struct Due {
+    pub(super) peer: MemberId,
+    pub(super) owner: MemberId,
+    /// The local version of the owner's set.
+    pub(super) base: SetVersion,
 }
 
 impl Requests {
@@ -64,41 +87,46 @@ impl Requests {
         self.peers.values().map(|peer| peer.in_flight.len()).max().unwrap_or(0)
     }
 
-    /// Returns the requests to send now, as the peer, the owner and the local version. `base`
-    /// returns the local version of an owner's set, or `None` if no newer one may be fetched.
+    /// Returns the requests to send now. `base` returns the local version of an owner's set, or
+    /// `None` if no newer one may be fetched.
     pub(super) fn due(
         &mut self,
         base: impl Fn(&MemberId) -> Option<SetVersion>,
         delta: Duration,
         now: Mono,
-    ) -> Vec<(MemberId, MemberId, SetVersion)> {
+    ) -> Vec<Due> {
         for peer in self.peers.values_mut() {
-            peer.in_flight.retain(|_, request| request.since + delta * 2 > now);
+            peer.in_flight.retain(|_, request| request.deadline(delta) > now);
         }
+
         let mut due = Vec::new();
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
-            loop {
-                // Sets that no other peer is sending come first, so that peers share a download.
-                let offers = || self.offer_times(&id, delta).filter(|(_, at)| *at <= now);
-                let next = offers().find(|(owner, _)| !self.is_requested(owner));
-                let next = next.or_else(|| offers().next());
-                let (Some((owner, _)), Some(peer)) = (next, self.peers.get_mut(&id)) else { break };
+            while let Some(owner) = self.next_offer(&id, delta, now)
+                && let Some(peer) = self.peers.get_mut(&id)
+            {
                 let version = peer.offers.remove(&owner).and_then(|offer| offer.version);
-                if let Some(base) = base(&owner).filter(|base| version.is_none_or(|it| it > *base))
-                {
-                    let request = Request {
-                        base,
-                        is_announced: version.is_some(),
-                        failed_delta: None,
-                        since: now,
-                    };
-                    peer.in_flight.insert(owner, request);
-                    due.push((id, owner, base));
+                let Some(base) = base(&owner) else { continue };
+                if version.is_some_and(|version| version <= base) {
+                    continue;
                 }
+
+                let is_announced = version.is_some();
+                let request = Request { base, is_announced, failed_delta: None, since: now };
+                peer.in_flight.insert(owner, request);
+                due.push(Due { peer: id, owner, base });
             }
         }
+
         self.peers.retain(|_, peer| !peer.offers.is_empty() || !peer.in_flight.is_empty());
         due
+    }
+
+    /// Returns the owner of the next set to request from `peer`. Sets that no other peer is sending
+    /// come first, so that peers share a download.
+    fn next_offer(&self, peer: &MemberId, delta: Duration, now: Mono) -> Option<MemberId> {
+        let due = || self.offer_times(peer, delta).filter(|(_, at)| *at <= now);
+        let unrequested = due().find(|(owner, _)| !self.is_requested(owner));
+        unrequested.or_else(|| due().next()).map(|(owner, _)| owner)
     }
 
     /// Returns the time at which each offer is due, unless it waits for a response from that peer.
@@ -107,15 +135,14 @@ impl Requests {
         peer: &MemberId,
         delta: Duration,
     ) -> impl Iterator<Item = (MemberId, Mono)> {
-        let peer = self.peers.get(peer).filter(|peer| peer.in_flight.len() < VALUES_ASKED_PER_PEER);
+        let peer = self.peers.get(peer).filter(|peer| peer.has_capacity());
         let offers = peer.into_iter().flat_map(|peer| {
             peer.offers.iter().filter(|(owner, _)| !peer.in_flight.contains_key(owner))
         });
+
         offers.map(move |(owner, offer)| {
-            (
-                *owner,
-                offer.since + if self.is_requested(owner) { delta / 4 } else { Duration::ZERO },
-            )
+            let delay = if self.is_requested(owner) { delta / 4 } else { Duration::ZERO };
+            (*owner, offer.since + delay)
         })
     }
 
@@ -129,16 +156,18 @@ impl Requests {
 
     /// Replaces or ends the request to `peer` for the set of `owner`.
     pub(super) fn set(&mut self, owner: MemberId, peer: MemberId, request: Option<Request>) {
-        let in_flight = &mut self.peers.entry(peer).or_default().in_flight;
-        in_flight.remove(&owner);
-        if in_flight.len() < VALUES_ASKED_PER_PEER {
-            in_flight.extend(request.map(|request| (owner, request)));
+        let peer = self.peers.entry(peer).or_default();
+        peer.in_flight.remove(&owner);
+        if let Some(request) = request
+            && peer.has_capacity()
+        {
+            peer.in_flight.insert(owner, request);
         }
     }
 
     /// Returns `true` if another request could be sent to `peer`.
     pub(super) fn has_capacity(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_none_or(|peer| peer.in_flight.len() < VALUES_ASKED_PER_PEER)
+        self.peers.get(peer).is_none_or(Peer::has_capacity)
     }
 
     pub(super) fn on_link_down(&mut self, peer: &MemberId) {
@@ -149,7 +178,7 @@ impl Requests {
     pub(super) fn next(&self, delta: Duration) -> Option<Mono> {
         let requests = self.peers.values().flat_map(|peer| peer.in_flight.values());
         let offers = self.peers.keys().flat_map(|peer| self.offer_times(peer, delta));
-        requests.map(|request| request.since + delta * 2).chain(offers.map(|(_, at)| at)).min()
+        requests.map(|request| request.deadline(delta)).chain(offers.map(|(_, at)| at)).min()
     }
 }
 
@@ -167,20 +196,23 @@ mod tests {
     /// Returns the peers that are asked at `ms`.
     fn asked(requests: &mut Requests, ms: u64) -> Vec<MemberId> {
         let due = requests.due(|_| Some(SetVersion::default()), DELTA, at(ms));
-        due.into_iter().map(|(peer, ..)| peer).collect()
+        due.into_iter().map(|request| request.peer).collect()
     }
 
     #[test]
     fn r33_useless_responses_delay_another_offer_only_once() {
-        let (mut requests, owner, attacker, correct) = (Requests::default(), id(9), id(1), id(2));
+        let mut requests = Requests::default();
+        let [owner, attacker, correct] = [9, 1, 2].map(id);
         requests.add(owner, attacker, None, at(0));
         requests.add(owner, correct, None, at(0));
+
         for ms in [0, 50, 199] {
             assert_eq!(asked(&mut requests, ms), [attacker]);
             assert_eq!(requests.next(DELTA), Some(at(200)));
             requests.set(owner, attacker, None);
             requests.add(owner, attacker, None, at(ms));
         }
+
         assert_eq!(asked(&mut requests, 200), [attacker, correct]);
     }
 
@@ -191,6 +223,7 @@ mod tests {
             requests.add(id(owner), id(peer), None, at(0));
         }
         assert_eq!(asked(&mut requests, 0).len(), 5 * VALUES_ASKED_PER_PEER);
+
         requests.add(id(200), id(7), None, at(1));
         assert_eq!(asked(&mut requests, 1), [id(7)]);
         assert_eq!(asked(&mut requests, 1600).len(), 5 * VALUES_ASKED_PER_PEER);
@@ -202,8 +235,9 @@ mod tests {
         for (peer, owner) in (1..3).flat_map(|peer| (10..50).map(move |owner| (peer, owner))) {
             requests.add(id(owner), id(peer), None, at(0));
         }
+
         let due = requests.due(|_| Some(SetVersion::default()), DELTA, at(1000));
-        let owners: BTreeMap<_, _> = due.iter().map(|(peer, owner, _)| (owner, peer)).collect();
+        let owners: BTreeMap<_, _> = due.iter().map(|due| (due.owner, due.peer)).collect();
         assert_eq!(owners.len(), 2 * VALUES_ASKED_PER_PEER);
     }
 
@@ -212,8 +246,10 @@ mod tests {
         let mut requests = Requests::default();
         requests.add(id(9), id(1), None, at(0));
         assert_eq!(asked(&mut requests, 0), [id(1)]);
+
         requests.add(id(9), id(1), None, at(1));
         assert_eq!(asked(&mut requests, 500), []);
+
         requests.set(id(9), id(1), None);
         assert_eq!(asked(&mut requests, 501), [id(1)]);
     }

@@ -17,8 +17,10 @@ pub(super) struct SetStore {
     sets: BTreeMap<MemberId, Entry>,
     /// Owner of the set at each trie index.
     ids: Vec<MemberId>,
+    /// Trie indices that can be reused.
     free: Vec<u32>,
     tree: Trie,
+    /// Total size of all sets.
     bytes: usize,
     /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot
     /// reset its limit by letting its note expire.
@@ -67,28 +69,35 @@ impl SetStore {
         limit: RateLimit,
         now: Mono,
     ) {
-        let Self { sets, ids, free, tree, bytes, spent } = self;
-        spent.entry(id).or_default().take(cost as u64, limit, now);
-        *bytes += set.size();
+        self.spent.entry(id).or_default().take(cost as u64, limit, now);
+        self.bytes += set.size();
+
         let leaf = *set.head().hash();
-        let index = match sets.get_mut(&id) {
+        let index = match self.sets.get_mut(&id) {
             Some(entry) => {
-                *bytes -= entry.set.size();
+                self.bytes -= entry.set.size();
                 entry.set = set;
                 entry.index
             }
             None => {
-                let index = free.pop().unwrap_or_else(|| {
-                    ids.push(id);
-                    ids.len() as u32 - 1
-                });
-                ids[index as usize] = id;
-                sets.insert(id, Entry { index, set });
+                let index = self.allocate_index(id);
+                self.sets.insert(id, Entry { index, set });
                 index
             }
         };
-        tree.set(ids, index, Some(leaf));
-        tree.settle(ids);
+
+        self.tree.set(&self.ids, index, Some(leaf));
+        self.tree.settle(&self.ids);
+    }
+
+    /// Assigns a trie index to `id`, reusing a free one if possible.
+    fn allocate_index(&mut self, id: MemberId) -> u32 {
+        if let Some(index) = self.free.pop() {
+            self.ids[index as usize] = id;
+            return index;
+        }
+        self.ids.push(id);
+        self.ids.len() as u32 - 1
     }
 
     /// Removes a member's set. Returns `true` if there was one.
@@ -135,12 +144,14 @@ mod tests {
             [("k", &b"v"[..])].into_iter(),
             &mut signer,
         );
-        let (mut store, limit) =
-            (SetStore::default(), RateLimit::every(10, Duration::from_secs(1)));
+        let mut store = SetStore::default();
+        let limit = RateLimit::every(10, Duration::from_secs(1));
+
         store.put(id(1), set, 10, limit, Mono(0));
         assert!(store.remove(&id(1)));
         store.sweep(Mono(0));
         assert!(store.is_rate_limited(&id(1), limit, Mono(0)));
+
         store.sweep(Mono(0) + Duration::from_secs(10));
         assert!(store.spent.is_empty());
     }

@@ -23,6 +23,7 @@ use crate::{
         values::{Change, SetVersion},
     },
     types::id::IdPrefix,
+    util::read::Reader,
 };
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,7 @@ impl Want {
     /// Returns `true` if the sender needs the given note, because it is newer or a different note
     /// with the same epoch.
     pub(crate) fn lacks(&self, epoch: u64, hash: &Hash) -> bool {
-        epoch > self.epoch || epoch == self.epoch && hash[..8] != self.note
+        epoch > self.epoch || (epoch == self.epoch && hash[..8] != self.note)
     }
 }
 
@@ -128,7 +129,7 @@ pub(crate) struct AdvertisedSet {
 pub(crate) struct Hello {
     pub(crate) minor: u16,
     pub(crate) features: u64,
-    /// Epoch at which the receiver is skippable in the sender's view (R3), or 0 if it is not skippable.
+    /// Epoch at which the receiver is skippable in the sender's view (R3), or 0 if it is not.
     pub(crate) skippable_at: u64,
 }
 
@@ -193,6 +194,7 @@ impl<'a> Frame<'a> {
         if bytes.len() > FRAME_MAX {
             return Err(FrameError::TooLarge);
         }
+
         let (tag, body) = bytes.split_first().ok_or(FrameError::Malformed)?;
         match *tag {
             codes::FRAME_HELLO => match postcard::take_from_bytes(body) {
@@ -204,9 +206,7 @@ impl<'a> Frame<'a> {
                 well_formed(bundles.iter().all(Bundle::is_well_formed))?;
                 Ok(Self::Records(bundles))
             }
-            codes::FRAME_ANNOUNCE => {
-                Ok(Self::Announce(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
-            }
+            codes::FRAME_ANNOUNCE => Ok(Self::Announce(decode_summaries(body)?)),
             codes::FRAME_WANT => {
                 let wants = list(body, WANT_MAX, |want: &Want| want.id)?;
                 well_formed(wants.iter().all(Want::is_well_formed))?;
@@ -214,19 +214,16 @@ impl<'a> Frame<'a> {
             }
             codes::FRAME_WALK_REQUEST => Ok(Self::WalkRequest(decode_walk_request(body)?)),
             codes::FRAME_WALK_RESPONSE => Ok(Self::WalkResponse(decode_walk_response(body)?)),
-            codes::FRAME_REDIRECT => {
-                Ok(Self::Redirect(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
-            }
+            codes::FRAME_REDIRECT => Ok(Self::Redirect(decode_summaries(body)?)),
             codes::FRAME_CLOCK => Ok(Self::Clock(strict(body)?)),
             codes::FRAME_CLOCK_REQUEST => {
                 let () = strict(body)?;
                 Ok(Self::ClockRequest)
             }
-            codes::FRAME_LIST_VERSIONS => Ok(Self::ListVersions(list(
-                body,
-                LISTS_ADVERTISED_MAX,
-                |version: &ListVersion| *version,
-            )?)),
+            codes::FRAME_LIST_VERSIONS => {
+                let versions = list(body, LISTS_ADVERTISED_MAX, |version: &ListVersion| *version)?;
+                Ok(Self::ListVersions(versions))
+            }
             codes::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
             codes::FRAME_ALARM => Ok(Self::Alarm(list(body, ALARM_MAX, |id: &IdPrefix| *id)?)),
             codes::FRAME_UP_TO_DATE => {
@@ -248,26 +245,23 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Decodes a local snapshot: optional markers, and any number of revocation
-    /// lists and records.
+    /// Decodes a local snapshot: optional markers, any number of revocation lists, and the records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
-        let marked = bytes.strip_prefix(&[codes::SAVED_LEFT_PEERS]);
-        let (has_left_peers, bytes) = (marked.is_some(), marked.unwrap_or(bytes));
-        let marked = bytes.strip_prefix(&[codes::SAVED_UNCONFIRMED]);
-        let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
-        let (mut lists, mut records) = (Vec::new(), bytes);
-        while let Some((&codes::FRAME_REVOCATIONS, body)) = records.split_first() {
+        let (has_left_peers, bytes) = strip_marker(bytes, codes::SAVED_LEFT_PEERS);
+        let (is_unconfirmed, mut bytes) = strip_marker(bytes, codes::SAVED_UNCONFIRMED);
+
+        let mut lists = Vec::new();
+        while let Some((&codes::FRAME_REVOCATIONS, body)) = bytes.split_first() {
             let (list, rest) =
                 postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
             lists.push(list);
-            records = rest;
+            bytes = rest;
         }
-        match records.split_first() {
-            Some((&codes::FRAME_RECORDS, body)) => {
-                Ok(Saved { lists, bundles: strict(body)?, is_confirmed, has_left_peers })
-            }
-            Some(_) | None => Err(FrameError::Malformed),
-        }
+
+        let Some((&codes::FRAME_RECORDS, body)) = bytes.split_first() else {
+            return Err(FrameError::Malformed);
+        };
+        Ok(Saved { lists, bundles: strict(body)?, is_confirmed: !is_unconfirmed, has_left_peers })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -276,8 +270,8 @@ impl<'a> Frame<'a> {
             Self::Records(bundles) => framed(codes::FRAME_RECORDS, bundles),
             Self::Announce(summaries) => framed(codes::FRAME_ANNOUNCE, summaries),
             Self::Want(wants) => framed(codes::FRAME_WANT, wants),
-            Self::WalkRequest(ask) => framed(codes::FRAME_WALK_REQUEST, ask),
-            Self::WalkResponse(tell) => framed(codes::FRAME_WALK_RESPONSE, tell),
+            Self::WalkRequest(request) => framed(codes::FRAME_WALK_REQUEST, request),
+            Self::WalkResponse(response) => framed(codes::FRAME_WALK_RESPONSE, response),
             Self::Redirect(summaries) => framed(codes::FRAME_REDIRECT, summaries),
             Self::Clock(wall) => framed(codes::FRAME_CLOCK, wall),
             Self::ClockRequest => framed(codes::FRAME_CLOCK_REQUEST, &()),
@@ -289,9 +283,19 @@ impl<'a> Frame<'a> {
             Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
             Self::Values(change) => framed(codes::FRAME_VALUES, change),
             Self::ValuesPush(base, change) => framed(codes::FRAME_VALUES_PUSH, &(base, change)),
-            Self::ValuesWalkRequest(ask) => framed(codes::FRAME_VALUES_WALK_REQUEST, ask),
-            Self::ValuesWalkResponse(tell) => framed(codes::FRAME_VALUES_WALK_RESPONSE, tell),
+            Self::ValuesWalkRequest(request) => framed(codes::FRAME_VALUES_WALK_REQUEST, request),
+            Self::ValuesWalkResponse(response) => {
+                framed(codes::FRAME_VALUES_WALK_RESPONSE, response)
+            }
         }
+    }
+}
+
+/// Returns whether `bytes` starts with `marker`, and the bytes without it.
+fn strip_marker(bytes: &[u8], marker: u8) -> (bool, &[u8]) {
+    match bytes.strip_prefix(&[marker]) {
+        Some(rest) => (true, rest),
+        None => (false, bytes),
     }
 }
 
@@ -307,10 +311,15 @@ fn decode_walk_response(body: &[u8]) -> Result<WalkResponse, FrameError> {
     Ok(response)
 }
 
+fn decode_summaries(body: &[u8]) -> Result<Vec<Summary>, FrameError> {
+    list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)
+}
+
 fn decode_advertised_sets(body: &[u8]) -> Result<Vec<AdvertisedSet>, FrameError> {
     list(body, VALUES_ASKED_MAX, |set: &AdvertisedSet| set.id)
 }
 
+/// Decodes a value, and rejects trailing bytes.
 fn strict<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, FrameError> {
     match postcard::take_from_bytes(body) {
         Ok((value, [])) => Ok(value),
@@ -342,6 +351,7 @@ fn well_formed(is_valid: bool) -> Result<(), FrameError> {
     if is_valid { Ok(()) } else { Err(FrameError::Malformed) }
 }
 
+/// Encodes a tag followed by its body.
 fn framed<T: Serialize>(tag: u8, body: &T) -> Vec<u8> {
     // Large enough for most frames, which avoids reallocation.
     let mut frame = Vec::with_capacity(512);
@@ -382,6 +392,7 @@ impl Datagram {
         if bytes.len() > DATAGRAM_MAX {
             return Err(FrameError::TooLarge);
         }
+
         let kind = match bytes.first() {
             Some(&codes::DATAGRAM_PING) => Kind::Ping,
             Some(&codes::DATAGRAM_QUIET_PING) => Kind::QuietPing,
@@ -389,11 +400,13 @@ impl Datagram {
             Some(_) => return Err(FrameError::Unknown),
             None => return Err(FrameError::Malformed),
         };
+
         // Future minor versions may append fields, which are ignored.
-        let mut reader = crate::util::read::Reader::new(&bytes[1..]);
-        let (token, digest) = reader.u64().zip(reader.array()).ok_or(FrameError::Malformed)?;
+        let mut reader = Reader::new(&bytes[1..]);
+        let token = reader.u64().ok_or(FrameError::Malformed)?;
+        let digest = ShortHash(reader.array().ok_or(FrameError::Malformed)?);
         let values = ValuesDigest(reader.array().unwrap_or_default());
-        Ok(Self { kind, token, digest: ShortHash(digest), values })
+        Ok(Self { kind, token, digest, values })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -447,7 +460,8 @@ mod tests {
 
     #[test]
     fn r11_duplicates_and_empty_bundles_are_rejected() {
-        let (id, node) = ([1; 8], (Prefix::ROOT, ShortHash([1; 16])));
+        let id = [1; 8];
+        let node = (Prefix::ROOT, ShortHash([1; 16]));
         let summary = Summary { id, leaf: [2; 8] };
         let bundle = Bundle {
             id: MemberId([1; 32]),
@@ -459,6 +473,7 @@ mod tests {
         let want =
             Want { accusations: Some(alloc::vec![[1; 4]; 2]), ..Want::unknown_member(id, true) };
         let remote_node = (Prefix::ROOT, RemoteNode::Same);
+
         let valid = [
             Frame::Records(alloc::vec![bundle.clone()]),
             Frame::Announce(alloc::vec![summary]),
@@ -472,6 +487,7 @@ mod tests {
         for frame in valid {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));
         }
+
         let invalid = [
             Frame::Records(alloc::vec![bundle.clone(); 2]),
             Frame::Records(alloc::vec![repeated]),

@@ -26,57 +26,76 @@ const TABLE_BITS: u32 = 12;
 /// Nibble value indicating that the length continues in the following bytes.
 const EXTENDED_LEN: usize = 15;
 
+/// A repetition of `len` bytes that start `offset` bytes earlier.
+#[derive(Clone, Copy)]
+struct Match {
+    offset: usize,
+    len: usize,
+}
+
 /// Packs a frame if that makes it shorter.
 pub(crate) fn pack(frame: Vec<u8>) -> Vec<u8> {
     let Ok(len) = u16::try_from(frame.len()) else { return frame };
     if frame.len() < PACK_THRESHOLD {
         return frame;
     }
+
     let mut out = Vec::with_capacity(frame.len());
     out.push(FRAME_PACKED);
     out.extend(len.to_be_bytes());
     compress(&frame, &mut out);
+
     if out.len() < frame.len() { out } else { frame }
 }
 
 fn compress(frame: &[u8], out: &mut Vec<u8>) {
+    // The last position at which each hash of four bytes was seen.
     let mut table = alloc::vec![0u16; 1 << TABLE_BITS];
-    let (mut at, mut literals) = (1, 0);
+    let mut at = 1;
+    let mut literals_start = 0;
+
     while at + MATCH_START_MARGIN < frame.len() {
         let slot = &mut table[bucket(&frame[at..])];
-        let earlier = usize::from(core::mem::replace(slot, at as u16));
+        let earlier = usize::from(*slot);
+        *slot = at as u16;
         if earlier >= at || frame[earlier..earlier + MIN_MATCH] != frame[at..at + MIN_MATCH] {
             at += 1;
             continue;
         }
+
         let max_len = frame.len() - LAST_LITERALS - at;
-        let match_len = (MIN_MATCH..max_len)
-            .find(|more| frame[earlier + more] != frame[at + more])
-            .unwrap_or(max_len);
-        write_sequence(&frame[literals..at], Some((at - earlier, match_len)), out);
-        at += match_len;
-        literals = at;
+        let len =
+            (MIN_MATCH..max_len).find(|i| frame[earlier + i] != frame[at + i]).unwrap_or(max_len);
+        write_sequence(&frame[literals_start..at], Some(Match { offset: at - earlier, len }), out);
+        at += len;
+        literals_start = at;
     }
-    write_sequence(&frame[literals..], None, out);
+
+    write_sequence(&frame[literals_start..], None, out);
 }
 
+/// Hashes the first four bytes to an index into the table.
 fn bucket(bytes: &[u8]) -> usize {
     let word = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
     (word.wrapping_mul(2_654_435_761) >> (32 - TABLE_BITS)) as usize
 }
 
-/// Writes literals followed by a match `offset` bytes back. The last sequence has no match.
-fn write_sequence(literals: &[u8], copy: Option<(usize, usize)>, out: &mut Vec<u8>) {
-    let more = copy.map_or(0, |(_, len)| len - MIN_MATCH);
-    out.push((literals.len().min(EXTENDED_LEN) << 4 | more.min(EXTENDED_LEN)) as u8);
+/// Writes literals followed by a match. The last sequence has no match.
+fn write_sequence(literals: &[u8], copy: Option<Match>, out: &mut Vec<u8>) {
+    let extra_len = copy.map_or(0, |copy| copy.len - MIN_MATCH);
+    let token = (literals.len().min(EXTENDED_LEN) << 4) | extra_len.min(EXTENDED_LEN);
+    out.push(token as u8);
+
     write_extended_len(literals.len(), out);
     out.extend_from_slice(literals);
-    if let Some((offset, _)) = copy {
-        out.extend((offset as u16).to_le_bytes());
-        write_extended_len(more, out);
+
+    if let Some(copy) = copy {
+        out.extend((copy.offset as u16).to_le_bytes());
+        write_extended_len(extra_len, out);
     }
 }
 
+/// Writes the part of a length that does not fit in its nibble.
 fn write_extended_len(len: usize, out: &mut Vec<u8>) {
     let Some(rest) = len.checked_sub(EXTENDED_LEN) else { return };
     out.resize(out.len() + rest / 255, 255);
@@ -104,25 +123,28 @@ fn decompress(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     loop {
         let (token, rest) = block.split_first()?;
         block = rest;
-        let literals = read_extended_len(usize::from(token >> 4), &mut block)?;
-        let (copied, rest) = block.split_at_checked(literals)?;
-        if out.len() + literals > len {
+
+        let literals_len = read_extended_len(usize::from(token >> 4), &mut block)?;
+        let (literals, rest) = block.split_at_checked(literals_len)?;
+        if out.len() + literals_len > len {
             return None;
         }
-        out.extend_from_slice(copied);
+        out.extend_from_slice(literals);
         if rest.is_empty() {
             return (out.len() == len).then_some(out);
         }
+
         let (offset, rest) = rest.split_first_chunk::<2>()?;
         block = rest;
         let from = out.len().checked_sub(usize::from(u16::from_le_bytes(*offset)))?;
-        let more = read_extended_len(usize::from(token & 15), &mut block)? + MIN_MATCH;
-        if from == out.len() || out.len() + more > len {
+        let match_len = read_extended_len(usize::from(token & 15), &mut block)? + MIN_MATCH;
+        if from == out.len() || out.len() + match_len > len {
             return None;
         }
+
         // Source and destination may overlap. Each iteration copies everything available, doubling
         // the chunk size.
-        let end = out.len() + more;
+        let end = out.len() + match_len;
         while out.len() < end {
             let to = out.len().min(from + end - out.len());
             out.extend_from_within(from..to);
@@ -130,6 +152,7 @@ fn decompress(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     }
 }
 
+/// Reads a length that starts in `nibble` and may continue in `block`.
 fn read_extended_len(nibble: usize, block: &mut &[u8]) -> Option<usize> {
     let mut len = nibble;
     let mut follows = nibble == EXTENDED_LEN;

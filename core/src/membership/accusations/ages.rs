@@ -19,15 +19,19 @@ pub(super) fn earliest_start(accused: Ix, slot: &Slot, ctx: &Context<'_>) -> Mon
     planted!(AgesAtOnce => return Mono(0));
     let note_since = |ix| ctx.records.peer(ix).note_since;
 
-    let own = note_since(accused) + ctx.params.delta;
-    let latest_skipped = skipped_by(accused, slot, ctx.records).map(note_since).max();
-    latest_skipped.map_or(own, |latest| own.max(latest + ctx.params.note_spread * 2))
+    let after_accused = note_since(accused) + ctx.params.delta;
+    match skipped_by(accused, slot, ctx.records).map(note_since).max() {
+        Some(latest_skipped) => after_accused.max(latest_skipped + ctx.params.note_spread * 2),
+        None => after_accused,
+    }
 }
 
 /// Returns the time at which a suspected member becomes skippable.
 pub(super) fn timer_of(suspicion: &Suspicion, params: &Params) -> Option<Mono> {
-    let oldest = suspicion.oldest().filter(|_| !suspicion.is_timed_out())?;
-    Some(oldest.since? + params.rebuttal_timeout)
+    if suspicion.is_timed_out() {
+        return None;
+    }
+    Some(suspicion.oldest()?.since? + params.rebuttal_timeout)
 }
 
 impl Accusations {
@@ -42,7 +46,9 @@ impl Accusations {
         if let Some(old) = core::mem::replace(&mut suspicion.timer, timer) {
             self.timers.remove(&(old, ix));
         }
-        self.timers.extend(timer.map(|new| (new, ix)));
+        if let Some(new) = timer {
+            self.timers.insert((new, ix));
+        }
     }
 
     /// Updates all timers, after the rebuttal timeout has changed.
@@ -54,14 +60,20 @@ impl Accusations {
 
     /// Returns the next timer and its member, or `None` while ages are paused.
     pub(in crate::membership) fn first_timer(&self, params: &Params) -> Option<(Mono, Ix)> {
-        let (at, ix) = self.timers.first().filter(|_| self.paused_since.is_none())?;
-        let timeout = params.rebuttal_timeout;
-        Some((*at + (params.stretch(timeout) - timeout), *ix))
+        if self.paused_since.is_some() {
+            return None;
+        }
+        let (at, ix) = self.timers.first()?;
+
+        // The stored timers do not include the slowdown (R34).
+        let extension = params.stretch(params.rebuttal_timeout) - params.rebuttal_timeout;
+        Some((*at + extension, *ix))
     }
 
-    /// Makes a member skippable, unless its timer has not expired.
+    /// Makes a member skippable if its timer has expired.
     pub(in crate::membership) fn on_timeout(&mut self, ix: Ix, ctx: &mut Context<'_>) {
-        if self.suspicion(ix).and_then(|suspicion| suspicion.timer).is_none_or(|at| at > ctx.now) {
+        let timer = self.suspicion(ix).and_then(|suspicion| suspicion.timer);
+        if timer.is_none_or(|at| at > ctx.now) {
             return;
         }
 
@@ -81,12 +93,16 @@ impl Accusations {
     pub(in crate::membership) fn resume_ages(&mut self, params: &Params, now: Mono) {
         let Some(paused_since) = self.paused_since.take() else { return };
 
-        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out())
-        {
+        let ageing = self.suspicions.values_mut().filter(|suspicion| !suspicion.is_timed_out());
+        for suspicion in ageing {
             for since in suspicion.slots.iter_mut().filter_map(|slot| slot.since.as_mut()) {
-                *since = (*since + now.since(paused_since)).min(now.max(*since));
+                // An age that started during the pause starts now. One that has yet to start is
+                // not postponed.
+                let latest = now.max(*since);
+                *since = (*since + now.since(paused_since)).min(latest);
             }
         }
+
         self.update_timers(params);
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Most accusations that a newcomer receives skip members that are skippable in other views but not
 //! yet in its own. Waiting for one rebuttal timeout per layer could take hours. The newcomer parks
-//! them all instead, and makes the accused members that do not answer its probes skippable together.
+//! them all instead, and makes the accused members that do not answer its probes skippable
+//! together.
 
 use super::{Accusations, Context, support::UNSUPPORTED};
 use crate::MemberId;
@@ -14,8 +15,8 @@ impl Accusations {
     }
 
     /// Completes the join. The accused members that have stayed `silent` become skippable, if an
-    /// accusation supports that (R2). The parked accusations against the others, which a contact may have
-    /// fabricated, are dropped.
+    /// accusation supports that (R2). The parked accusations against the others, which a contact
+    /// may have fabricated, are dropped.
     pub(in crate::membership) fn end_joining(
         &mut self,
         silent: &BTreeSet<MemberId>,
@@ -40,15 +41,19 @@ impl Accusations {
             }
 
             // One pass over all accusations is cheaper than a ring search for each member.
-            suspicion.slots.iter_mut().for_each(|slot| slot.unjudged = true);
+            for slot in &mut suspicion.slots {
+                slot.unjudged = true;
+            }
             self.unjudged.insert(ix);
         }
+
         self.judge_pending(ctx);
         self.is_joining = false;
 
-        // R7: a suspected member may not have received any accusation yet.
+        // Push one accusation against each suspect, which may not have received any yet (R7).
         let pushes = self.suspects().filter_map(|ix| self.first_valid(ix)).cloned().collect();
         ctx.changes.set_pushes(pushes);
+
         ctx.changes.mark_all_changed();
         self.resume_ages(ctx.params, ctx.now);
     }

@@ -1,12 +1,13 @@
 //! The stored accusations, and which members they make skippable (R1, R2, R4).
 //!
-//! [`skips`] decides whether an accusation is valid, [`ages`] when a valid one makes its accused skippable,
-//! and [`support`] whether that member stays skippable. In debug builds, [`oracle`] checks the result against
-//! a full recomputation. [`Accusations`] only reads the [`Records`], and is told when they change.
+//! [`skips`] decides whether an accusation is valid, [`ages`] when a valid one makes its accused
+//! skippable, and [`support`] whether that member stays skippable. In debug builds, [`oracle`]
+//! checks the result against a full recomputation. [`Accusations`] only reads the [`Records`], and
+//! is told when they change.
 //!
 //! Nothing here removes a member. A valid accusation only causes a test
-//! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor stops
-//! pinging a skippable member, and they make the digests of correct members converge.
+//! ([`liveness`](crate::liveness)). The rules matter for the speed of detection, because a monitor
+//! stops pinging a skippable member, and they make the digests of correct members converge.
 
 mod ages;
 mod joining;
@@ -52,7 +53,7 @@ pub(crate) enum AccusationCheck {
     Fresh,
 }
 
-/// What a change to the accusations reads, and where it reports its effects.
+/// The state that a change to the accusations reads, and the places where it reports its effects.
 #[derive(Debug)]
 pub(super) struct Context<'a> {
     pub(super) records: &'a Records,
@@ -69,8 +70,8 @@ pub(super) struct Accusations {
     /// Rings on which an accusation may skip a member. On all other rings, validity does not depend
     /// on which members are skippable.
     spanned: Mask,
-    /// Members with a valid accusation that are not skippable yet. Derived from `suspicions` and cached
-    /// because it is read often.
+    /// Members with a valid accusation that are not skippable yet. Derived from `suspicions` and
+    /// cached because it is read often.
     suspects: BTreeSet<Ix>,
     /// Members against which an accusation has timed out, with the time of the timeout.
     timed_out: BTreeMap<Ix, Mono>,
@@ -84,7 +85,8 @@ pub(super) struct Accusations {
     support_lost: bool,
     /// Time since which ages have been paused (R4).
     paused_since: Option<Mono>,
-    /// Whether the local member is joining, in which case every accusation is stored (see [`joining`]).
+    /// Whether the local member is joining, in which case every accusation is stored (see
+    /// [`joining`]).
     is_joining: bool,
     /// Remaining budget for [`oracle`] checks in debug builds.
     oracle_credit: usize,
@@ -149,9 +151,10 @@ impl Accusations {
             mark!(R1UnknownAccuser);
             return AccusationCheck::UnknownAccuser;
         };
-        let stored = self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring));
-        if let Some(reason) =
-            stored.and_then(|stored| reason_to_discard(accusation, stored, records))
+
+        if let Some(suspicion) = self.suspicion(accused)
+            && let Some(stored) = suspicion.slot(accusation.ring)
+            && let Some(reason) = reason_to_discard(accusation, stored, records)
         {
             return reason;
         }
@@ -167,12 +170,10 @@ impl Accusations {
     /// Stores an accusation that is [`AccusationCheck::Fresh`] and has a valid signature.
     pub(super) fn insert(&mut self, accusation: Arc<Accusation>, ctx: &mut Context<'_>) {
         debug_assert_eq!(self.check(&accusation, ctx.records), AccusationCheck::Fresh);
+
         let roster = ctx.records.roster();
-        let (Some(accused), Some(accuser)) =
-            (roster.ix(&accusation.accused), roster.ix(&accusation.accuser))
-        else {
-            return;
-        };
+        let Some(accused) = roster.ix(&accusation.accused) else { return };
+        let Some(accuser) = roster.ix(&accusation.accuser) else { return };
 
         if self.suspicions.is_empty() {
             self.spanned = Mask::default();
@@ -182,10 +183,11 @@ impl Accusations {
         let ring = accusation.ring;
         let at = suspicion.slots.partition_point(|slot| slot.ring < ring);
         let mut slot = Slot::new(accuser, accusation);
+
         match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
             Some(stored) => {
-                // R2: the closer accuser wins. R4: the age restarts, because the accused has not
-                // seen this accusation yet.
+                // The closer accuser wins (R2). The age restarts, because the accused has not seen
+                // this accusation yet (R4).
                 mark!(R2Closer);
                 slot.valid = stored.valid;
                 *stored = slot;
@@ -210,8 +212,9 @@ impl Accusations {
         self.judge_pending(ctx);
     }
 
-    /// Handles the first half of a new note, for which the records show its owner as present even if it
-    /// is leaving. That invalidates every accusation that skips the owner, so their ages restart (R4).
+    /// Handles the first of the two steps that apply a new note. In this step, the records show the
+    /// note's owner as present even if it is leaving. That invalidates every accusation that skips
+    /// the owner, so their ages restart (R4).
     ///
     /// Returns the accusations against the owner, which are no longer stored.
     pub(super) fn on_present(
@@ -230,7 +233,8 @@ impl Accusations {
         rebutted
     }
 
-    /// Handles the second half of a new note. `kept` are the accusations that still apply to it.
+    /// Handles the second step, after [`Accusations::on_present`]. `kept` holds the accusations
+    /// that still apply to the new note.
     pub(super) fn on_note(&mut self, ix: Ix, kept: Option<Suspicion>, ctx: &mut Context<'_>) {
         if ctx.records.has_left(ix) {
             self.invalidate_dependents(ix, ctx.records);
@@ -243,8 +247,8 @@ impl Accusations {
         self.judge_pending(ctx);
     }
 
-    /// Drops the accusations against and by a member that is about to be removed from the records (R1).
-    /// Call [`Accusations::judge_pending`] once it has been.
+    /// Drops the accusations against and by a member that is about to be removed from the records
+    /// (R1). Call [`Accusations::judge_pending`] once it has been.
     pub(super) fn on_removing(&mut self, ix: Ix, ctx: &mut Context<'_>) {
         self.drop_suspicion(ix);
         self.timed_out.remove(&ix);
@@ -279,7 +283,7 @@ impl Accusations {
 
     // ---- re-evaluation ----
 
-    /// Makes a member skippable with the given rank, or with `None` ends that.
+    /// Makes a member skippable with the given rank, or no longer skippable if `rank` is `None`.
     fn set_rank(&mut self, ix: Ix, rank: Option<u64>, ctx: &mut Context<'_>) {
         let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
         suspicion.rank = rank;
@@ -321,6 +325,7 @@ impl Accusations {
                     slot.unjudged = true;
                     self.unjudged.insert(next);
                 }
+
                 if !self.is_skippable(next, records) {
                     break;
                 }
@@ -335,19 +340,26 @@ impl Accusations {
             while let Some(ix) = self.unjudged.pop_first() {
                 self.judge(ix, ctx);
             }
-            if !core::mem::take(&mut self.support_lost) {
+
+            if !self.support_lost {
                 break;
             }
+            self.support_lost = false;
             self.recompute_support(ctx);
         }
+
         self.compare_with_oracle(ctx);
     }
 
+    /// Re-evaluates the marked accusations against one member, and updates the derived state.
     fn judge(&mut self, ix: Ix, ctx: &mut Context<'_>) {
+        // The suspicion is moved out so that `self` can be borrowed, and is put back at the end.
         let Some(mut suspicion) = self.suspicions.get_mut(&ix).map(core::mem::take) else { return };
+
         let was_valid = suspicion.is_valid();
         for slot in &mut suspicion.slots {
-            if core::mem::take(&mut slot.unjudged) {
+            if slot.unjudged {
+                slot.unjudged = false;
                 self.judge_slot(ix, slot, ctx);
             }
         }
@@ -358,8 +370,11 @@ impl Accusations {
         }
         ctx.changes.mark_unreviewed(ix, Some(&ctx.records.peer(ix).note));
 
-        // R7: otherwise attackers could spend the push on an accusation that they then invalidate.
-        suspicion.pushed_valid &= is_valid || suspicion.is_timed_out();
+        // Once no accusation is valid, another one may be pushed. Otherwise attackers could spend
+        // the push on an accusation that they then invalidate (R7).
+        if !is_valid && !suspicion.is_timed_out() {
+            suspicion.pushed_valid = false;
+        }
         push_first_valid(&mut suspicion, ctx);
 
         self.support_lost |= self.lacks_support(ix, &suspicion, ctx.records);
@@ -373,6 +388,7 @@ impl Accusations {
         self.update_timer(ix, ctx.params);
     }
 
+    /// Recomputes whether one accusation is valid, and starts or clears its age accordingly.
     fn judge_slot(&mut self, accused: Ix, slot: &mut Slot, ctx: &mut Context<'_>) {
         if skips::skipped_by(accused, slot, ctx.records).next().is_some() {
             self.spanned.enable(slot.ring);
@@ -385,11 +401,15 @@ impl Accusations {
             mark!(R2Parked);
         }
         if slot.valid && !is_valid {
-            ctx.changes.mark_changed(accused); // R5, R6: the monitors' duties may have changed
+            // The monitors may have to ping the accused again (R5), or replace the accusation (R6).
+            ctx.changes.mark_changed(accused);
         }
 
-        let start = || ages::earliest_start(accused, slot, ctx).max(ctx.now);
-        slot.since = is_valid.then(|| slot.since.unwrap_or_else(start));
+        if !is_valid {
+            slot.since = None;
+        } else if slot.since.is_none() {
+            slot.since = Some(ages::earliest_start(accused, slot, ctx).max(ctx.now));
+        }
         slot.valid = is_valid;
     }
 }
@@ -412,9 +432,11 @@ fn reason_to_discard(
     (!is_closer).then_some(AccusationCheck::Farther)
 }
 
-/// Pushes the first valid accusation against a member, unless it has been pushed before (R7). One
-/// note from a member that they skip can make k accusations valid again. The timeout, which takes seconds,
-/// does repeat the push: it stops the monitors, and peers may have rejected the first one.
+/// Pushes the first valid accusation against a member, unless it has been pushed before (R7).
+///
+/// Otherwise a single note from a skipped member could cause k accusations to be pushed again. The
+/// push is repeated only after a timeout, which takes seconds: the timeout stops the monitors, and
+/// peers may have rejected the first push.
 fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
     planted!(PushAll => suspicion.pushed_valid = false);
     if suspicion.pushed_valid {
@@ -429,6 +451,7 @@ fn push_first_valid(suspicion: &mut Suspicion, ctx: &mut Context<'_>) {
     if cfg!(ifrit_bug) && skips::between(&slot.accusation, ctx.records).next().is_some() {
         mark!(R1OverOut);
     }
+
     slot.is_pushed = true;
     suspicion.pushed_valid = true;
     ctx.changes.push(Arc::clone(&slot.accusation));

@@ -68,8 +68,10 @@ impl Accusations {
         assert!(self.timed_out().eq(self.least_fixpoint(records)), "R2: no circular support");
     }
 
+    /// Decides R1 by comparing the position of every member, without walking the ring.
     fn recompute_validity(&self, accused: Ix, slot: &Slot, records: &Records) -> bool {
-        let (note, accuser) = (&records.peer(accused).note, &slot.accusation.accuser);
+        let note = &records.peer(accused).note;
+        let accuser = &slot.accusation.accuser;
         let is_between = |id: &MemberId| {
             records.rings().is_closer(slot.ring, &note.id(), id, accuser)
                 && *id != note.id()

@@ -1,7 +1,8 @@
-//! The skip rules: every decision that depends on the members between an accuser and its accused (R1).
+//! The skip rules: decisions that depend on the members between an accuser and its accused (R1).
 //!
-//! An accusation *skips* those members. A member is *skippable* if it has left, or an accusation against
-//! it has timed out. That follows from the records alone, whether or not the member is reported down.
+//! An accusation *skips* those members. A member is *skippable* if it has left, or an accusation
+//! against it has timed out. That follows from the records alone, whether or not the member is
+//! reported down.
 //!
 //! | the skipped members are | the accusation is | the accused |
 //! |---|---|---|
@@ -20,7 +21,8 @@ impl Accusations {
         self.timed_out.contains_key(&ix) || records.has_left(ix)
     }
 
-    /// Returns `true` if there is a valid accusation against the member, which may already be skippable.
+    /// Returns `true` if there is a valid accusation against the member, which may already be
+    /// skippable.
     pub(in crate::membership) fn is_suspected(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
     }
@@ -34,7 +36,8 @@ impl Accusations {
         between(accusation, records).all(|ix| self.is_skippable(ix, records))
     }
 
-    /// Returns `true` if a stored accusation is valid. Its accuser is known, and its epoch is current.
+    /// Returns `true` if a stored accusation is valid. The accuser and the epoch need no check,
+    /// because an accusation is stored only while the former is known and the latter is current.
     pub(super) fn is_slot_valid(&self, accused: Ix, slot: &Slot, records: &Records) -> bool {
         debug_assert_eq!(slot.accusation.epoch, records.peer(accused).note.epoch());
         planted!(AccuserMatters if self.may_be_skipped(slot.accuser, records) => return false);
@@ -72,9 +75,9 @@ pub(in crate::membership) fn between(
     accusation: &Accusation,
     records: &Records,
 ) -> impl Iterator<Item = Ix> {
-    let (accuser, accused) = (&accusation.accuser, &accusation.accused);
-    let between = records.rings().between(records.roster(), accusation.ring, accuser, accused);
-    between.take_while(|_| {
+    let accuser = &accusation.accuser;
+    let accused = &accusation.accused;
+    records.rings().between(records.roster(), accusation.ring, accuser, accused).take_while(|_| {
         planted!(NonPredecessor => return false);
         true
     })

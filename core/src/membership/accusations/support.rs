@@ -1,31 +1,34 @@
 //! Determines which skippable members stay skippable (R2).
 //!
-//! R2 requires the least fixpoint: a member is skippable only for reasons that can be derived from a
-//! state in which no member is skippable. This module maintains the fixpoint incrementally. Each skippable
-//! member has a *rank*, its position in the derivation order. Its *support* is a valid accusation
-//! that skips only members of lower rank, so two members cannot keep each other skippable. If a member
-//! loses its support but still has valid accusations, the fixpoint is recomputed. This is rare,
-//! because most accusations skip no members.
+//! R2 requires the least fixpoint: a member is skippable only for reasons that can be derived from
+//! a state in which no member is skippable. This module maintains the fixpoint incrementally. Each
+//! skippable member has a *rank*, its position in the derivation order. Its *support* is a valid
+//! accusation that skips only members of lower rank, so two members cannot keep each other
+//! skippable. If a member loses its support but still has valid accusations, the fixpoint is
+//! recomputed. This is rare, because most accusations skip no members.
 
 use super::{Accusations, Context, Suspicion, skips::skipped_by};
 use crate::membership::{Ix, records::Records};
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// Rank of a member whose support is not known yet. It is the highest, so the member supports no other.
+/// Rank of a member whose support is not known yet. It is the highest, so the member supports no
+/// other.
 pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Accusations {
-    /// Returns `true` if a member is skippable, and no valid accusation against it skips only members of
-    /// a lower rank.
+    /// Returns `true` if a member is skippable, and no valid accusation against it skips only
+    /// members of a lower rank.
     pub(super) fn lacks_support(&self, ix: Ix, suspicion: &Suspicion, records: &Records) -> bool {
         let Some(rank) = suspicion.rank else { return false };
         planted!(Circle => return !suspicion.is_valid());
 
+        // A member that has left has no rank, and `None` is lower than any rank.
         let rank_of = |other| self.suspicion(other).and_then(|suspicion| suspicion.rank);
         !is_supported(ix, suspicion, |other| rank_of(other) < Some(rank), records)
     }
 
-    /// Recomputes the least fixpoint over all skippable members. Those outside it are no longer skippable.
+    /// Recomputes the least fixpoint over all skippable members. Those outside it are no longer
+    /// skippable.
     pub(super) fn recompute_support(&mut self, ctx: &mut Context<'_>) {
         mark!(R2Refound);
         let mut unsupported: BTreeSet<Ix> = self.timed_out().collect();

@@ -37,9 +37,15 @@ pub(crate) struct Slot {
 
 impl Slot {
     pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>) -> Self {
-        let (ring, since) = (accusation.ring, None);
-        let (valid, unjudged, is_pushed) = (false, true, false);
-        Self { ring, accuser, accusation, valid, unjudged, is_pushed, since }
+        Self {
+            ring: accusation.ring,
+            accuser,
+            accusation,
+            valid: false,
+            unjudged: true,
+            is_pushed: false,
+            since: None,
+        }
     }
 }
 
