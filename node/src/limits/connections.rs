@@ -36,6 +36,14 @@ struct Entry {
     close: Box<dyn FnOnce() + Send>,
 }
 
+/// A candidate for eviction.
+struct IdleConnection {
+    number: u64,
+    host: IpAddr,
+    /// Number of connections from `host`, whether idle or busy.
+    host_count: usize,
+}
+
 /// A slot for one connection, released on drop.
 #[derive(Debug)]
 pub struct ConnectionPermit {
@@ -64,22 +72,27 @@ impl ConnectionLimiter {
         from: IpAddr,
         close: impl FnOnce() + Send + 'static,
     ) -> Option<ConnectionPermit> {
-        let (mut table, new_host) = (self.table(), host_of(from));
+        let host = host_of(from);
+        let mut table = self.table();
+
         let mut evicted = None;
         if table.open.len() >= self.max {
-            let (host, count, oldest) = table.oldest_idle()?;
-            let new_host_count = table.open.values().filter(|open| open.host == new_host).count();
-            if host != new_host && count <= new_host_count {
+            let idle = table.oldest_idle()?;
+            let host_count = table.open.values().filter(|entry| entry.host == host).count();
+            if idle.host != host && idle.host_count <= host_count {
                 return None;
             }
-            evicted = table.open.remove(&oldest);
+            evicted = table.open.remove(&idle.number);
         }
+
         let number = table.next;
         table.next += 1;
-        table.open.insert(number, Entry { host: new_host, is_busy: false, close: Box::new(close) });
+        table.open.insert(number, Entry { host, is_busy: false, close: Box::new(close) });
+
+        // Unlock first, because `close` may drop a permit, which takes the lock.
         drop(table);
-        if let Some(open) = evicted {
-            (open.close)();
+        if let Some(entry) = evicted {
+            (entry.close)();
         }
         Some(ConnectionPermit { limiter: self.clone(), number })
     }
@@ -90,15 +103,17 @@ impl ConnectionLimiter {
         let table = self.table();
         let waited = self.changed.wait_timeout_while(table, grace, |table| !table.open.is_empty());
         let (mut table, _) = waited.unwrap_or_else(PoisonError::into_inner);
+
         while !table.open.is_empty() {
-            let Some((.., idle)) = table.oldest_idle() else {
+            let Some(idle) = table.oldest_idle() else {
                 table = self.changed.wait(table).unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
-            let open = table.open.remove(&idle);
+
+            let evicted = table.open.remove(&idle.number);
             drop(table);
-            if let Some(open) = open {
-                (open.close)();
+            if let Some(entry) = evicted {
+                (entry.close)();
             }
             table = self.table();
         }
@@ -110,19 +125,23 @@ impl ConnectionLimiter {
 }
 
 impl Table {
-    /// Among hosts with an idle connection, finds the one with the most connections. Returns its
-    /// address, connection count and oldest idle connection.
-    fn oldest_idle(&self) -> Option<(IpAddr, usize, u64)> {
-        let mut hosts: BTreeMap<IpAddr, (usize, Option<u64>)> = BTreeMap::new();
-        for (number, open) in &self.open {
-            let (count, oldest) = hosts.entry(open.host).or_default();
-            *count += 1;
-            *oldest = oldest.or((!open.is_busy).then_some(*number));
+    /// Among hosts with an idle connection, finds the one with the most connections, and returns
+    /// its oldest idle connection.
+    fn oldest_idle(&self) -> Option<IdleConnection> {
+        let mut host_counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        for entry in self.open.values() {
+            *host_counts.entry(entry.host).or_default() += 1;
         }
-        let idle = hosts
-            .into_iter()
-            .filter_map(|(host, (count, oldest))| Some((count, Reverse(oldest?), host)));
-        idle.max().map(|(count, Reverse(oldest), host)| (host, count, oldest))
+
+        self.open
+            .iter()
+            .filter(|(_, entry)| !entry.is_busy)
+            .map(|(&number, entry)| IdleConnection {
+                number,
+                host: entry.host,
+                host_count: host_counts[&entry.host],
+            })
+            .max_by_key(|idle| (idle.host_count, Reverse(idle.number)))
     }
 }
 
@@ -147,8 +166,8 @@ impl ConnectionPermit {
 impl Drop for BusyGuard {
     fn drop(&mut self) {
         let limiter = &self.limiter;
-        if let Some(open) = limiter.table().open.get_mut(&self.number) {
-            open.is_busy = false;
+        if let Some(entry) = limiter.table().open.get_mut(&self.number) {
+            entry.is_busy = false;
         }
         limiter.changed.notify_all();
     }

@@ -18,8 +18,10 @@ impl LogThrottle {
             self.suppressed += 1;
             return None;
         }
+
         self.next = Some(now + LOG_INTERVAL);
-        Some(NonZeroU64::new(std::mem::take(&mut self.suppressed)))
+        let suppressed = std::mem::take(&mut self.suppressed);
+        Some(NonZeroU64::new(suppressed))
     }
 
     /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its

@@ -122,8 +122,8 @@ pub(crate) const BROADCAST_PULL_BYTES: usize = BROADCAST_RATE as usize;
 /// Maximum bytes of broadcasts buffered out of order. Beyond this, each run buffers only its
 /// lowest broadcast.
 pub(crate) const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of broadcast offers tracked per neighbour (one per run and name). Excess offers are
-/// dropped and requested again later.
+/// Maximum number of broadcast offers tracked per neighbour (one per run and name). Excess offers
+/// are dropped and requested again later.
 pub(crate) const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as
 /// reading this many bytes.
@@ -204,6 +204,7 @@ pub(crate) const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
 pub(crate) const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Maximum number of concurrent dials. More would overflow the receive buffers when a whole cluster
 /// starts.
 pub(crate) const DIALS_MAX: usize = 4;
@@ -217,8 +218,8 @@ pub(crate) const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
 /// Delay before moving a link from a seed address to the peer's advertised address. The move then
 /// does not delay the messages that both members tend to send as soon as they see each other.
 pub(crate) const SEED_LINK_MOVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which such a link is closed although its messages have not drained, because a relay
-/// could keep it busy by delaying responses.
+/// Time after which a link that is due to move is closed although its messages have not drained,
+/// because a relay could keep it busy by delaying responses.
 pub(crate) const SEED_LINK_MOVE_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
 pub(crate) const DIALS_PENDING_MAX: usize = 64;
@@ -235,9 +236,10 @@ pub(crate) const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800
 pub(crate) const UNREACHABLE_ADDRS_MAX: usize = 4096;
 /// Maximum number of queued dials. Further dials fail immediately.
 pub(crate) const DIALS_WAITING_MAX: usize = 1024;
+
 /// Time that a second link to a member waits for activity on the first link before replacing it.
 pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum time for which a retired link stays open, in multiples of Δ, so that the streams that the
+/// Minimum time for which a retired link stays open, in multiples of Δ, so that streams that the
 /// peer opened before it retired the link can arrive.
 pub(crate) const RETIRED_LINK_DELTAS: u32 = 4;
 /// Time after which an idle link is closed. It spans at least three ping intervals.
@@ -246,6 +248,7 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Minimum interval between stateless resets, to prevent loops.
 pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Minimum congestion window. At 40 % packet loss, this floor halves gossip latency.
 pub(crate) const WINDOW_FLOOR: u64 = 16 * 1024;
 /// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger
@@ -280,6 +283,7 @@ pub(crate) const LANE_RESERVE: u64 = 64 * 1024;
 /// Maximum number of streams that a peer may open as lanes: four, plus headroom for lanes of
 /// future versions, which are refused.
 pub(crate) const LANE_STREAMS_MAX: u32 = 8;
+
 /// Initial number of streams that a peer may open. Each costs 100 bytes, even if it is never
 /// opened. The credit doubles whenever the peer uses half of it, up to [`PEER_STREAMS_MAX`].
 pub(crate) const STREAMS_IDLE: u32 = 8;
@@ -318,8 +322,8 @@ pub(crate) const BATCHES_PER_SERVICE: usize = 16;
 pub(crate) const BATCH_SEGMENTS: usize = 10;
 
 /// Budget for processing received stream data in one turn (about 5 ms), in the core's [work
-/// units](ifrit_core::internals::FRAME_WORK). One byte of an application stream costs one unit. Pings,
-/// pongs and timers are handled first in each turn, so this bounds their delay.
+/// units](ifrit_core::internals::FRAME_WORK). One byte of an application stream costs one unit.
+/// Pings, pongs and timers are handled first in each turn, so this bounds their delay.
 pub(crate) const TURN_WORK: usize = 256 * 1024;
 /// Delay before retrying frames that the core has refused.
 pub(crate) const REFUSED_RETRY: Duration = Duration::from_millis(5);
@@ -341,8 +345,8 @@ pub(crate) const RESULT_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of members notified when this member's process exits (R25). Only one correct member needs
 /// to receive the will.
 pub(crate) const WILL_CONTACTS: usize = 8;
-/// Time for which a member that started alone keeps dialling its former contacts (R16). It equals the
-/// default lease, after which any other member is forgotten too.
+/// Time for which a member that started alone keeps dialling its former contacts (R16). It equals
+/// the default lease, after which any other member is forgotten too.
 pub(crate) const FORMER_CONTACT_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of addresses tried per seed.
 pub(crate) const SEED_ADDRS_MAX: usize = 8;

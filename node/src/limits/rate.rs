@@ -31,15 +31,20 @@ impl<K: Ord> KeyedRateLimiter<K> {
 
     /// Returns `true` if the client may send a request now.
     pub fn admits(&self, key: &K, now: Mono) -> bool {
-        let shared = (self.buckets.len() >= SOURCES_MAX).then_some(&self.overflow);
-        self.buckets.get(key).or(shared).is_none_or(|bucket| bucket.has(1, self.limit, now))
+        match self.buckets.get(key) {
+            Some(bucket) => bucket.has(1, self.limit, now),
+            None if self.buckets.len() >= SOURCES_MAX => self.overflow.has(1, self.limit, now),
+            None => true,
+        }
     }
 
     /// Charges one request to the client.
     pub fn charge(&mut self, key: K, now: Mono) {
         if !self.buckets.contains_key(&key) && self.buckets.len() >= SOURCES_MAX {
+            // A full bucket is equivalent to a new one, so it can be forgotten.
             self.buckets.retain(|_, bucket| !bucket.is_full(now));
         }
+
         let fits = self.buckets.len() < SOURCES_MAX || self.buckets.contains_key(&key);
         let bucket = if fits { self.buckets.entry(key).or_default() } else { &mut self.overflow };
         bucket.take(1, self.limit, now);

@@ -92,6 +92,7 @@ impl Identity {
     pub fn new(root: &[u8], certificate: &[u8], signer: P256Signer) -> Result<Self, IdentityError> {
         let root = Root::from_bundle(root, &RingVerifier)?;
         let certificate = Certificate::parse(certificate, &root)?;
+
         if !certificate.verify(&root, &RingVerifier) {
             return Err(CertificateError::BadSignature.into());
         }
@@ -117,6 +118,7 @@ impl Identity {
         if self.certificate.is_current(now, max_clock_skew) {
             return Ok(());
         }
+
         let id = self.id();
         Err(if now > self.certificate.not_after {
             IdentityError::Expired { id, ago: now.since(self.certificate.not_after) }
@@ -180,6 +182,7 @@ pub fn pkcs8(key: &P256Signer) -> Vec<u8> {
 /// Encodes `der` as PEM (RFC 7468), with 64 characters per line.
 pub fn pem(label: &str, der: &[u8]) -> String {
     let mut text = format!("-----BEGIN {label}-----\n");
+    // 48 bytes encode to 64 characters.
     for line in der.chunks(48) {
         text += &BASE64.encode(line);
         text.push('\n');

@@ -46,8 +46,8 @@ pub struct Invite {
 pub struct PlatformToken {
     /// Address of the CA, as `host:port`.
     pub ca: String,
-    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root. The token is sent
-    /// only to a CA with this root or a successor.
+    /// [Fingerprint](ifrit_core::certificate::Root::fingerprint) of the network's root. The token
+    /// is sent only to a CA with this root or a successor.
     pub fingerprint: Hash,
     /// The file in which the platform keeps a fresh token. It is read for every request.
     pub file: PathBuf,
@@ -84,17 +84,18 @@ pub enum InviteError {
 }
 
 impl Invite {
+    /// Returns the text of the invite without its checksum.
     fn body(&self) -> String {
-        let (fingerprint, secret) = (base32(&self.fingerprint), base32(&self.secret));
-        let mut body = format!(
-            "{VERSION}/{}/{}/{fingerprint}/{secret}",
-            self.ca,
-            HEXLOWER.encode(&self.network)
-        );
+        let network = HEXLOWER.encode(&self.network);
+        let fingerprint = base32(&self.fingerprint);
+        let secret = base32(&self.secret);
+        let mut body = format!("{VERSION}/{}/{network}/{fingerprint}/{secret}", self.ca);
+
         let members: Vec<String> =
             self.members.iter().take(INVITE_MEMBERS_MAX).map(SocketAddr::to_string).collect();
         if !members.is_empty() {
-            body = body + "/" + &members.join(",");
+            body.push('/');
+            body.push_str(&members.join(","));
         }
         body
     }
@@ -129,6 +130,7 @@ impl FromStr for Invite {
         if version != VERSION {
             return Err(InviteError::Version(version.chars().take(16).collect()));
         }
+
         let parts: Vec<&str> = text.split('/').collect();
         let (ca, network, fingerprint, secret, members) = match parts[..] {
             [_, ca, network, fingerprint, secret, _] => (ca, network, fingerprint, secret, ""),
@@ -137,34 +139,37 @@ impl FromStr for Invite {
             }
             _ => return Err(InviteError::Parts(parts.len())),
         };
-        let (body, found) = text.rsplit_once('/').expect("number of parts was checked above");
-        if !found.eq_ignore_ascii_case(&checksum(body)) {
+
+        let (body, check) = text.rsplit_once('/').expect("number of parts was checked above");
+        if !check.eq_ignore_ascii_case(&checksum(body)) {
             return Err(InviteError::Damaged);
         }
-        let invite = Self {
+
+        Ok(Self {
             ca: host_port(ca).ok_or(InviteError::Part("CA address"))?.to_owned(),
-            network: HEXLOWER
-                .decode(network.as_bytes())
-                .ok()
-                .and_then(|id| id.try_into().ok())
-                .ok_or(InviteError::Part("network"))?,
+            network: parse_network(network).ok_or(InviteError::Part("network"))?,
             fingerprint: parse_base32(fingerprint).ok_or(InviteError::Part("fingerprint"))?,
             secret: parse_base32(secret).ok_or(InviteError::Part("secret"))?,
             members: parse_members(members).ok_or(InviteError::Part("member list"))?,
-        };
-        Ok(invite)
+        })
     }
 }
 
 /// Returns `text` if it has the form `host:port`.
 fn host_port(text: &str) -> Option<&str> {
     let (host, port) = text.rsplit_once(':')?;
-    (!host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)).then_some(text)
+    let is_valid = !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0);
+    is_valid.then_some(text)
+}
+
+fn parse_network(text: &str) -> Option<[u8; 8]> {
+    HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 fn parse_members(text: &str) -> Option<Vec<SocketAddr>> {
-    let members = text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok());
-    members.collect::<Option<Vec<_>>>().filter(|members| members.len() <= INVITE_MEMBERS_MAX)
+    let parts = text.split(',').filter(|part| !part.is_empty());
+    let members: Vec<SocketAddr> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    (members.len() <= INVITE_MEMBERS_MAX).then_some(members)
 }
 
 /// Encodes bytes as lower-case base32 without padding.

@@ -38,7 +38,7 @@ pub enum Input<'a> {
     Ca(CaResponse),
     /// The deadline from [`Output::Wait`] has been reached. Waking a node early has no effect.
     Wake,
-    /// Optional: see [`Event::RunQueueDelay`](ifrit_core::Input::RunQueueDelay).
+    /// Optional: see [`ifrit_core::Input::RunQueueDelay`].
     RunQueueDelay(std::time::Duration),
     /// A command from the application or the operator.
     Command(Command),

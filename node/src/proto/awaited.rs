@@ -52,6 +52,8 @@ impl Awaited {
                 "Output::Ca has no Input::Ca yet, so the certificate is not renewed and revocations are not fetched"
             }
         };
-        self.warned.insert(text).then_some(text)
+
+        let is_new = self.warned.insert(text);
+        is_new.then_some(text)
     }
 }

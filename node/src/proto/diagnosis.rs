@@ -23,10 +23,11 @@ impl Node {
         self.ca_heard
     }
 
-    /// Reports a problem that only the event loop can see, such as [`Event::SaveFailed`]. Unless it is open
-    /// already, it is emitted as [`NodeEvent::Diagnosis`].
+    /// Reports a problem that only the event loop can see, such as [`Event::SaveFailed`]. Unless it
+    /// is open already, it is emitted as [`NodeEvent::Diagnosis`].
     pub fn report(&mut self, event: Event) {
-        if self.problems.record(&event, self.now.mono) {
+        let is_new = self.problems.record(&event, self.now.mono);
+        if is_new {
             self.emit(event);
         }
     }

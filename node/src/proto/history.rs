@@ -40,8 +40,13 @@ impl Default for History {
 
 impl History {
     pub(crate) fn new(capacity: usize) -> Self {
-        let (entries, counts, order) = (VecDeque::new(), BTreeMap::new(), BTreeSet::new());
-        Self { capacity, entries, next: 0, counts, order }
+        Self {
+            capacity,
+            entries: VecDeque::new(),
+            next: 0,
+            counts: BTreeMap::new(),
+            order: BTreeSet::new(),
+        }
     }
 
     /// Returns all retained transitions, oldest first.
@@ -67,9 +72,11 @@ impl History {
         if self.capacity == 0 || !is_transition(notice) {
             return;
         }
+
         if self.entries.len() == self.capacity {
             self.evict_one();
         }
+
         let notice = notice.clone();
         self.adjust_count(notice.subject(), 1);
         self.entries.push_back(Transition {
@@ -87,15 +94,17 @@ impl History {
     fn evict_one(&mut self) {
         let Some(&(max_count, heaviest)) = self.order.last() else { return };
         let subject = |entry: &Transition| entry.notice.subject();
-        let first = self.entries.front().map(subject);
+
+        let oldest = self.entries.front().map(subject);
         let is_oldest_heaviest =
-            first.is_some_and(|first| self.counts.get(&first) == Some(&max_count));
-        let at = if is_oldest_heaviest {
+            oldest.is_some_and(|member| self.counts.get(&member) == Some(&max_count));
+        let index = if is_oldest_heaviest {
             Some(0)
         } else {
             self.entries.iter().position(|entry| subject(entry) == heaviest)
         };
-        if let Some(removed) = at.and_then(|at| self.entries.remove(at)) {
+
+        if let Some(removed) = index.and_then(|index| self.entries.remove(index)) {
             self.adjust_count(removed.notice.subject(), -1);
         }
     }
@@ -103,6 +112,7 @@ impl History {
     fn adjust_count(&mut self, member: Option<MemberId>, change: isize) {
         let count = self.counts.remove(&member).unwrap_or(0);
         self.order.remove(&(count, member));
+
         let count = count.saturating_add_signed(change);
         if count > 0 {
             self.counts.insert(member, count);

@@ -57,8 +57,10 @@ use crate::{
 use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
-    PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason,
-    crypto::Signature, recorder::Recorder, view::View,
+    PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
+    crypto::Signature,
+    recorder::Recorder,
+    view::{State, View},
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -68,8 +70,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time for which a peer's packet proves an address. On a LAN, some peer audits a member about every 10 s (R35).
-const REACHED_RETENTION: std::time::Duration = std::time::Duration::from_secs(60);
+/// Time for which a peer's packet proves that a local address is reachable. On a LAN, some peer
+/// audits a member about every 10 s (R35).
+const REACHED_RETENTION: Duration = Duration::from_secs(60);
 
 /// An owned [`Output`], queued for the next [`Node::poll`].
 #[derive(Debug)]
@@ -99,7 +102,7 @@ pub struct Node {
     ca: CaSchedule,
     awaited: Awaited,
     /// Time of the latest request to the CA.
-    ca_requested: ifrit_core::Wall,
+    ca_requested: Wall,
     /// Recipients of the messages that have no outcome yet, by token.
     messages: BTreeMap<u64, MemberId>,
     next_message: u64,
@@ -107,7 +110,7 @@ pub struct Node {
     offenders: Offenders,
     problems: Problems,
     /// Time of the last response from the CA.
-    ca_heard: Option<ifrit_core::Wall>,
+    ca_heard: Option<Wall>,
     pending: VecDeque<PendingOutput>,
     /// The most recently returned datagram, which the output borrows.
     packet: Option<Packet>,
@@ -216,14 +219,17 @@ impl Node {
         if config.seeds.len() > SEEDS_MAX {
             return Err(NodeError::TooManySeeds);
         }
+
         let mut app =
             App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);
         app.restore_broadcasts(now, &config.delivered, config.broadcast_history);
+
         let ca = config.ca.filter(|_| !config.identity.root.is_open());
         // A member with a CA must not assume that it is the first until the CA says so.
         let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
         let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono)
             .with_admission(config.admission);
+
         let transport = transport::Transport::new(
             &config.identity,
             config.seed.child("links"),
@@ -231,6 +237,7 @@ impl Node {
             provider,
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
+
         let seeds = Seeds::new(config.seeds, contacts, now.mono);
         let core = Config {
             has_packets: true,
@@ -242,6 +249,7 @@ impl Node {
         };
         let (protocol, recorder) =
             new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
+
         let mut node = Self {
             protocol,
             recorder,
@@ -279,6 +287,7 @@ impl Node {
             wills_signed_for: None,
             reached: None,
         };
+
         node.index_member_addrs();
         if config.delivered.is_empty() {
             // After a crash, the member must know which broadcasts predate it.
@@ -306,6 +315,7 @@ impl Node {
     /// [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
+
         match input {
             Input::Ca(response) => self.on_ca_response(now, response),
             Input::Datagram { from, local, bytes, .. }
@@ -352,39 +362,43 @@ impl Node {
                 return Output::Notify(event);
             }
             if let Some(packet) = self.transport.next_packet() {
-                let reply = packet.is_reply.then(|| {
-                    match self.transport.acceptor().has_live_member_at(packet.to) {
-                        true => Reply::ToMember,
-                        false => Reply::ToStranger,
-                    }
-                });
-                if reply == Some(Reply::ToMember) {
-                    self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
-                }
-                let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
-                return Output::Datagram {
-                    to: *to,
-                    local: *local,
-                    ecn: *ecn,
-                    segment: *segment,
-                    bytes,
-                    reply,
-                };
+                return self.output_packet(now, packet);
             }
-            if !self.step(now) {
-                self.poll_ca(now);
-                self.warn_if_unreported(now);
-                if !self.pending.is_empty() {
-                    continue;
-                }
-                // Wills come last, so that signing them never delays a rebuttal.
-                if let Some(wills) = self.next_wills() {
-                    return Output::Persist { seq: None, what: Save::Wills(wills) };
-                }
-                let (until, why) = self.next_wakeup(now);
-                return Output::Wait { until, why };
+
+            if self.step(now) {
+                continue;
             }
+
+            self.poll_ca(now);
+            self.warn_if_unreported(now);
+            if !self.pending.is_empty() {
+                continue;
+            }
+
+            // Wills come last, so that signing them never delays a rebuttal.
+            if let Some(wills) = self.next_wills() {
+                return Output::Persist { seq: None, what: Save::Wills(wills) };
+            }
+
+            let (until, why) = self.next_wakeup(now);
+            return Output::Wait { until, why };
         }
+    }
+
+    /// Stores `packet`, and returns the output that borrows it.
+    fn output_packet(&mut self, now: Now, packet: Packet) -> Output<'_> {
+        let reply = if !packet.is_reply {
+            None
+        } else if self.transport.acceptor().has_live_member_at(packet.to) {
+            // A reply leaves from the address at which the member's packet arrived.
+            self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
+            Some(Reply::ToMember)
+        } else {
+            Some(Reply::ToStranger)
+        };
+
+        let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
+        Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes, reply }
     }
 
     /// Returns a read-only view of the core's state.
@@ -450,11 +464,14 @@ impl Node {
     /// If an error is returned, nothing was sent. After [`Refused::Backpressure`], retry once a
     /// `Sent` event has arrived, or after 100 ms.
     pub fn send(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> Result<u64, Refused> {
-        let (now, token) = (self.advance(now), self.next_message);
+        let now = self.advance(now);
         if self.stopped {
             return Err(Refused::Left);
         }
+
+        let token = self.next_message;
         self.core(now, CoreInput::Send { to, token, bytes })?;
+
         self.next_message += 1;
         self.messages.insert(token, to);
         Ok(token)
@@ -464,8 +481,10 @@ impl Node {
     /// [`NodeEvent::Message`].
     pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
         let now = self.advance(now);
+
+        // Once the node is draining, the inbox stays closed.
         if self.confirm_at.is_none() {
-            // This event is never rejected.
+            // This input is never rejected.
             let _ = self.core(now, CoreInput::SetInbox(inbox));
         }
     }
@@ -615,6 +634,7 @@ impl Node {
     /// call [`Node::stop`], or first send [`Command::Leave`](ifrit_core::Command::Leave) and wait
     /// for [`Node::has_left`].
     pub fn drain(&mut self, now: Now) {
+        // The inbox is closed first, because `set_inbox` has no effect once `confirm_at` is set.
         self.set_inbox(now, Inbox::Closed);
         self.confirm_at = Some(now.mono);
         self.session(now).drain();
@@ -627,21 +647,29 @@ impl Node {
         let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
         let peers = self.count_peers(usize::MAX);
         let quorum = app::Quorum { neighbours, contacts: view.params().contacts, peers };
-        let needed = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
-        let values = view.has_unconfirmed_values(needed);
+
+        // If any peer may be running, the values need a confirmation even without a neighbour.
+        let confirmations = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
+        let values = view.has_unconfirmed_values(confirmations);
+
         Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
     }
 
-    /// Counts the other members that may be running, up to `limit`. Those that are down may only be on the
-    /// other side of a partition, and before the join there may be any number.
+    /// Counts the other members that may be running, up to `limit`. Those that are down may only be
+    /// on the other side of a partition, and before the join there may be any number.
     fn count_peers(&self, limit: usize) -> usize {
         let view = self.view();
-        let live = if view.joined() { view.live().saturating_sub(1).min(limit) } else { limit };
-        if live == limit {
-            live
-        } else {
-            limit.min(live + view.tally()[ifrit_core::view::State::Down as usize])
+        if !view.joined() {
+            return limit;
         }
+
+        let live = view.live().saturating_sub(1);
+        if live >= limit {
+            return limit;
+        }
+
+        let down = view.tally()[State::Down as usize];
+        limit.min(live + down)
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been
@@ -674,10 +702,12 @@ impl Node {
             // Report the outcomes that the core already knows before giving up on the rest.
             self.execute_actions(now);
         }
+
         for (token, to) in std::mem::take(&mut self.messages) {
             let result = Err(SendError::Lost);
             self.pending.push_back(PendingOutput::Notify(NodeEvent::Sent { to, token, result }));
         }
+
         self.stopped = true;
         self.session(now).close();
         self.transport.close_all(now);

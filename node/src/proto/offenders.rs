@@ -57,18 +57,18 @@ impl Offenders {
 
     pub(crate) fn record(&mut self, peer: MemberId, offence: Offence) {
         if !self.peers.contains_key(&peer) && self.peers.len() >= OFFENDERS_MAX {
-            let sum = |counts: &BTreeMap<Offence, u64>| counts.values().sum::<u64>();
-            let least = self
-                .peers
-                .iter()
-                .min_by_key(|(_, counts)| sum(counts))
-                .map(|(peer, counts)| (*peer, sum(counts)));
-            if let Some((least, count)) = least {
-                self.peers.remove(&least);
-                self.others += count;
-            }
+            self.evict_one();
         }
         *self.peers.entry(peer).or_default().entry(offence).or_default() += 1;
+    }
+
+    /// Evicts the peer with the fewest violations.
+    fn evict_one(&mut self) {
+        let totals = self.peers.iter().map(|(peer, counts)| (*peer, counts.values().sum::<u64>()));
+        let Some((peer, total)) = totals.min_by_key(|(_, total)| *total) else { return };
+
+        self.peers.remove(&peer);
+        self.others += total;
     }
 }
 

@@ -27,8 +27,10 @@ impl Node {
         if self.stopped || self.ca.deadline().is_none_or(|at| at > now.mono) {
             return;
         }
+
         let view = self.protocol.view();
         self.ca.update_identity(view.root(), view.own_certificate());
+
         let is_joining = !view.joined() && self.transport.counters().links > 0;
         let status = MemberStatus {
             addr: view.member(&view.me()).and_then(|me| Contact::new(me.addrs)),
@@ -38,34 +40,40 @@ impl Node {
             role_change: self.last_role_change(),
             joins_within: is_joining.then(|| view.params().delta * 4),
         };
-        if let Some(mut request) = self.ca.poll(now, status) {
-            if let CaRequestKind::CheckIn { held, .. } = &mut request.kind {
-                held.extend(view.revocations().lists().take(LISTS_ADVERTISED_MAX).map(list_id));
-            }
-            self.awaited.insert(Awaitable::Ca, now.mono);
-            self.ca_requested = request.now;
-            self.pending.push_back(PendingOutput::Ca(request));
+
+        let Some(mut request) = self.ca.poll(now, status) else { return };
+        if let CaRequestKind::CheckIn { held, .. } = &mut request.kind {
+            held.extend(view.revocations().lists().take(LISTS_ADVERTISED_MAX).map(list_id));
         }
+
+        self.awaited.insert(Awaitable::Ca, now.mono);
+        self.ca_requested = request.now;
+        self.pending.push_back(PendingOutput::Ca(request));
     }
 
     /// Returns the revision of the last role change that the local certificate does not reflect.
     pub(super) fn last_role_change(&self) -> Option<u64> {
         let view = self.view();
-        let (me, revision) = (view.me(), view.own_certificate().grant().revision);
-        view.revocations().role_changes(&me).map(|it| it.revision).filter(|it| *it > revision).max()
+        let me = view.me();
+        let installed = view.own_certificate().grant().revision;
+
+        let revisions = view.revocations().role_changes(&me).map(|change| change.revision);
+        revisions.filter(|revision| *revision > installed).max()
     }
 
     pub(super) fn on_ca_response(&mut self, now: Now, response: CaResponse) {
         if response.requested.is_some_and(|requested| requested != self.ca_requested) {
             return; // the request has timed out, and a later one has replaced it
         }
+
         self.awaited.remove(Awaitable::Ca);
         let request = self.ca.on_response();
         if self.ca.is_leaving() || self.stopped {
             return;
         }
 
-        if response.result.as_ref().err().is_none_or(|failure| failure.is_refusal) {
+        // A refusal also shows that the CA is reachable.
+        if matches!(response.result, Ok(_) | Err(CaFailure { is_refusal: true, .. })) {
             self.ca_heard = Some(now.wall);
             self.resolve(Problem::CaUnreachable);
         }
@@ -106,9 +114,13 @@ impl Node {
         for list in outcome.revocations {
             self.install_revocations(now, list);
         }
-        let (view, held) = (self.protocol.view(), BTreeSet::from_iter(outcome.held));
-        let lost = view.revocations().lists().filter(|list| !held.contains(&list_id(list)));
+
+        // A CA that was restored from a backup may have lost some lists.
+        let view = self.protocol.view();
+        let known_to_ca = BTreeSet::from_iter(outcome.held);
+        let lost = view.revocations().lists().filter(|list| !known_to_ca.contains(&list_id(list)));
         self.ca.return_lists(lost.map(|list| list.signed().bytes().to_vec()), now.mono);
+
         if let Some(contacts) = outcome.contacts {
             self.on_contacts(now, contacts);
         }
@@ -123,15 +135,18 @@ impl Node {
     }
 
     fn install_identity(&mut self, now: Now, identity: &Identity) {
-        let certificate = &identity.certificate;
         if identity.id() != self.view().me() {
-            return self
-                .ca
-                .on_renewal_failed(now, "the CA has assigned a new id: restart this member");
-        }
-        if !self.ca.on_renewed(now, certificate) {
+            self.ca.on_renewal_failed(now, "the CA has assigned a new id: restart this member");
             return;
         }
+
+        let certificate = &identity.certificate;
+        let should_install = self.ca.on_renewed(now, certificate);
+        if !should_install {
+            return;
+        }
+
+        // The root comes first, because the certificate may be issued by a new one.
         self.install_root(now, identity.root.bundle());
         match self.command(now, Command::SetCertificate(certificate.der().to_vec())) {
             Ok(()) => {
@@ -149,14 +164,18 @@ impl Node {
         let is_new = Revocations::parse(&bytes, &view.root().params).is_ok_and(|list| {
             view.revocations().needs(&list, now.wall, view.params().max_clock_skew)
         });
-        if is_new && let Err(refused) = self.command(now, Command::SetRevocations(bytes)) {
+        if !is_new {
+            return;
+        }
+
+        if let Err(refused) = self.command(now, Command::SetRevocations(bytes)) {
             // The next check-in returns the list again.
             tracing::warn!(%refused, "the CA's revocation list was rejected");
         }
     }
 
-    /// Adopts the CA's contacts if the member needs more. A member that does not keeps only those that
-    /// are not live in its view, because they may be on the other side of a partition.
+    /// Adopts the CA's contacts. A member that needs no more contacts keeps only those that are not
+    /// live in its view, because they may be on the other side of a partition.
     fn on_contacts(&mut self, now: Now, mut contacts: Contacts) {
         let is_alone = !self.view().joined() || self.view().live() <= 1;
         let has_no_contacts = contacts.addrs.is_empty() && contacts.others > Some(0);
@@ -177,16 +196,19 @@ impl Node {
                 .filter_map(|id| view.member(&id))
                 .flat_map(|member| member.addrs)
                 .collect();
+
             contacts.addrs.extend(self.seeds.former_contacts(now.mono).cloned());
             contacts
                 .addrs
                 .retain(|contact| contact.addrs().iter().any(|addr| !live.contains(addr)));
             contacts.addrs.sort();
             contacts.addrs.dedup();
+
             if contacts.addrs == self.seeds.contacts() {
                 return;
             }
         }
+
         self.set_contacts(now, contacts);
     }
 }

@@ -43,10 +43,15 @@ impl Node {
         if self.seed_links.is_empty() || self.stopped {
             return;
         }
+
+        // The delays do not run until the member has joined.
         if !self.protocol.view().joined() {
-            self.seed_links.values_mut().for_each(|link| link.since = now.mono);
+            for link in self.seed_links.values_mut() {
+                link.since = now.mono;
+            }
             return;
         }
+
         let mut links = std::mem::take(&mut self.seed_links);
         links.retain(|member, link| self.migrate_seed_link(now, *member, link));
         self.seed_links = links;
@@ -57,6 +62,7 @@ impl Node {
         if self.transport.link_to(&member) != link.link {
             return false;
         }
+
         let age = now.mono.since(link.since);
         if link.is_draining && age >= SEED_LINK_MOVE_DELAY_MAX {
             self.transport.abort_link(now, &member);
@@ -64,12 +70,14 @@ impl Node {
         if link.is_draining || age < SEED_LINK_MOVE_INTERVAL || self.transport.is_dialing(&member) {
             return true;
         }
-        let known = self.protocol.view().member(&member);
-        let (Some(current), Some(known)) = (self.transport.addr_of(&member), known) else {
+
+        let Some(peer) = self.protocol.view().member(&member) else { return false };
+        let Some(current) = self.transport.addr_of(&member) else { return false };
+        if peer.addrs.contains(&current) {
             return false;
-        };
-        let next = known.addrs.get(link.dialled).filter(|_| !known.addrs.contains(&current));
-        let Some(advertised) = next else { return false };
+        }
+
+        let Some(advertised) = peer.addrs.get(link.dialled) else { return false };
         self.transport.move_link(now, member, *advertised);
         link.dialled += 1;
         true

@@ -28,8 +28,8 @@ pub(super) struct Seeds {
     list: Vec<Seed>,
     configured: Vec<String>,
     contacts: Option<Contacts>,
-    /// The contacts that came with the CA's word to start alone, oldest first, each with its expiry
-    /// time. They may only be cut off from the CA.
+    /// The contacts that the CA returned while it reported no other members, oldest first, each
+    /// with its expiry time. They may still be running, and merely be cut off from the CA.
     former: Vec<(Contact, Mono)>,
     /// Incremented whenever the list is rebuilt, which invalidates earlier indices.
     generation: u32,
@@ -80,27 +80,32 @@ impl Seeds {
 
     fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
+
         let seed =
             |name, contact| Seed { name, contact, dials: 0, addrs: Vec::new(), is_pending: false };
-        let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs);
-        let contacts = contacts.map(|contact| seed(contact.to_string(), Some(contact.clone())));
-        let contacts = contacts.filter(|contact| !self.configured.contains(&contact.name));
         let configured = self.configured.iter().map(|name| seed(name.clone(), None));
+        let contacts = self
+            .contacts()
+            .iter()
+            .map(|contact| seed(contact.to_string(), Some(contact.clone())))
+            .filter(|contact| !self.configured.contains(&contact.name));
+
         self.list = configured.chain(contacts).take(SEEDS_MAX).collect();
     }
 
     /// Returns the addresses of a seed that needs no lookup.
     pub(super) fn known_addrs(&self, seed: u16) -> Option<Vec<SocketAddr>> {
-        Some(self.list.get(usize::from(seed))?.contact.as_ref()?.addrs().to_vec())
+        let contact = self.list.get(usize::from(seed))?.contact.as_ref()?;
+        Some(contact.addrs().to_vec())
     }
 
     /// Returns the seed counts to report to the core.
     pub(super) fn count(&self) -> CoreSeeds {
         let count = self.list.len() as u16;
-        let named = CoreSeeds::named(count);
-        self.contacts
-            .as_ref()
-            .map_or(named, |contacts| CoreSeeds { count, others: contacts.others })
+        match &self.contacts {
+            Some(contacts) => CoreSeeds { count, others: contacts.others },
+            None => CoreSeeds::named(count),
+        }
     }
 
     pub(super) fn name(&self, seed: u16) -> &str {
@@ -114,7 +119,9 @@ impl Seeds {
 
     /// Marks a seed as requested by the core. Returns `false` if it already was.
     pub(super) fn request(&mut self, seed: u16) -> bool {
-        self.get(seed).is_some_and(|seed| !std::mem::replace(&mut seed.is_pending, true))
+        let Some(seed) = self.get(seed) else { return false };
+        let was_pending = std::mem::replace(&mut seed.is_pending, true);
+        !was_pending
     }
 
     /// Stores the resolved addresses of a pending seed.
@@ -128,6 +135,8 @@ impl Seeds {
     /// dials have failed.
     pub(super) fn next(&mut self, seed: u16) -> Option<Vec<SocketAddr>> {
         let seed = self.get(seed)?;
+
+        // A failed dial has ended (none has after a lookup), and each untried address starts one.
         seed.dials = seed.dials.saturating_sub(1) + seed.addrs.len();
         (seed.dials > 0).then(|| std::mem::take(&mut seed.addrs))
     }
@@ -154,7 +163,8 @@ impl Seeds {
     pub(super) fn finish(&mut self, seed: u16) {
         if let Some(seed) = self.get(seed) {
             seed.addrs.clear();
-            (seed.is_pending, seed.dials) = (false, 0);
+            seed.is_pending = false;
+            seed.dials = 0;
         }
     }
 

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     Event, Problem,
     limits::{CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_DELTAS, TURN_WORK, WILL_CONTACTS},
+    types::service::own_addrs,
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -26,46 +27,57 @@ impl Node {
         self.now
     }
 
-    /// Begins a turn: resets the work budget, retries deferred input and fires the expired timers of
-    /// the requests.
+    /// Begins a turn: resets the work budget, retries deferred input and fires the expired timers
+    /// of the requests.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
         self.budget = TURN_WORK;
         let slowdown = self.view().params().slowdown;
         self.transport.acceptor().set_slowdown(slowdown);
+
         self.is_blocked = false;
         if self.retry_at <= now.mono {
             self.transport.retry_frames();
         }
+
         self.session(now).wake();
         if self.count_peers(1) == 0 {
             self.app.on_alone(now.mono);
         }
         self.update_seeds(now);
         self.confirm_values(now);
-        (self.may_wake, self.may_wake_links) = (true, true);
+
+        // `step` fires these timers after the input has been handled.
+        self.may_wake = true;
+        self.may_wake_links = true;
         now
     }
 
     /// Fires the core's expired timers, at most once per turn. This follows the input, so that an
     /// answer that has already arrived counts (R28).
     fn wake_core(&mut self, now: Now) -> bool {
-        let is_due = std::mem::take(&mut self.may_wake)
-            && self.core_deadline.take_if(|until| *until <= now.mono).is_some();
+        let may_wake = std::mem::take(&mut self.may_wake);
+        let is_due = self.core_deadline.is_some_and(|until| until <= now.mono);
+        if !may_wake || !is_due {
+            return false;
+        }
+
+        self.core_deadline = None;
         // `Wake` is never rejected, and the core signals if work remains.
-        is_due && self.core(now, CoreInput::Wake).is_ok()
+        self.core(now, CoreInput::Wake).is_ok()
     }
 
-    /// Passes an event to the core, through the recorder if there is one. All events pass through
+    /// Passes an input to the core, through the recorder if there is one. All inputs pass through
     /// here.
-    pub(super) fn core(&mut self, now: Now, event: CoreInput<'_>) -> Result<(), Refused> {
+    pub(super) fn core(&mut self, now: Now, input: CoreInput<'_>) -> Result<(), Refused> {
         self.needs_drain = true;
         match &mut self.recorder {
-            Some(recorder) => recorder.handle(&mut self.protocol, now, event),
-            None => self.protocol.handle(now, event),
+            Some(recorder) => recorder.handle(&mut self.protocol, now, input),
+            None => self.protocol.handle(now, input),
         }
     }
 
+    /// Passes a command to the core, and applies its effects on the rest of the node.
     pub(super) fn command(&mut self, now: Now, command: Command) -> Result<(), Refused> {
         let certificate = match &command {
             Command::SetCertificate(der) => Some(der.clone()),
@@ -76,9 +88,11 @@ impl Node {
             // root must be saved and installed first.
             self.execute_actions(now);
         }
+
         let was_expired = self.view().readiness() == Readiness::Expired;
         let is_leave = command == Command::Leave;
         let result = self.core(now, CoreInput::Command(command));
+
         if is_leave && result != Err(Refused::Backpressure) {
             if !self.ca.is_leaving() {
                 self.unheard_since = Some(now);
@@ -86,22 +100,29 @@ impl Node {
             self.ca.leave(now.mono);
         }
         result?;
+
         if let Some(der) = certificate {
-            if was_expired {
-                // The member rejoins, so the core needs contacts and a current member count.
-                self.ca.check_in_soon(now.mono);
-                self.has_new_seeds |= !self.ca.has_ca();
-            }
-            self.resolve(Problem::RenewalFailed);
-            self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
-            // The core accepted the certificate, so the key and id are unchanged. If TLS still
-            // rejects it, links keep using the old certificate.
-            let result = self.transport.endpoint().set_certificate(&der);
-            result
-                .map_err(|error| tracing::error!(%error, "TLS rejected the new certificate"))
-                .ok();
+            self.on_certificate_accepted(now, &der, was_expired);
         }
         Ok(())
+    }
+
+    /// Saves a certificate that the core has accepted, and uses it for links.
+    fn on_certificate_accepted(&mut self, now: Now, der: &[u8], was_expired: bool) {
+        if was_expired {
+            // The member rejoins, so the core needs contacts and a current member count.
+            self.ca.check_in_soon(now.mono);
+            self.has_new_seeds |= !self.ca.has_ca();
+        }
+
+        self.resolve(Problem::RenewalFailed);
+        self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.to_vec())));
+
+        // The core accepted the certificate, so the key and id are unchanged. If TLS still rejects
+        // it, links keep using the old certificate.
+        if let Err(error) = self.transport.endpoint().set_certificate(der) {
+            tracing::error!(%error, "TLS rejected the new certificate");
+        }
     }
 
     /// Asks the neighbours to confirm the values while draining. The relay's timer causes the turns.
@@ -115,10 +136,13 @@ impl Node {
 
     /// Reports a changed seed count to the core. Under backpressure, the update stays pending.
     pub(super) fn update_seeds(&mut self, now: Now) {
+        if !self.has_new_seeds {
+            return;
+        }
+
         let command = Command::SetSeeds(self.seeds.count());
-        if self.has_new_seeds
-            && self.core(now, CoreInput::Command(command)) != Err(Refused::Backpressure)
-        {
+        let result = self.core(now, CoreInput::Command(command));
+        if result != Err(Refused::Backpressure) {
             self.has_new_seeds = false;
         }
     }
@@ -130,12 +154,14 @@ impl Node {
             self.transport.wake(now);
         }
         self.migrate_seed_links(now);
+
         if self.transport.work(now) {
             return true;
         }
         if self.stopped {
             return self.transport.events().pop().is_some() || self.transport.transmit(now);
         }
+
         self.dispatch_link_event(now)
             || self.execute_actions(now)
             || self.wake_core(now)
@@ -155,7 +181,7 @@ impl Node {
 
         let unchecked = self.session(now).poll_link_checks();
         for member in &unchecked {
-            // This event is never rejected.
+            // This input is never rejected.
             let _ = self.core(now, CoreInput::LinkUsed { member: *member });
         }
         !unchecked.is_empty()
@@ -163,31 +189,32 @@ impl Node {
 
     /// Returns the next wake-up time and the reason for it.
     pub(super) fn next_wakeup(&self, now: Now) -> (Option<Mono>, WaitFor) {
-        let backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
         if self.stopped {
             return (None, WaitFor::Input);
         }
-        if backlog && !self.is_blocked {
+
+        let has_backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
+        if has_backlog && !self.is_blocked {
             return (Some(now.mono), WaitFor::Backlog);
         }
-        let needs_retry = self.is_blocked || self.has_new_seeds;
-        let retry = needs_retry.then_some(now.mono + REFUSED_RETRY);
-        let retry =
-            retry.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
-        let retry = retry.map(|at| (at, WaitFor::Backlog));
-        let core = self.core_deadline.map(|at| (at, WaitFor::Core(self.core_reason)));
-        let links = self.transport.deadline().map(|at| (at, WaitFor::Link));
-        let requests = self.app.deadline().map(|at| (at, WaitFor::Request));
-        let upkeep = self
-            .ca
-            .deadline()
-            .into_iter()
-            .chain(self.awaited.deadline())
-            .min()
-            .map(|at| (at, WaitFor::Upkeep));
-        let first =
-            [retry, core, links, requests, upkeep].into_iter().flatten().min_by_key(|(at, _)| *at);
-        first.map_or((None, WaitFor::Input), |(at, reason)| (Some(at), reason))
+
+        let retry = if self.is_blocked || self.has_new_seeds {
+            Some(now.mono + REFUSED_RETRY)
+        } else {
+            self.transport.lanes().has_deferred().then_some(self.retry_at)
+        };
+        let deadlines = [
+            (retry, WaitFor::Backlog),
+            (self.core_deadline, WaitFor::Core(self.core_reason)),
+            (self.transport.deadline(), WaitFor::Link),
+            (self.app.deadline(), WaitFor::Request),
+            (self.ca.deadline(), WaitFor::Upkeep),
+            (self.awaited.deadline(), WaitFor::Upkeep),
+        ];
+
+        let earliest =
+            deadlines.into_iter().filter(|(at, _)| at.is_some()).min_by_key(|(at, _)| *at);
+        earliest.unwrap_or((None, WaitFor::Input))
     }
 
     /// Dispatches one transport event. Returns `false` if there is none or dispatch is blocked.
@@ -196,7 +223,9 @@ impl Node {
             return false;
         }
         let Some(event) = self.transport.events().pop() else { return false };
-        if self.forward_to_core(now, &event) == Err(Refused::Backpressure) {
+
+        let result = self.forward_to_core(now, &event);
+        if result == Err(Refused::Backpressure) {
             // Pings may be dropped, as on any network. All other events must be delivered in order.
             if matches!(event, LinkEvent::Datagram { .. }) {
                 self.transport.counters_mut().pings_dropped += 1;
@@ -206,13 +235,14 @@ impl Node {
             }
             return true;
         }
+
         self.session(now).on_link_event(&event);
         true
     }
 
     /// Forwards `event` to the core if it is relevant to the protocol.
     fn forward_to_core(&mut self, now: Now, event: &LinkEvent) -> Result<(), Refused> {
-        let event = match event {
+        let input = match event {
             LinkEvent::Up { member, certificate } => {
                 self.report_learned_root(now)?;
                 self.core(now, CoreInput::LinkUp { member: *member, certificate })?;
@@ -263,7 +293,8 @@ impl Node {
             | LinkEvent::Malformed { .. }
             | LinkEvent::Gone { .. } => return Ok(()),
         };
-        self.core(now, event)
+
+        self.core(now, input)
     }
 
     /// Reports a root presented by a peer to the core, unless the core already has it.
@@ -272,6 +303,7 @@ impl Node {
         if root == *self.protocol.view().root() {
             return Ok(());
         }
+
         match self.core(now, CoreInput::Command(Command::SetRoot(root.bundle()))) {
             Err(Refused::Backpressure) => Err(Refused::Backpressure),
             // The core may have learned a different root in the meantime, or the member may be
@@ -280,10 +312,12 @@ impl Node {
         }
     }
 
+    /// Handles a dial to a seed that has reached `member`.
     fn seed_up(&mut self, now: Now, token: DialToken, member: MemberId) -> Result<(), Refused> {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, CoreInput::SeedUp { seed, member })?;
         self.seeds.finish(seed);
+
         if member != self.view().me() {
             self.add_seed_link(now, member);
         }
@@ -298,39 +332,44 @@ impl Node {
         }
     }
 
+    /// Starts dialling a seed whose addresses are now known.
     pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
         self.awaited.remove(Awaitable::Resolve(seed));
 
-        // Members often share one list of seeds.
-        let own = crate::types::service::own_addrs(&self.view());
+        // Members often share one list of seeds, so a seed may be this member itself.
+        let own = own_addrs(&self.view());
         let others = Vec::from_iter(addrs.iter().copied().filter(|addr| !own.contains(addr)));
         if others.is_empty() && !addrs.is_empty() && self.seeds.is_configured(seed) {
-            let (token, member) = (self.seeds.token(seed), self.view().me());
-            return self.transport.events().push_front(LinkEvent::AddrUp { token, member });
+            let token = self.seeds.token(seed);
+            let member = self.view().me();
+            self.transport.events().push_front(LinkEvent::AddrUp { token, member });
+            return;
         }
 
         self.seeds.resolved(seed, &others);
-        if self.try_seed(now, seed) == Err(Refused::Backpressure) {
+        let result = self.try_seed(now, seed);
+        if result == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
-            self.transport
-                .events()
-                .push_front(LinkEvent::AddrDown { token: self.seeds.token(seed) });
+            let token = self.seeds.token(seed);
+            self.transport.events().push_front(LinkEvent::AddrDown { token });
         }
     }
 
+    /// Dials a seed's untried addresses, unless one of them has a link. Once all dials have failed,
+    /// reports that to the core.
     fn try_seed(&mut self, now: Now, seed: u16) -> Result<(), Refused> {
         if let Some(addrs) = self.seeds.next(seed) {
             let token = self.seeds.token(seed);
-            match addrs.iter().find_map(|addr| self.transport.member_at(*addr)) {
-                Some(member) => {
-                    self.transport.events().push_front(LinkEvent::AddrUp { token, member })
-                }
-                None => {
-                    addrs.into_iter().for_each(|addr| self.transport.dial_addr(now, token, addr))
+            if let Some(member) = addrs.iter().find_map(|addr| self.transport.member_at(*addr)) {
+                self.transport.events().push_front(LinkEvent::AddrUp { token, member });
+            } else {
+                for addr in addrs {
+                    self.transport.dial_addr(now, token, addr);
                 }
             }
             return Ok(());
         }
+
         if self.seeds.is_pending(seed) {
             self.core(now, CoreInput::SeedDown { seed })?;
             self.seeds.finish(seed);
@@ -343,11 +382,13 @@ impl Node {
         if !std::mem::take(&mut self.needs_drain) {
             return false;
         }
+
         loop {
             let action = match &mut self.recorder {
                 Some(recorder) => recorder.poll_action(&mut self.protocol),
                 None => self.protocol.poll_action(),
             };
+
             match action {
                 Action::Datagram { to, token, bytes } => self.ping(now, to, token, &bytes),
                 Action::Packet { to, bytes, .. } if self.view().root().params.is_probe(&bytes) => {
@@ -368,26 +409,9 @@ impl Node {
                     }
                     self.transport.dial(now, member, addr);
                 }
-                Action::DialSeed { seed } if self.seeds.request(seed) => {
-                    if let Some(addrs) = self.seeds.known_addrs(seed) {
-                        self.resolved(now, seed, &addrs);
-                        continue;
-                    }
-                    self.awaited.insert(Awaitable::Resolve(seed), now.mono);
-                    self.pending.push_back(PendingOutput::Resolve(seed));
-                }
-                Action::DialSeed { .. } => {}
+                Action::DialSeed { seed } => self.dial_seed(now, seed),
                 Action::Disconnect { member, reason } => self.disconnect(now, member, reason),
-                Action::Persist { seq, what } => {
-                    let what = match what {
-                        Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
-                        Persist::Records => {
-                            self.wills_signed_for = None; // the contacts may have changed too
-                            Save::Records(self.snapshot())
-                        }
-                    };
-                    self.pending.push_back(PendingOutput::Persist(Some(seq), what));
-                }
+                Action::Persist { seq, what } => self.persist(seq, what),
                 Action::Notify(notification) => self.on_notification(now, notification),
                 Action::Wait { until, reason } => {
                     self.core_deadline = until;
@@ -399,14 +423,48 @@ impl Node {
         true
     }
 
+    /// Dials a seed, after a lookup if it needs one. Does nothing if that is already in progress.
+    fn dial_seed(&mut self, now: Now, seed: u16) {
+        let is_new = self.seeds.request(seed);
+        if !is_new {
+            return;
+        }
+
+        if let Some(addrs) = self.seeds.known_addrs(seed) {
+            self.resolved(now, seed, &addrs);
+        } else {
+            self.awaited.insert(Awaitable::Resolve(seed), now.mono);
+            self.pending.push_back(PendingOutput::Resolve(seed));
+        }
+    }
+
+    /// Queues a write that the core has requested.
+    fn persist(&mut self, seq: u64, request: Persist) {
+        let save = match request {
+            Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
+            Persist::Records => {
+                self.wills_signed_for = None; // the contacts may have changed too
+                Save::Records(self.snapshot())
+            }
+        };
+        self.pending.push_back(PendingOutput::Persist(Some(seq), save));
+    }
+
     fn disconnect(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         use DisconnectReason::{Drained, Outdated, Unresponsive};
 
-        self.unheard_since.take_if(|since| self.transport.is_acked_since(&member, *since));
+        if self.unheard_since.is_some_and(|since| self.transport.is_acked_since(&member, since)) {
+            self.unheard_since = None;
+        }
+
         match reason {
             // These concern one link, and the transport has already moved on to the next.
             Drained | Unresponsive | Outdated if self.transport.events().has_up(&member) => return,
-            Drained => return self.transport.retire(now, member),
+            // Running requests and streams finish on the retired link.
+            Drained => {
+                self.transport.retire(now, member);
+                return;
+            }
             Unresponsive | Outdated => self.transport.abandon(now, member, reason),
             _ => self.transport.close(now, member, reason),
         }
@@ -422,34 +480,43 @@ impl Node {
                 self.messages.remove(&token);
                 NodeEvent::Sent { to, token, result }
             }
-            Notification::Unreported(Unreported::Persist) => return self.warn(Awaitable::Persist),
+            Notification::Unreported(Unreported::Persist) => {
+                self.warn(Awaitable::Persist);
+                return;
+            }
             // The node reports these outcomes itself. Dials can be queued, and it warns about
             // names.
             Notification::Unreported(_) => return,
             Notification::LaneStalled { peer, lane } => {
-                return tracing::debug!(%peer, ?lane, "a peer is not reading");
+                tracing::debug!(%peer, ?lane, "a peer is not reading");
+                return;
             }
             notification => {
                 self.on_membership_event(now, &notification);
                 NodeEvent::Member(notification)
             }
         };
+
         self.pending.push_back(PendingOutput::Notify(event));
     }
 
+    /// Records a notification, and updates the parts of the node that it affects.
     fn on_membership_event(&mut self, now: Now, notification: &Notification) {
         let subject = notification.subject();
         let member = subject.and_then(|id| self.protocol.view().member(&id));
         let epoch = notification.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
+
         if let Some(id) = subject {
             let is_live = member.as_ref().is_some_and(|member| member.state.is_live());
             let addrs = member.map(|member| member.addrs).unwrap_or_default();
             self.transport.acceptor().set_member_addrs(id, addrs, is_live);
         }
+
         self.history.record(now, notification, epoch);
         if let Some(event) = Event::of_problem(notification, &self.protocol.view()) {
             self.problems.record(&event, now.mono);
         }
+
         self.app.on_members_changed();
         match (notification, subject) {
             (Notification::Joined { .. }, _) => {
@@ -517,10 +584,10 @@ impl Node {
     fn on_root_rotated(&mut self) {
         let view = self.protocol.view();
         let Some(certificate) = view.certificate(&view.me()) else { return };
-        let result = self.transport.endpoint().trust(view.root(), certificate);
-        result
-            .map_err(|error| tracing::error!(%error, "failed to install the new root certificate"))
-            .ok();
+
+        if let Err(error) = self.transport.endpoint().trust(view.root(), certificate) {
+            tracing::error!(%error, "failed to install the new root certificate");
+        }
         self.pending.push_back(PendingOutput::Persist(None, Save::Root(view.root().bundle())));
     }
 
@@ -528,16 +595,22 @@ impl Node {
     /// not joined or is leaving needs no wills.
     pub(super) fn next_wills(&mut self) -> Option<Wills> {
         let view = self.protocol.view();
-        let current = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
+        let contact_count = view.neighbours().take(WILL_CONTACTS).count();
+        let current = Some((view.epoch(), contact_count));
         if self.stopped || current == self.wills_signed_for || !view.joined() {
             return None;
         }
         self.wills_signed_for = current;
+
         let signer = self.app.signer();
         let note = Note::parse(view.note(&view.me())?, signer.network()).ok()?;
+        if note.leaving() {
+            return None;
+        }
+
         let contacts = view.neighbours().filter_map(|id| view.member(id)).take(WILL_CONTACTS);
         let to = contacts.flat_map(|member| member.addrs).collect();
-        (!note.leaving()).then(|| Wills::new(signer.clone(), note, to))
+        Some(Wills::new(signer.clone(), note, to))
     }
 
     pub(super) fn snapshot(&self) -> Vec<u8> {
@@ -548,8 +621,10 @@ impl Node {
 
     fn ping(&mut self, now: Now, to: MemberId, token: u64, bytes: &[u8]) {
         self.session(now).on_ping(to);
-        if !self.transport.send_ping(now, to, bytes) {
-            // A send failure must not count as a missed ping. This event is never rejected.
+
+        let is_sent = self.transport.send_ping(now, to, bytes);
+        if !is_sent {
+            // A send failure must not count as a missed ping. This input is never rejected.
             let _ = self.core(now, CoreInput::SendFailed { token });
         }
     }
@@ -566,12 +641,19 @@ impl Node {
                 return true;
             }
         }
+
         if self.budget == 0 {
             return false;
         }
+
         // Alternate between messages and streams, so that neither starves the other.
         let frame = self.transport.next_frame(now, Lane::App);
-        let has_frame = frame.map(|frame| self.dispatch_frame(now, frame)).is_some();
+        let has_frame = frame.is_some();
+        if let Some(frame) = frame {
+            self.dispatch_frame(now, frame);
+        }
+
+        // The streams are read even if that frame has used up the budget.
         let budget = self.budget.max(1);
         let read = self.session(now).read(budget);
         self.spend(read.unwrap_or(0) + FRAME_WORK as usize);
@@ -581,46 +663,61 @@ impl Node {
     /// Passes a frame to the core and deducts the resulting work from the turn's budget.
     fn dispatch_frame(&mut self, now: Now, frame: Frame) {
         if frame.is_retired {
-            return self.spend(frame.bytes.len() + FRAME_WORK as usize);
+            // Frames of a retired link are read only to keep its receive window open.
+            self.spend(frame.bytes.len() + FRAME_WORK as usize);
+            return;
         }
-        let before = self.protocol.work_done();
-        let event = CoreInput::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
-        if self.core(now, event) == Err(Refused::Backpressure) {
+
+        let work_before = self.protocol.work_done();
+        let input = CoreInput::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
+        let result = self.core(now, input);
+        if result == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
             self.transport.defer_frame(frame);
         }
-        self.spend((self.protocol.work_done() - before) as usize);
+
+        self.spend((self.protocol.work_done() - work_before) as usize);
     }
 
     fn spend(&mut self, work: usize) {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    /// Once per Δ, tells the core which links the application uses, and closes the retired links that it
-    /// no longer uses. Also reviews the problems. Returns `false` if that is not due. Needs no timer, because pings cause turns.
+    /// Once per Δ, reviews the problems, closes the retired links that the application no longer
+    /// uses, and tells the core which links it does use. Returns `false` if that is not due.
+    ///
+    /// Needs no timer, because pings cause turns.
     fn review_links(&mut self, now: Now) -> bool {
         if now.mono < self.review_at {
             return false;
         }
         self.review_at = now.mono + self.view().params().delta;
-        self.review_problems(now);
 
+        self.review_problems(now);
+        self.close_retired_links(now);
+        for member in self.app.take_used(&self.transport) {
+            // This input is never rejected.
+            let _ = self.core(now, CoreInput::LinkUsed { member });
+        }
+        true
+    }
+
+    /// Closes the retired links that are past their grace period and no longer needed, and forgets
+    /// those that are gone.
+    fn close_retired_links(&mut self, now: Now) {
         let Self { retired, transport, app, protocol, .. } = self;
         retired.retain(|member, until| {
             let Some(link) = transport.retired_link(member) else { return false };
-            // The core no longer knows this link, so it does not close it when the certificate expires.
+
+            // The core no longer knows this link, so it does not close it when the peer's
+            // certificate expires.
             let is_needed = app.uses(member, link) && protocol.view().accepts_messages_from(member);
             if *until <= now.mono && !is_needed {
                 transport.close_retired(now, member);
             }
             true
         });
-        for member in self.app.take_used(&self.transport) {
-            // This event is never rejected.
-            let _ = self.core(now, CoreInput::LinkUsed { member });
-        }
-        true
     }
 }

@@ -378,7 +378,7 @@ impl Evidence {
 
     /// Returns the accuser's [display name](Member::display_name).
     pub fn accuser_label(&self) -> String {
-        let declared = || Some(format!("{:?}", self.accuser_declared_name.as_ref()?));
+        let declared = || self.accuser_declared_name.as_ref().map(|name| format!("{name:?}"));
         let name = self.accuser_name.clone().or_else(declared);
         name.unwrap_or_else(|| self.accuser.short().to_string())
     }
@@ -394,7 +394,8 @@ impl Event {
         Self::at_epoch(notification, view, None)
     }
 
-    /// Like [`Event::new`], but spares the lookups for all notifications that report no [`Problem`].
+    /// Like [`Event::new`], but returns `None` without any lookup unless the notification reports a
+    /// [`Problem`].
     pub(crate) fn of_problem(notification: &Notification, view: &View<'_>) -> Option<Self> {
         let is_problem = matches!(
             notification,
@@ -404,7 +405,7 @@ impl Event {
                 | Notification::Overloaded { .. }
                 | Notification::SeedsUnreachable
         );
-        is_problem.then(|| Self::new(notification, view))?
+        if is_problem { Self::new(notification, view) } else { None }
     }
 
     /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that
@@ -414,6 +415,7 @@ impl Event {
         view: &View<'_>,
         epoch: Option<u64>,
     ) -> Option<Self> {
+        // `state` applies only if the member is no longer in the view.
         let member = |id: &MemberId, state| {
             let member = Member::in_view(*id, view, state);
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
@@ -421,6 +423,7 @@ impl Event {
         let accused = |accusation: &Accusation, state| {
             (member(&accusation.accused, state), Evidence::new(accusation, view))
         };
+
         Some(match notification {
             Notification::Joined { unconfirmed } => Self::Joined { unconfirmed: *unconfirmed },
             Notification::Up { member: id, .. } => Self::Up { member: member(id, State::Live) },
@@ -486,8 +489,9 @@ impl Event {
             Notification::IdentityInUse { epoch } => Self::IdentityInUse { epoch: *epoch },
             Notification::Misbehaviour { peer, kind } => Self::Misbehaviour {
                 member: member(peer, State::Expired),
-                what: misbehaviour(*kind).to_owned(),
+                what: describe_misbehaviour(*kind).to_owned(),
             },
+            // The core reports how far the peers' clocks are ahead of the local one.
             Notification::ClockWrong { ahead_ms } => Self::ClockWrong { behind_ms: *ahead_ms },
             Notification::Slow { peer, rtt_ms, is_distant } => Self::Slow {
                 member: member(peer, State::Expired),
@@ -497,7 +501,9 @@ impl Event {
             Notification::NoteFlood { member: id, accusers } => Self::NoteFlood {
                 member: member(id, State::Expired),
                 accusers: accusers.as_deref().map(<[_]>::to_vec),
-                accuser_names: (accusers.iter().flatten())
+                accuser_names: accusers
+                    .iter()
+                    .flatten()
                     .map(|id| member(id, State::Expired).display_name())
                     .collect(),
             },
@@ -587,6 +593,7 @@ impl fmt::Display for Event {
             Some(name) => format!("{name} ({})", member.id.short()),
             None => member.id.short().to_string(),
         };
+
         match self {
             Self::Joined { unconfirmed: false } => f.write_str("this member has joined"),
             Self::Joined { unconfirmed: true } => f.write_str(
@@ -693,9 +700,9 @@ impl fmt::Display for Event {
                 name(member),
                 member.id
             ),
-            Self::NoteFlood { member, accusers: Some(_), accuser_names: accusers } => {
+            Self::NoteFlood { member, accusers: Some(_), accuser_names } => {
                 write!(f, "{} keeps rebutting accusations", name(member))?;
-                match &accusers[..] {
+                match &accuser_names[..] {
                     // The rebuttal flag is only the signer's claim, but accusers may also send
                     // accusations to their victim alone.
                     [] => write!(
@@ -706,7 +713,7 @@ impl fmt::Display for Event {
                     _ => write!(
                         f,
                         " by {}: check the accusers and their links to that member",
-                        accusers.join(", ")
+                        accuser_names.join(", ")
                     ),
                 }
             }
@@ -749,6 +756,7 @@ impl fmt::Display for Event {
                 if let Some(source) = source {
                     write!(f, " (check-ins arrive from {source})")?;
                 }
+
                 f.write_str(": set --advertise to an address at which UDP packets reach it")?;
                 match addrs.first() {
                     Some(addr) => write!(f, ", or open port {} in the firewall", addr.port()),
@@ -795,7 +803,7 @@ fn join(addrs: &[SocketAddr]) -> String {
     Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(", ")
 }
 
-fn misbehaviour(kind: Misbehaviour) -> &'static str {
+fn describe_misbehaviour(kind: Misbehaviour) -> &'static str {
     match kind {
         Misbehaviour::Malformed => "sent malformed data",
         Misbehaviour::BadSignature => "sent an invalid signature",

@@ -62,7 +62,11 @@ impl Member {
     /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only
     /// `id` and `state` set.
     pub fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
-        let placeholder = || Self {
+        if let Some(member) = view.member(&id) {
+            return Self::new(member);
+        }
+
+        Self {
             id,
             state,
             name: None,
@@ -72,8 +76,7 @@ impl Member {
             tags: BTreeMap::new(),
             epoch: 0,
             run: 0,
-        };
-        view.member(&id).map_or_else(placeholder, Self::new)
+        }
     }
 
     /// Decodes a member of a view.
@@ -95,7 +98,8 @@ impl Member {
 
     /// Returns a name to display: the attested one, or else the declared one in quotes.
     pub fn label(&self) -> Option<String> {
-        self.name.clone().or_else(|| Some(format!("{:?}", self.declared_name.as_ref()?)))
+        let declared = || self.declared_name.as_ref().map(|name| format!("{name:?}"));
+        self.name.clone().or_else(declared)
     }
 
     /// Returns the [label](Member::label), or the short id of a member without any name.
@@ -115,10 +119,12 @@ impl fmt::Display for Member {
             Some(name) => write!(f, "{name} ({})", self.id.short())?,
             None => write!(f, "{}", self.id.short())?,
         }
+
         write!(f, " is {}", self.state)?;
         if let Some(addr) = self.addrs.first() {
             write!(f, " at {addr}")?;
         }
+
         self.roles.iter().try_for_each(|role| write!(f, " [{role}]"))?;
         self.tags.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
     }

@@ -28,7 +28,11 @@ impl Name {
     /// # Errors
     /// Fails if the name exceeds [`NAME_MAX`] bytes.
     pub fn new(name: impl Into<String>) -> Result<Self, NameTooLong> {
-        Some(name.into()).filter(|name| name.len() <= NAME_MAX).map(Self).ok_or(NameTooLong)
+        let name: String = name.into();
+        if name.len() > NAME_MAX {
+            return Err(NameTooLong);
+        }
+        Ok(Self(name))
     }
 
     /// Returns the name as a string.

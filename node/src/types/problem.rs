@@ -136,7 +136,8 @@ impl Problems {
         let key = (problem, event.member().map(|member| member.id));
 
         let since = self.open.get(&key).map_or(now, |open| open.since);
-        self.open.insert(key, OpenProblem { problem, since, event: event.clone() }).is_none()
+        let previous = self.open.insert(key, OpenProblem { problem, since, event: event.clone() });
+        previous.is_none()
     }
 
     /// Ends a problem that concerns no member. Returns the event that says so, if the problem was open.
@@ -151,6 +152,7 @@ impl Problems {
         let mut events = Vec::new();
 
         self.open.retain(|(problem, id), open| {
+            // A problem with another member ends without an event once that member is not live.
             let is_gone = |id| id != view.me() && !view.state_of(&id).is_some_and(State::is_live);
             if id.is_some_and(is_gone) {
                 return false;
@@ -165,7 +167,8 @@ impl Problems {
         });
 
         for event in self.find_lossy(view).into_iter().chain(find_blocked(view)) {
-            if self.record(&event, now) {
+            let is_new = self.record(&event, now);
+            if is_new {
                 events.push(event);
             }
         }
@@ -182,7 +185,8 @@ impl Problems {
             is_local: id == view.me(),
         };
 
-        // The others are sampled just as often, so they are about halfway when the first one is lossy.
+        // All peers are pinged equally often. If the loss is local, the others have therefore
+        // missed about half as many pings by the time the first one counts as lossy.
         let losing = pings.iter().filter(|(_, pings)| pings.missed() >= LOSSY_MISSES / 2).count();
         let is_local = (losing >= 2 && 2 * losing > pings.len())
             || self.open.contains_key(&(Problem::Lossy, Some(view.me())));
@@ -211,7 +215,8 @@ pub(super) fn is_lossy(pings: &RecentPings) -> bool {
     pings.missed() >= LOSSY_MISSES
 }
 
-/// Half a window suffices, because the pings are forgotten whenever a member is not monitored.
+/// Returns `true` if the pings show that the loss has ended. Half a window suffices, because the
+/// pings are forgotten whenever a member is not monitored.
 fn is_clear(pings: &RecentPings) -> bool {
     pings.missed() <= 1 && pings.sent() >= RecentPings::LEN / 2
 }

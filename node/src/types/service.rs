@@ -157,7 +157,8 @@ fn records<'a>(
     values: impl Iterator<Item = (&'a str, &'a [u8])>,
 ) -> impl Iterator<Item = (&'a str, &'a [u8])> {
     values.filter_map(|(key, value)| {
-        Some((key.strip_prefix(DEFINITION_PREFIX)?.split(':').next()?, value))
+        let name = key.strip_prefix(DEFINITION_PREFIX)?.split(':').next()?;
+        Some((name, value))
     })
 }
 
@@ -179,30 +180,36 @@ impl ServiceDefinition {
     /// # Errors
     /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), RegistrationError> {
-        let is_tag = |tag: &String| {
-            (1..=TAG_MAX).contains(&tag.len()) && tag.bytes().all(|c| (b' '..=b'~').contains(&c))
-        };
         if ["*", ROUTES_ROLE].contains(&self.name.as_str()) || !is_role(&self.name) {
-            Err(RegistrationError::Name(self.name.clone()))
-        } else if self.port == 0 {
-            Err(RegistrationError::Port)
-        } else if let [first, second, rest @ ..] = &self.ips[..]
+            return Err(RegistrationError::Name(self.name.clone()));
+        }
+        if self.port == 0 {
+            return Err(RegistrationError::Port);
+        }
+
+        // At most one address per family is allowed.
+        if let [first, second, rest @ ..] = &self.ips[..]
             && (first.is_ipv4() == second.is_ipv4() || !rest.is_empty())
         {
-            Err(RegistrationError::Address(*second))
-        } else if self.tags.len() > TAGS_MAX || !self.tags.iter().all(is_tag) {
-            Err(RegistrationError::Tags)
-        } else {
-            Ok(())
+            return Err(RegistrationError::Address(*second));
         }
+
+        if self.tags.len() > TAGS_MAX || !self.tags.iter().all(|tag| is_tag(tag)) {
+            return Err(RegistrationError::Tags);
+        }
+        Ok(())
     }
 
     /// Returns the addresses at which the instance is listed, given those that its member advertises.
     pub fn addrs(&self, advertised: &[SocketAddr]) -> Vec<SocketAddr> {
-        let advertised = advertised.iter().map(|addr| addr.ip().to_canonical());
-        let chosen = self.ips.iter().copied().filter(|ip| advertised.clone().any(|own| own == *ip));
-        let default = advertised.clone().next().filter(|_| self.ips.is_empty());
-        chosen.chain(default).map(|ip| SocketAddr::new(ip, self.port)).collect()
+        let own_ips = || advertised.iter().map(|addr| addr.ip().to_canonical());
+        let with_port = |ip: IpAddr| SocketAddr::new(ip, self.port);
+        if self.ips.is_empty() {
+            return own_ips().take(1).map(with_port).collect();
+        }
+
+        let chosen = self.ips.iter().copied().filter(|ip| own_ips().any(|own| own == *ip));
+        chosen.map(with_port).collect()
     }
 
     /// Returns the changes for [`Command::SetValues`](ifrit_core::Command::SetValues) that publish
@@ -239,44 +246,67 @@ impl ServiceDefinition {
         view: &View<'_>,
     ) -> Result<Vec<SetValue>, RegistrationError> {
         self.validate()?;
+
+        // Find this instance's current record, and count the member's other instances.
         let me = view.me();
-        let (mut others, mut order, mut known) = (0, 0, None);
+        let mut published = None;
+        let mut others = 0;
+        let mut next_order: u64 = 0;
         for (name, value) in records(view.values(&me)) {
             match serde_json::from_slice::<Record>(value).ok().filter(|_| name == self.name) {
-                Some(record) if record.port == self.port => known = Some(record),
-                sibling => {
+                Some(record) if record.port == self.port => published = Some(record),
+                Some(sibling) => {
                     others += 1;
-                    order = order.max(sibling.map_or(0, |record| record.order.saturating_add(1)));
+                    next_order = next_order.max(sibling.order.saturating_add(1));
                 }
+                None => others += 1,
             }
         }
         if others >= SERVICES_MAX {
             return Err(RegistrationError::TooMany);
         }
+
         let Self { name, port, ips, tags } = self.clone();
-        let otherwise = Some(if health == Health::Passing { Health::Critical } else { health });
-        let order = known.as_ref().map_or(order, |known| known.order);
+        let is_passing = health == Health::Passing;
+        let otherwise = Some(if is_passing { Health::Critical } else { health });
+        let order = published.as_ref().map_or(next_order, |published| published.order);
         let record = Record { port, ips, tags, order, otherwise };
-        let known = if is_resumed { Some(&record) } else { known.as_ref() };
-        // A change of health must succeed even if a role or an address has been withdrawn.
-        let roles = view.grant(&me).roles;
+
+        // A resumed instance counts as published, so all of its claims are exempt.
+        let known = if is_resumed { Some(&record) } else { published.as_ref() };
+        self.check_new_claims(known, view)?;
+
+        let encoded = serde_json::to_vec(&record).expect("a record is plain data");
+        Ok(changes(&name, port, Some(encoded), is_passing))
+    }
+
+    /// Checks that the local member may claim the name, tags and addresses. Those in `known` are
+    /// exempt: a change of health must succeed even if a role or an address has been withdrawn.
+    fn check_new_claims(
+        &self,
+        known: Option<&Record>,
+        view: &View<'_>,
+    ) -> Result<(), RegistrationError> {
+        let roles = view.grant(&view.me()).roles;
         let authority = Authority { roles: &roles, is_open: view.root().is_open() };
         if known.is_none() && !authority.permits_service(&self.name) {
             return Err(RegistrationError::MissingRole(self.name.clone()));
         }
-        let is_new = |tag: &&String| known.is_none_or(|known| !known.tags.contains(*tag));
-        if let Some(tag) = self.tags.iter().filter(is_new).find(|tag| !authority.permits_tag(tag)) {
-            return Err(RegistrationError::RoutingTag(tag.clone()));
+
+        for tag in &self.tags {
+            let is_known = known.is_some_and(|known| known.tags.contains(tag));
+            if !is_known && !authority.permits_tag(tag) {
+                return Err(RegistrationError::RoutingTag(tag.clone()));
+            }
         }
-        let is_accepted = |ip: &&IpAddr| {
-            known.is_some_and(|known| known.ips.contains(ip))
-                || own_addrs(view).iter().any(|addr| addr.ip() == **ip)
-        };
-        if let Some(ip) = self.ips.iter().find(|ip| !is_accepted(ip)) {
-            return Err(RegistrationError::Address(*ip));
+
+        for ip in &self.ips {
+            let is_known = known.is_some_and(|known| known.ips.contains(ip));
+            if !is_known && !own_addrs(view).iter().any(|addr| addr.ip() == *ip) {
+                return Err(RegistrationError::Address(*ip));
+            }
         }
-        let record = serde_json::to_vec(&record).expect("a record is plain data");
-        Ok(changes(&name, port, Some(record), health == Health::Passing))
+        Ok(())
     }
 
     /// Returns the changes that remove the local member's instance of `name` at `port`.
@@ -285,6 +315,12 @@ impl ServiceDefinition {
     }
 }
 
+/// Returns `true` if `tag` consists of 1 to [`TAG_MAX`] printable ASCII characters.
+fn is_tag(tag: &str) -> bool {
+    (1..=TAG_MAX).contains(&tag.len()) && tag.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+}
+
+/// Returns the changes to the two keys of an instance. Without a record, its definition is removed.
 fn changes(name: &str, port: u16, record: Option<Vec<u8>>, is_passing: bool) -> Vec<SetValue> {
     let change =
         |key, value, is_withdrawable| SetValue { key, value, lifetime: None, is_withdrawable };
@@ -315,12 +351,13 @@ impl Authority<'_> {
     }
 
     fn permits_tag(&self, tag: &str) -> bool {
-        let is_plain = tag.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c));
+        let is_plain =
+            tag.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         is_plain || self.is_open || self.roles.contains(ROUTES_ROLE)
     }
 }
 
-/// The facts about the local member on which it depends which records it accepts.
+/// The facts about the local member that determine which records it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReader {
     is_open: bool,
@@ -357,6 +394,58 @@ fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
+/// One of a member's instances, which competes with its others of the same service to be listed.
+struct Candidate {
+    instance: Instance,
+    /// Whether the instance's passing key is set, whatever the member's state.
+    is_passing: bool,
+    order: u64,
+}
+
+impl Candidate {
+    /// Parses a member's record of the service `name`. Returns `None` if the record is invalid, or
+    /// has no address that the reader accepts.
+    fn parse(
+        name: &str,
+        record: &[u8],
+        member: &Member,
+        values: &BTreeMap<&str, &[u8]>,
+        authority: &Authority<'_>,
+        reader: ServiceReader,
+    ) -> Option<Self> {
+        let Record { port, ips, tags, order, otherwise } = serde_json::from_slice(record).ok()?;
+        let definition = ServiceDefinition { name: name.to_owned(), port, ips, tags };
+        definition.validate().ok()?;
+
+        let mut addrs = definition.addrs(&member.addrs);
+        addrs.retain(|addr| reader.accepts(addr.ip()));
+        if addrs.is_empty() {
+            return None;
+        }
+
+        let ServiceDefinition { name: service, mut tags, .. } = definition;
+        tags.retain(|tag| authority.permits_tag(tag));
+
+        let is_passing =
+            values.get(passing_key(name, port).as_str()).is_some_and(|value| !value.is_empty());
+        let health = match otherwise {
+            _ if !member.state.is_live() => Health::Down,
+            Some(health @ (Health::Maintenance | Health::Pending)) => health,
+            _ if is_passing => Health::Passing,
+            _ => Health::Critical,
+        };
+
+        let node = member.name.clone().unwrap_or_else(|| member.id.to_string());
+        let instance = Instance { service, member: member.id, node, addrs, tags, health };
+        Some(Self { instance, is_passing, order })
+    }
+
+    /// Orders by service, and within a service by preference: passing first, then newest first.
+    fn sort_key(&self) -> (&str, Reverse<(bool, u64)>) {
+        (self.instance.service.as_str(), Reverse((self.is_passing, self.order)))
+    }
+}
+
 impl Instance {
     /// Returns the instances in a member's `values` that its roles permit: one per service, sorted.
     ///
@@ -371,38 +460,21 @@ impl Instance {
         if !member.state.is_live() && member.state != State::Down {
             return Vec::new();
         }
+
         let values: BTreeMap<_, _> = values.into_iter().collect();
         let authority = Authority { roles: &member.roles, is_open: reader.is_open };
-        let node = member.name.clone().unwrap_or_else(|| member.id.to_string());
-        let parse = |(name, value): (&str, &[u8])| {
-            let Record { port, ips, tags, order, otherwise } =
-                serde_json::from_slice(value).ok()?;
-            let definition = ServiceDefinition { name: name.to_owned(), port, ips, tags };
-            definition.validate().ok()?;
-            let mut addrs = definition.addrs(&member.addrs);
-            addrs.retain(|addr| reader.accepts(addr.ip()));
-            addrs.first()?;
-            let ServiceDefinition { name: service, mut tags, .. } = definition;
-            tags.retain(|tag| authority.permits_tag(tag));
-            let is_passing =
-                values.get(&*passing_key(name, port)).is_some_and(|value| !value.is_empty());
-            let health = match otherwise {
-                _ if !member.state.is_live() => Health::Down,
-                Some(health @ (Health::Maintenance | Health::Pending)) => health,
-                _ if is_passing => Health::Passing,
-                _ => Health::Critical,
-            };
-            Some((
-                Reverse((is_passing, order)),
-                Self { service, member: member.id, node: node.clone(), addrs, tags, health },
-            ))
-        };
-        let records = records(values.iter().map(|(key, value)| (*key, *value)));
-        let permitted = records.filter(|(name, _)| authority.permits_service(name));
-        let mut found: Vec<_> = permitted.take(SERVICES_MAX).filter_map(parse).collect();
-        found.sort_by(|(a, first), (b, second)| (&first.service, a).cmp(&(&second.service, b)));
-        found.dedup_by(|(_, a), (_, b)| a.service == b.service);
-        found.into_iter().map(|(_, instance)| instance).collect()
+        let mut candidates: Vec<_> = records(values.iter().map(|(key, value)| (*key, *value)))
+            .filter(|(name, _)| authority.permits_service(name))
+            .take(SERVICES_MAX)
+            .filter_map(|(name, record)| {
+                Candidate::parse(name, record, member, &values, &authority, reader)
+            })
+            .collect();
+
+        // Keep only the preferred instance of each service.
+        candidates.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
+        candidates.dedup_by(|next, kept| next.instance.service == kept.instance.service);
+        candidates.into_iter().map(|candidate| candidate.instance).collect()
     }
 
     /// Returns the address to connect to: the first of [`Instance::addrs`].

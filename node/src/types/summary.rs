@@ -55,6 +55,7 @@ impl Summary {
         let Some(member) = view.member(&id) else {
             return Self { conclusion: writer.absence(), findings: writer.accusations() };
         };
+
         let findings = [writer.path(&member), writer.accusations(), writer.context(&member)];
         Self { conclusion: writer.conclusion(&member), findings: findings.concat() }
     }
@@ -79,7 +80,9 @@ struct Past {
 
 #[derive(Clone, Copy)]
 enum Trigger {
+    /// An accusation by this member.
     Accusation(MemberId),
+    /// An audit or an alarm.
     Check,
 }
 
@@ -132,6 +135,7 @@ impl Past {
     }
 }
 
+/// Writes the parts of the [`Summary`] of member `id`.
 struct Writer<'a> {
     view: &'a View<'a>,
     id: MemberId,
@@ -146,8 +150,11 @@ impl Writer<'_> {
         format_duration(self.now.since(since))
     }
 
+    /// Returns the conclusion for a member that is not in the view.
     fn absence(&self) -> String {
-        let (name, observer) = ((self.name)(&self.id), &self.observer);
+        let name = (self.name)(&self.id);
+        let observer = &self.observer;
+
         match self.past.expired_at {
             Some(at) => format!(
                 "{name} expired {} ago: {observer} has not seen it renew its certificate or lease",
@@ -158,8 +165,10 @@ impl Writer<'_> {
     }
 
     fn conclusion(&self, member: &MemberView) -> String {
-        let (name, observer) = ((self.name)(&self.id), &self.observer);
+        let name = (self.name)(&self.id);
+        let observer = &self.observer;
         let age = self.elapsed(member.since);
+
         match member.state {
             State::Live | State::Accused => match self.defect(member) {
                 Some(defect) => format!("{name} is live, but {defect}"),
@@ -195,7 +204,8 @@ impl Writer<'_> {
         } else if member.state == State::Accused {
             "accused: it is reported down if it neither answers probes nor rebuts".to_owned()
         } else {
-            format!("{} keeps accusing it", (self.name)(&self.lone_accuser(member)?))
+            let accuser = self.lone_accuser(member)?;
+            format!("{} keeps accusing it", (self.name)(&accuser))
         })
     }
 
@@ -214,9 +224,11 @@ impl Writer<'_> {
         let is_alone = most >= REPEATED_ACCUSATIONS * (1 + total - most);
         let latest = self.past.accusers[&accuser].latest?;
         let is_recent = self.now.since(latest) < self.view.params().detection * 10;
-        (is_alone && is_recent && member.state.is_live() && self.past.downs == 0).then_some(accuser)
+        let has_stayed_live = member.state.is_live() && self.past.downs == 0;
+        (is_alone && is_recent && has_stayed_live).then_some(accuser)
     }
 
+    /// Returns why the member is down.
     fn cause(&self, member: &MemberView) -> String {
         let observer = &self.observer;
         if let Some(cause) = member.cause {
@@ -241,6 +253,7 @@ impl Writer<'_> {
         if self.id == self.view.me() || !(member.state.is_live() || member.state == State::Down) {
             return Vec::new();
         }
+
         let reachability = self.view.reachability(&self.id);
         let observer = &self.observer;
 
@@ -292,29 +305,33 @@ impl Writer<'_> {
             self.past.accusers.iter().map(|(id, accuser)| ((self.name)(id), accuser)).collect();
         accusers.sort_by_key(|(name, accuser)| (Reverse(accuser.epochs.len()), name.clone()));
 
-        let line = |(name, accuser): &(String, &Accuser)| {
-            let ago = accuser.latest.map(|at| format!("{} ago", self.elapsed(at)));
-            let when = match (accuser.epochs.len(), ago) {
-                (1, Some(ago)) => format!("once, {ago}"),
-                (1, None) => "once".to_owned(),
-                (count, Some(ago)) => format!("{count} times, last {ago}"),
-                (count, None) => format!("{count} times"),
-            };
-            let outcome = match epoch {
-                Some(epoch) if accuser.epochs.last().is_some_and(|last| epoch > *last) => {
-                    "; rebutted"
-                }
-                Some(_) => "; not rebutted",
-                None => "",
-            };
-            format!("accused by {name}: {when}{outcome}")
-        };
-
-        let mut lines: Vec<_> = accusers.iter().take(ACCUSERS_MAX).map(line).collect();
+        let mut lines: Vec<_> = accusers
+            .iter()
+            .take(ACCUSERS_MAX)
+            .map(|(name, accuser)| self.accuser_line(name, accuser, epoch))
+            .collect();
         if accusers.len() > ACCUSERS_MAX {
             lines.push(format!("accused by {} more members", accusers.len() - ACCUSERS_MAX));
         }
         lines
+    }
+
+    /// Describes one accuser's accusations. `epoch` is the accused member's, if it may be running.
+    fn accuser_line(&self, name: &str, accuser: &Accuser, epoch: Option<u64>) -> String {
+        let ago = accuser.latest.map(|at| format!("{} ago", self.elapsed(at)));
+        let when = match (accuser.epochs.len(), ago) {
+            (1, Some(ago)) => format!("once, {ago}"),
+            (1, None) => "once".to_owned(),
+            (count, Some(ago)) => format!("{count} times, last {ago}"),
+            (count, None) => format!("{count} times"),
+        };
+
+        let outcome = match epoch {
+            Some(epoch) if accuser.epochs.last().is_some_and(|last| epoch > *last) => "; rebutted",
+            Some(_) => "; not rebutted",
+            None => "",
+        };
+        format!("accused by {name}: {when}{outcome}")
     }
 
     /// Returns what the facts suggest.

@@ -8,7 +8,8 @@ use std::{collections::BTreeMap, fmt::Write};
 /// Reserved key under which the name is stored.
 const NAME: &str = "name";
 /// Reserved prefix of the keys that wrap another tag, as in `ifrit.0=example.com/Zone=eu`. Version
-/// 0.2.0 would discard all tags of a note with such a key or an empty value, but shows a wrapped one.
+/// 0.2.0 discards all tags of a note if a key contains a capital letter or `/`, or a value is
+/// empty. It accepts such a tag if it is wrapped.
 const WRAPPER: &str = "ifrit.";
 
 /// The name and tags that a member declares, visible to all members. They prove nothing: use a
@@ -96,6 +97,7 @@ impl Tags {
             }
             let _ = writeln!(text, "{NAME}={name}");
         }
+
         for (index, (key, value)) in self.tags.iter().enumerate() {
             if key == NAME || !is_key(key) || is_wrapper(key) {
                 return Err(TagError::Key(key.clone()));
@@ -103,11 +105,13 @@ impl Tags {
             if !is_value(value) {
                 return Err(TagError::Value(key.clone(), value.clone()));
             }
+
             if !is_bare(key, value) {
                 let _ = write!(text, "{WRAPPER}{index}=");
             }
             let _ = writeln!(text, "{key}={value}");
         }
+
         match text.len() {
             ..=TAGS_MAX => Ok(text.into_bytes()),
             len => Err(TagError::TooLong(len)),
@@ -118,20 +122,9 @@ impl Tags {
     /// format, since an application with its own event loop may send arbitrary bytes.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
-        let pair = |line: &str| {
-            let (key, value) = line.split_once('=')?;
-            let is_valid = if key == NAME { is_member_name(value) } else { is_value(value) };
-            if !is_bare(key, value) || !is_valid {
-                return None;
-            }
-
-            let is_wrapped =
-                |(inner, _): &(&str, &str)| is_wrapper(key) && is_key(inner) && *inner != NAME;
-            let (key, value) = value.split_once('=').filter(is_wrapped).unwrap_or((key, value));
-            Some((key.to_owned(), value.to_owned()))
-        };
-        let mut tags = text.lines().map(pair).collect::<Option<BTreeMap<_, _>>>()?;
-        Some(Self { name: tags.remove(NAME), tags })
+        let mut tags = text.lines().map(decode_line).collect::<Option<BTreeMap<_, _>>>()?;
+        let name = tags.remove(NAME);
+        Some(Self { name, tags })
     }
 }
 
@@ -141,9 +134,30 @@ impl<K: Into<String>, V: Into<String>, const N: usize> From<[(K, V); N]> for Tag
     }
 }
 
+/// Decodes one line into its key and value, and unwraps it if it has a [`WRAPPER`].
+fn decode_line(line: &str) -> Option<(String, String)> {
+    let (key, value) = line.split_once('=')?;
+    let is_valid = if key == NAME { is_member_name(value) } else { is_value(value) };
+    if !is_bare(key, value) || !is_valid {
+        return None;
+    }
+
+    // A name is never unwrapped, because it would bypass the check above.
+    if is_wrapper(key)
+        && let Some((inner_key, inner_value)) = value.split_once('=')
+        && is_key(inner_key)
+        && inner_key != NAME
+    {
+        return Some((inner_key.to_owned(), inner_value.to_owned()));
+    }
+
+    Some((key.to_owned(), value.to_owned()))
+}
+
 /// Returns `true` if `text` is a valid key. Only ASCII is allowed, which rules out homoglyphs.
 fn is_key(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./".contains(&c))
+    !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte))
 }
 
 /// Returns `true` if a tag needs no [`WRAPPER`].
@@ -172,6 +186,7 @@ pub fn is_unprintable(c: char) -> bool {
     let is_blank = matches!(c,
         '\u{34f}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{2800}' | '\u{3164}'
         | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{1d159}');
+
     c.is_control() || is_format || is_blank
 }
 

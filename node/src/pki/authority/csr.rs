@@ -14,6 +14,9 @@ const ECDSA_WITH_SHA256: AlgorithmIdentifier = AlgorithmIdentifier {
     parameters: None,
 };
 
+/// The first byte of an uncompressed elliptic-curve point (SEC 1, section 2.3.3).
+const UNCOMPRESSED_POINT: u8 = 4;
+
 /// Maximum size of a request. Ifrit's requests are about 230 bytes, but other tools add names and
 /// extensions.
 pub const CSR_MAX: usize = 2048;
@@ -56,15 +59,17 @@ pub fn requested_key(csr: &[u8]) -> Result<PublicKey, CsrError> {
     }
     let CertReq { info, algorithm, signature } =
         CertReq::from_der(csr).map_err(|_| CsrError::Malformed)?;
+
     let point = info.public_key.subject_public_key.raw_bytes().try_into();
     let key = PublicKey(point.map_err(|_| CsrError::UnsupportedAlgorithm)?);
     let is_p256 = info.public_key.to_der() == Ok(SubjectKey(key).subject_public_key_info());
-    if !is_p256 || key.0[0] != 4 || algorithm != ECDSA_WITH_SHA256 {
+    if !is_p256 || key.0[0] != UNCOMPRESSED_POINT || algorithm != ECDSA_WITH_SHA256 {
         return Err(CsrError::UnsupportedAlgorithm);
     }
+
     let signature =
         P256Signature::from_der(signature.raw_bytes()).map_err(|_| CsrError::NoProof)?;
-    // Other tools may produce high-s signatures.
+    // Other tools may produce high-s signatures, which the verifier rejects.
     let signature = Signature(signature.normalize_s().to_bytes().into());
     let signed = info.to_der().map_err(|_| CsrError::Malformed)?;
     if RingVerifier.verify(&key, &signed, &signature) { Ok(key) } else { Err(CsrError::NoProof) }

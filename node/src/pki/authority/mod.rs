@@ -38,8 +38,8 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// same key, id, dates and serial number produce the same bytes on every machine. The simulator
 /// relies on this.
 ///
-/// The `ca` module (behind the feature of the same name) adds a database and a service. In an open
-/// network, each member uses this module to issue its own certificate.
+/// The `ifrit-ca` crate adds a database and a service. In an open network, each member uses this
+/// module to issue its own certificate.
 #[derive(Debug)]
 pub struct Authority {
     key: P256Signer,
@@ -77,8 +77,8 @@ impl Authority {
         not_after: Wall,
     ) -> Result<Self, AuthorityError> {
         let params = NetworkParams::new(network, spec)?;
-        let root = root(&params, 1, &key, not_before, not_after);
-        let root = Root::parse(&root, &P256Verifier)?;
+        let der = self_signed_root(&params, 1, &key, not_before, not_after);
+        let root = Root::parse(&der, &P256Verifier)?;
         Ok(Self { key, root })
     }
 
@@ -113,12 +113,15 @@ impl Authority {
         until: Wall,
     ) -> Result<Self, AuthorityError> {
         params.check()?;
+
         let generation = self.root.generation + 1;
-        let root = root(params, generation, &key, not_before, not_after);
-        let cross = ca_params(&params.id, generation, not_before, until);
-        let cross = self.sign(&cross, &key.public_key());
+        let der = self_signed_root(params, generation, &key, not_before, not_after);
+        let cross_params = ca_params(&params.id, generation, not_before, until);
+        let cross = self.sign(&cross_params, &key.public_key());
+
+        // Parsing the bare certificate drops the current root's own predecessor.
         let former = Root::parse(self.root.der(), &P256Verifier)?;
-        let root = Root::parse(&root, &P256Verifier)?.with_former(former, &cross, &P256Verifier)?;
+        let root = Root::parse(&der, &P256Verifier)?.with_former(former, &cross, &P256Verifier)?;
         Ok(Self { key, root })
     }
 
@@ -134,8 +137,16 @@ impl Authority {
         not_before: Wall,
     ) -> Result<Self, AuthorityError> {
         params.check()?;
+
         let not_before = not_before.max(self.root.not_before + Duration::from_secs(1));
-        let der = root(params, self.root.generation, &self.key, not_before, self.root.not_after);
+        let der = self_signed_root(
+            params,
+            self.root.generation,
+            &self.key,
+            not_before,
+            self.root.not_after,
+        );
+
         let root = self.root.reissue(&der, &P256Verifier);
         let root = root.ok_or(CertificateError::Profile("only the timing of a root can change"))?;
         Ok(Self { key: self.key.clone(), root })
@@ -190,8 +201,8 @@ impl Authority {
         serial: u64,
         grant: &Grant,
     ) -> Result<Vec<u8>, GrantError> {
-        let (mut params, grant) =
-            (self.member_params(&id, not_before, not_after, serial), grant.encode()?);
+        let mut params = self.member_params(&id, not_before, not_after, serial);
+        let grant = grant.encode()?;
         if !grant.is_empty() {
             params.custom_extensions = vec![extension(&GRANT_OID.map(u64::from), &grant)];
         }
@@ -245,8 +256,9 @@ impl Authority {
     /// Signs a certificate for `subject` with the root key, and returns its DER encoding.
     fn sign(&self, params: &CertificateParams, subject: &PublicKey) -> Vec<u8> {
         let root = &self.root;
-        let issuer = ca_params(&root.params.id, root.generation, root.not_before, root.not_after);
-        let issuer = Issuer::new(issuer, DeterministicKey::new(&self.key));
+        let issuer_params =
+            ca_params(&root.params.id, root.generation, root.not_before, root.not_after);
+        let issuer = Issuer::new(issuer_params, DeterministicKey::new(&self.key));
         params
             .signed_by(&SubjectKey(*subject), &issuer)
             .expect("parameters are valid")
@@ -256,7 +268,7 @@ impl Authority {
 }
 
 /// Creates a self-signed root certificate (DER) that contains the network parameters.
-fn root(
+fn self_signed_root(
     network: &NetworkParams,
     generation: u64,
     key: &P256Signer,
@@ -300,6 +312,7 @@ fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificatePar
     let time = |wall: Wall| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((wall.0 / 1000).min(LAST_SECOND))
     };
+
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.serial_number = Some(serial.into());

@@ -55,12 +55,11 @@ fn certificate_encoding_is_stable() {
 
 #[test]
 fn r35_reissued_root_switches_audits() {
-    let new = authority(1);
-    assert!(new.root().params.audits);
+    let ca = authority(1);
+    assert!(ca.root().params.audits);
 
-    let params = NetworkParams { audits: false, ..new.root().params };
-    let reissued =
-        new.reissue(&params, START + core::time::Duration::from_secs(1)).expect("valid change");
+    let params = NetworkParams { audits: false, ..ca.root().params };
+    let reissued = ca.reissue(&params, START + Duration::from_secs(1)).expect("valid change");
     assert_eq!(reissued.root().params, params);
 }
 

@@ -103,8 +103,7 @@ impl From<StreamError> for io::Error {
 pub struct Failure {
     /// Application-defined error code.
     pub code: u32,
-    /// Human-readable message, truncated to 1024
-    /// bytes.
+    /// Human-readable message, truncated to 1024 bytes.
     pub text: String,
 }
 
@@ -269,8 +268,9 @@ impl fmt::Display for Unfinished {
             ("unfinished streams", self.streams),
             ("unfinished handlers", self.handlers),
         ];
+
         let counts = counts.into_iter().filter(|(_, count)| *count > 0);
-        let parts: Vec<_> = counts.map(|(what, count)| format!("{what}: {count}")).collect();
+        let parts: Vec<_> = counts.map(|(label, count)| format!("{label}: {count}")).collect();
         f.write_str(&parts.join(", "))
     }
 }

@@ -54,8 +54,8 @@ pub(crate) struct Dials {
     waiting: BTreeMap<MemberId, Waiters>,
     /// Members whose waiters may now be able to open a stream.
     ready: VecDeque<MemberId>,
-    /// Members whose waiters wait for the check of a stale link, and whether the core has been asked
-    /// for that check.
+    /// Members whose waiters wait for the check of a stale link, and whether the core has been
+    /// asked for that check.
     checks: BTreeMap<MemberId, bool>,
     /// Unreachable members, with the earliest time at which to redial.
     unreachable: BTreeMap<MemberId, Mono>,
@@ -77,6 +77,7 @@ impl Dials {
         if transport.is_up(&to) || self.waiting.contains_key(&to) {
             return Ok(None);
         }
+
         let addrs = view.addrs(&to).ok_or(AddressError::Unknown)?;
         self.unreachable.retain(|_, until| *until > now.mono);
         if addrs.is_empty() || to == transport.me() || self.unreachable.contains_key(&to) {
@@ -100,7 +101,11 @@ impl Dials {
             Waiter::Request(id) => waiting.requests.insert(id),
             Waiter::Stream(id) => waiting.streams.insert(id),
         };
-        let Some(mut addrs) = addrs else { return self.set_ready(to) };
+
+        let Some(mut addrs) = addrs else {
+            self.set_ready(to);
+            return;
+        };
         let first = addrs.pop_front();
         waiting.addrs = Some(addrs);
         if let Some(addr) = first {
@@ -120,6 +125,7 @@ impl Dials {
             dial.requests.insert(id);
             return;
         }
+
         self.next_dial += 1;
         self.dials.insert(self.next_dial, AddressDial { addr, requests: BTreeSet::from([id]) });
         transport.dial_addr(now, DialToken::Request(self.next_dial), addr);
@@ -144,6 +150,7 @@ impl Dials {
         if transport.is_up(&to) || transport.is_dialing(&to) {
             return None;
         }
+
         // Waiters that were blocked on stream credit have sent nothing yet, so they can retry on a
         // new link.
         let addrs = waiting.addrs.get_or_insert_with(|| view.addrs(&to).unwrap_or_default().into());
@@ -151,6 +158,7 @@ impl Dials {
             transport.dial(now, to, addr);
             return None;
         }
+
         if self.unreachable.len() < UNREACHABLE_MEMBERS_MAX {
             self.unreachable.insert(to, now.mono + REDIAL_BACKOFF);
         }
@@ -168,6 +176,7 @@ impl Dials {
             Waiter::Request(id) => waiting.requests.remove(&id),
             Waiter::Stream(id) => waiting.streams.remove(&id),
         };
+
         if waiting.requests.is_empty() && waiting.streams.is_empty() {
             self.waiting.remove(to);
         }
@@ -212,7 +221,8 @@ impl Dials {
                 self.ready.push_back(*member);
                 return false;
             }
-            if !std::mem::replace(is_requested, true) {
+            if !*is_requested {
+                *is_requested = true;
                 unchecked.push(*member);
             }
             true
@@ -270,7 +280,8 @@ impl LinkUses {
         purpose: LinkUse,
         transport: &mut Transport,
     ) {
-        self.0.entry(link).or_default().0[purpose as usize] += 1;
+        let (uses, _) = self.0.entry(link).or_default();
+        uses[purpose as usize] += 1;
         self.apply(now, link, purpose, transport);
     }
 
@@ -285,6 +296,7 @@ impl LinkUses {
         let Some((uses, _)) = self.0.get_mut(&link) else { return };
         uses[purpose as usize] -= 1;
         self.apply(now, link, purpose, transport);
+
         if self.0.get(&link).is_some_and(|(uses, _)| *uses == [0; 3]) {
             self.0.remove(&link);
         }
@@ -298,8 +310,8 @@ impl LinkUses {
         extra: u64,
         transport: &mut Transport,
     ) {
-        if let Some(uses) = self.0.get_mut(&link) {
-            uses.1 = extra;
+        if let Some((_, extra_window)) = self.0.get_mut(&link) {
+            *extra_window = extra;
             self.apply(now, link, LinkUse::LocalStream, transport);
         }
     }
@@ -320,12 +332,12 @@ impl LinkUses {
         let count = |purpose| self.count(link, purpose);
         let mut flow = transport.flow_control(link);
         flow.set_keep_alive(now, count(LinkUse::Request) + count(LinkUse::LocalStream) > 0);
+
         if changed != LinkUse::Request {
             let streams = (count(LinkUse::LocalStream) + count(LinkUse::RemoteStream)) as u64;
             let extra = self.0.get(&link).map_or(0, |(_, extra)| *extra);
-            flow.set_receive_window(
-                u64::from(LINK_WINDOW) + (streams * STREAM_INITIAL_WINDOW + extra) * 5 / 4,
-            );
+            let granted = streams * STREAM_INITIAL_WINDOW + extra;
+            flow.set_receive_window(u64::from(LINK_WINDOW) + granted * 5 / 4);
         }
     }
 }

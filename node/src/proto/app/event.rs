@@ -10,8 +10,8 @@ use ifrit_core::{MemberId, Notification, SendError, Wall};
 pub enum NodeEvent {
     /// A membership change or a problem report.
     Member(Notification),
-    /// A diagnosis that does not come from the core, or the end of a [problem](crate::Node::problems).
-    /// The node does not log it.
+    /// A diagnosis that does not come from the core, or the end of a
+    /// [problem](crate::Node::problems). The node does not log it.
     Diagnosis(Box<Event>),
     /// The outcome of an outgoing request. Emitted exactly once per request.
     Reply {
@@ -55,8 +55,7 @@ pub enum NodeEvent {
         /// `Ok` if the recipient's node has accepted the message.
         result: Result<(), SendError>,
     },
-    /// The result of an output has not been reported within
-    /// 45 s. The text names the output and the
+    /// The result of an output has not been reported within 45 s. The text names the output and the
     /// consequence, and is also logged as a warning. Emitted once per kind of output.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
@@ -120,8 +119,8 @@ pub enum StreamEvent {
         /// stopped reading.
         result: Result<(), StreamError>,
     },
-    /// A partially received message was evicted to stay within
-    /// 128 MiB. The receiving half is closed.
+    /// A partially received message was evicted to stay within 128 MiB. The receiving half is
+    /// closed.
     Evicted {
         /// The stream.
         id: StreamId,
@@ -182,8 +181,8 @@ pub enum Broadcast {
     },
     /// The receiver fell behind, and some items were dropped.
     Lagged {
-        /// The author of the dropped broadcasts. `None` for equivocations, or if thousands of authors are
-        /// affected.
+        /// The author of the dropped broadcasts. `None` for equivocations, or if thousands of
+        /// authors are affected.
         author: Option<MemberId>,
         /// Number of items dropped.
         missed: u64,

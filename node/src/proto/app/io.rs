@@ -116,8 +116,9 @@ impl StreamTable {
 
     pub(super) fn mark_readable(&mut self, key: StreamKey) {
         if let Some(entry) = self.entries.get_mut(&key)
-            && !std::mem::replace(&mut entry.is_queued, true)
+            && !entry.is_queued
         {
+            entry.is_queued = true;
             self.readable.push_back(key);
         }
     }

@@ -113,6 +113,7 @@ impl App {
             is_closed: false,
             is_draining: false,
         };
+
         Self {
             signer,
             parts,
@@ -143,12 +144,12 @@ impl App {
     }
 
     pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
-        // Wake streams blocked on memory one at a time, so that the application can read each
-        // stream before the next is woken.
-        let woken = || {
-            Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }))
-        };
-        self.events.pop_front().or_else(woken)
+        self.events.pop_front().or_else(|| {
+            // Wake streams blocked on memory one at a time, so that the application can read each
+            // stream before the next is woken.
+            let id = self.parts.framing.wake_next()?;
+            Some(NodeEvent::Stream(StreamEvent::Readable { id }))
+        })
     }
 
     /// Returns the time at which [`Session::wake`] must be called.
@@ -286,6 +287,7 @@ impl<'a> Session<'a> {
         if to == self.io.transport.me() && !self.parts.is_closed {
             return self.parts.local_streams.open(to, name, self.io.events);
         }
+
         let id = self.parts.messages.open(to, name, timeout, self.parts.is_closed, &mut self.io);
         self.open_ready();
         id
@@ -304,10 +306,12 @@ impl<'a> Session<'a> {
         self.parts.outgoing.wake(&mut self.io);
         self.parts.local_requests.wake(&mut self.io);
         self.open_ready();
+
         self.parts.messages.wake(&mut self.io);
         self.parts.relay.wake(&mut self.io);
         self.parts.gossip.wake(&mut self.parts.outgoing, &mut self.io);
         self.open_ready();
+
         self.parts.messages.resume_deferred(self.io.events);
     }
 
@@ -338,8 +342,8 @@ impl<'a> Session<'a> {
         self.io.dials.forget_addrs(&member);
     }
 
-    /// Dials a member again for the requests and streams that have not started, because the core has
-    /// closed the link or cancelled the dial that they were waiting for.
+    /// Dials a member again for the requests and streams that have not started, because the core
+    /// has closed the link or cancelled the dial that they were waiting for.
     pub(crate) fn on_disconnected(&mut self, member: MemberId) {
         self.io.dials.forget_addrs(&member);
         self.on_link_event(&LinkEvent::Down { member });
@@ -349,13 +353,15 @@ impl<'a> Session<'a> {
     /// link stays open for a moment.
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
         let Self { parts, io } = self;
-        parts.fail_waiters(io.dials.take_waiters(&member), io);
+        let waiters = io.dials.take_waiters(&member);
+        parts.fail_waiters(waiters, io);
         if io.view.is_revoked(&member) {
             parts.relay.remove_neighbour(member, io);
         }
+
         let links: Vec<_> = io.transport.links_to(&member).collect();
-        for (key, owner) in Vec::from_iter(links.iter().flat_map(|link| io.streams.of_link(*link)))
-        {
+        let streams: Vec<_> = links.iter().flat_map(|link| io.streams.of_link(*link)).collect();
+        for (key, owner) in streams {
             match owner {
                 Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
@@ -370,7 +376,10 @@ impl<'a> Session<'a> {
                 }
             }
         }
-        links.into_iter().for_each(|link| parts.incoming.on_link_lost(link));
+        for link in links {
+            parts.incoming.on_link_lost(link);
+        }
+
         self.open_ready();
     }
 
@@ -389,11 +398,13 @@ impl<'a> Session<'a> {
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
         parts.incoming.advance_queues(io);
+
         while let Some(to) = io.dials.next_ready() {
             if io.view.is_link_stale(&to) {
                 io.dials.wait_for_check(to);
                 continue;
             }
+
             while let Some(link) = io.transport.link_to(&to) {
                 // Once the per-peer limit is reached, further requests wait until an earlier one
                 // completes.
@@ -417,6 +428,7 @@ impl<'a> Session<'a> {
             LinkEvent::Up { member, .. } => {
                 io.dials.set_ready(member);
                 self.open_ready();
+
                 self.parts.relay.refresh_neighbours(&self.io);
                 self.parts.relay.flush_to(member, &mut self.io);
             }
@@ -434,6 +446,7 @@ impl<'a> Session<'a> {
                 if let LinkEvent::Retired { link, .. } = *event {
                     parts.relay.on_link_lost(link, io);
                 }
+
                 let waiters =
                     io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
                 parts.fail_waiters(waiters, io);
@@ -471,6 +484,7 @@ impl<'a> Session<'a> {
             | LinkEvent::Acked { .. }
             | LinkEvent::Written { .. } => {}
         }
+
         self.open_ready();
     }
 
@@ -479,6 +493,7 @@ impl<'a> Session<'a> {
     pub(crate) fn read(&mut self, budget: usize) -> Option<usize> {
         let Self { parts, io } = self;
         let key = io.streams.next_readable()?;
+
         let read = match io.streams.owner(key) {
             None => 0,
             Some(Owner::Unidentified(from)) => self.accept(key, from),
@@ -491,6 +506,7 @@ impl<'a> Session<'a> {
             Some(Owner::Relay(from)) => parts.relay.read(from, key, budget, io),
             Some(Owner::Credit(_)) => parts.messages.read_grants(key, budget, io),
         };
+
         self.open_ready();
         if read > 0 {
             self.io.streams.mark_readable(key);
@@ -503,7 +519,7 @@ impl<'a> Session<'a> {
     fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
         let Self { parts, io } = self;
         let Some(header) = io.streams.header(key) else { return 0 };
-        let (read, header) =
+        let (read, parsed) =
             match io.transport.stream(key).read(stream_type::missing(header), header) {
                 Read::Blocked => return 0,
                 Read::Reset(reason) => {
@@ -515,16 +531,19 @@ impl<'a> Session<'a> {
                 Read::Bytes(read) => (read, stream_type::parse(header)),
                 Read::Finished => (0, None),
             };
-        let owner = header.and_then(|(stream_type, name)| match stream_type {
+
+        let owner = parsed.and_then(|(stream_type, name)| match stream_type {
             stream_type::RELAY => parts.relay.accept(key, from, io),
             stream_type::CREDIT => parts.messages.credit.accept(key, from),
             stream_type::ECHO => parts.incoming.accept(key, from, (Purpose::Echo, name), io),
+            // The remaining types bring new work for the application.
             _ if parts.is_draining => None,
             stream_type::REQUEST => parts.incoming.accept(key, from, (Purpose::Request, name), io),
             stream_type::GOSSIP => parts.incoming.accept(key, from, (Purpose::Gossip, name), io),
             stream_type::MESSAGES => parts.messages.accept(key, from, name, io),
             _ => None,
         });
+
         if let Some(owner) = owner {
             io.transport.flow_control(key.link).on_stream_accepted();
             io.streams.assign(key, from, owner);
@@ -567,6 +586,7 @@ impl<'a> Session<'a> {
                 }
             }
         }
+
         io.uses.remove(link);
         parts.incoming.on_link_lost(link);
         parts.messages.credit.remove_link(link);

@@ -72,6 +72,7 @@ impl AppSigner {
         let Some(key) = key.or_else(|| (*id == self.me).then(|| self.key.public_key())) else {
             return Verdict::Unknown;
         };
+
         let body = records::application_body(&self.network, id, bytes);
         if RingVerifier.verify(&key, &body, signature) { Verdict::Valid } else { Verdict::Invalid }
     }

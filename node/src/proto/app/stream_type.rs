@@ -30,7 +30,9 @@ pub(super) fn header(stream_type: u8, name: &Name) -> Vec<u8> {
     if name.is_default() {
         return vec![stream_type];
     }
-    [&[stream_type | FLAG_NAMED, name.as_str().len() as u8], name.as_str().as_bytes()].concat()
+
+    let name = name.as_str().as_bytes();
+    [&[stream_type | FLAG_NAMED, name.len() as u8], name].concat()
 }
 
 /// Returns the number of bytes to read next to complete `header`.
@@ -44,6 +46,7 @@ pub(super) fn missing(header: &[u8]) -> usize {
 
 /// Decodes a complete header. Returns `None` if the name is invalid.
 pub(super) fn parse(header: &[u8]) -> Option<(u8, Name)> {
+    let stream_type = header.first()? & !FLAG_NAMED;
     let name = str::from_utf8(header.get(2..).unwrap_or_default()).ok()?;
-    Some((header.first()? & !FLAG_NAMED, Name::new(name).ok()?))
+    Some((stream_type, Name::new(name).ok()?))
 }

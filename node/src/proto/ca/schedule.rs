@@ -10,18 +10,18 @@
 //! response contains the revocation list and the addresses of other members. Each member announces
 //! the deadline for its next check-in, which grows with the cluster to limit the CA's load.
 //! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
-//! contacts. It does so every few seconds while it has no link, because the CA may conclude that the
-//! cluster has stopped. A member that leaves notifies the CA.
+//! contacts. It does so every few seconds while it has no link, because the CA may conclude that
+//! the cluster has stopped. A member that leaves notifies the CA.
 //!
 //! **Random draws.** Revocations and roots spread by gossip, so they only need *some* member to
 //! check in. Deadlines cannot ensure that: after a mass start or a mass crash, all of them may be
 //! half an hour away. Every [`DRAW_INTERVAL`], each member therefore checks in with a
-//! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on this to
-//! tell a running cluster from a stopped one.
+//! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on
+//! this to tell a running cluster from a stopped one.
 //!
 //! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
-//! that a restored CA lacks are returned to it after a check-in. A failed check-in is repeated, so that
-//! the member notices the end of an outage.
+//! that a restored CA lacks are returned to it after a check-in. A failed check-in is repeated, so
+//! that the member notices the end of an outage.
 
 #[cfg(test)]
 mod tests;
@@ -60,9 +60,10 @@ const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
 /// Check-in interval of an expired member, which is out of service until the CA responds.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
-/// Average delay before a failed check-in is repeated, and the same per live member in a large cluster,
-/// which limits a CA that returns to ten check-ins per second.
+/// Average delay before a failed check-in is repeated.
 const FAILED_INTERVAL: Duration = Duration::from_secs(20);
+/// The same delay per live member, which applies in a large cluster. It limits the load on a CA
+/// that has just returned to ten check-ins per second.
 const FAILED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 
 /// Maximum number of revocation lists returned after one check-in, well within the CA's rate limit.
@@ -89,8 +90,40 @@ pub(crate) struct MemberStatus {
     pub(crate) is_settled: bool,
     /// The revision of the last role change that the certificate does not reflect.
     pub(crate) role_change: Option<u64>,
-    /// The timeout for silent contacts (R16), if it is still joining and has a link to any peer.
+    /// The timeout for silent contacts (R16), if the member is still joining and has a link.
     pub(crate) joins_within: Option<Duration>,
+}
+
+/// The renewal that was planned after a root rotation.
+#[derive(Clone, Copy, Debug)]
+struct Rotation {
+    renew_at: Wall,
+    /// The certificate's remaining validity when `renew_at` was chosen.
+    remaining: Duration,
+}
+
+/// The next attempt after a failed renewal.
+#[derive(Clone, Copy, Debug)]
+struct Retry {
+    at: Mono,
+    /// The current backoff, before jitter.
+    backoff: Duration,
+}
+
+/// The last known change of the member's roles.
+#[derive(Debug, Default)]
+struct RoleChange {
+    revision: Option<u64>,
+    /// Whether the change still requires a renewal. One renewal is enough, because a restored CA
+    /// may never issue this revision.
+    needs_renewal: bool,
+}
+
+/// The result of the CA's probe of the advertised addresses.
+#[derive(Debug)]
+struct Probe {
+    contact: Contact,
+    is_reachable: bool,
 }
 
 /// Decides when to contact the CA. At most one request is in flight.
@@ -104,13 +137,9 @@ pub(crate) struct CaSchedule {
     returns: Vec<Vec<u8>>,
     /// Position of the renewal within its random interval, in thousandths.
     jitter: u64,
-    /// After a root rotation: the renewal time, and the remaining validity when it was chosen.
-    rotation: Option<(Wall, Duration)>,
-    /// After a failed renewal: the time of the next attempt, and the current backoff.
-    retry: Option<(Mono, Duration)>,
-    /// The last known role change, and whether it still requires a renewal. One is enough: a restored CA
-    /// may never issue that revision.
-    role_change: (Option<u64>, bool),
+    rotation: Option<Rotation>,
+    retry: Option<Retry>,
+    role_change: RoleChange,
     renewal_check_at: Mono,
     check_in_at: Mono,
     draw_at: Mono,
@@ -123,8 +152,8 @@ pub(crate) struct CaSchedule {
     addr: Option<Contact>,
     /// The last advertised address at which the CA has reached this member.
     reached: Option<Contact>,
-    /// The addresses that the CA has last probed, and whether it reached them.
-    probed: Option<(Contact, bool)>,
+    /// The CA's last probe.
+    probed: Option<Probe>,
     /// Whether the last check-in got no response.
     has_failed: bool,
     /// The last failed renewal, until it is reported.
@@ -140,6 +169,7 @@ impl CaSchedule {
         let check_in_at =
             if ca.is_some() { now + jittered(FIRST_DELAY_MIN * 2, &mut rng) } else { Mono::NEVER };
         let draw_at = if ca.is_some() { check_in_at + DRAW_INTERVAL } else { Mono::NEVER };
+
         Self {
             ca,
             identity,
@@ -148,12 +178,12 @@ impl CaSchedule {
             jitter,
             rotation: None,
             retry: None,
-            role_change: (None, false),
+            role_change: RoleChange::default(),
             renewal_check_at: now,
             check_in_at,
             draw_at,
             is_first_check_in: true,
-            joining_interval: JOINING_INTERVAL_MIN / 2,
+            joining_interval: JOINING_INTERVAL_MIN / 2, // doubled before each use
             responses: 0,
             in_flight: None,
             addr: None,
@@ -191,14 +221,16 @@ impl CaSchedule {
         }
     }
 
-    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned, or
-    /// the member has expired.
+    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just
+    /// returned, or the member has expired.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
         self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
 
         if has_returned || self.has_expired(now.wall) {
-            self.retry = self.retry.map(|(_, backoff)| (now.mono, backoff));
+            if let Some(retry) = &mut self.retry {
+                retry.at = now.mono;
+            }
             self.renewal_check_at = now.mono;
         }
     }
@@ -223,7 +255,8 @@ impl CaSchedule {
 
     /// Schedules the notification that the member is leaving, after any request in flight.
     pub(crate) fn leave(&mut self, now: Mono) {
-        if !std::mem::replace(&mut self.is_leaving, true) {
+        if !self.is_leaving {
+            self.is_leaving = true;
             self.check_in_at = now;
         }
     }
@@ -245,7 +278,10 @@ impl CaSchedule {
 
     /// Returns the request that is due, if any.
     pub(crate) fn poll(&mut self, now: Now, status: MemberStatus) -> Option<CaRequest> {
-        self.deadline().filter(|at| *at <= now.mono)?;
+        if self.deadline().is_none_or(|at| at > now.mono) {
+            return None;
+        }
+
         let kind = self.next_request(now, status)?;
         let Some(ca) = self.ca.clone() else {
             if kind == CaRequestKind::Renew {
@@ -256,6 +292,7 @@ impl CaSchedule {
             }
             return None;
         };
+
         self.in_flight = Some(kind.clone());
         Some(CaRequest {
             ca,
@@ -266,6 +303,7 @@ impl CaSchedule {
         })
     }
 
+    /// Chooses the most urgent request that is due, and advances the timers.
     fn next_request(&mut self, now: Now, status: MemberStatus) -> Option<CaRequestKind> {
         if self.is_leaving {
             self.check_in_at = Mono::NEVER;
@@ -273,35 +311,41 @@ impl CaSchedule {
             self.draw_at = Mono::NEVER;
             return Some(CaRequestKind::Leave);
         }
+
         self.plan_rotation(now.wall);
-        if status.role_change > self.role_change.0 {
-            (self.role_change, self.retry) = ((status.role_change, true), None);
+        if status.role_change > self.role_change.revision {
+            self.role_change = RoleChange { revision: status.role_change, needs_renewal: true };
+            self.retry = None;
         }
-        if self.renewal() <= now.wall && self.retry.is_none_or(|(at, _)| at <= now.mono) {
+
+        if self.renewal() <= now.wall && self.retry.is_none_or(|retry| retry.at <= now.mono) {
             return Some(CaRequestKind::Renew);
         }
         if let Some(list) = self.returns.pop() {
             return Some(CaRequestKind::Return(list));
         }
-        self.renewal_check_at = now.mono + self.next_check(now);
-        if self.check_in_at <= now.mono && std::mem::take(&mut self.is_first_check_in) {
-            if status.is_settled {
-                // Many members may have started at the same time.
-                let delay = settled_interval(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2);
-                self.check_in_at = now.mono + jittered(delay, &mut self.rng);
-            } else if let Some(delay) = status.joins_within {
-                // New contacts would replace those that respond, and restart the wait for silent
-                // ones.
-                self.check_in_at = now.mono + delay;
-            }
+
+        self.renewal_check_at = now.mono + self.next_renewal_check(now);
+        self.next_check_in(now, status)
+    }
+
+    /// Returns a check-in if the member is drawn or its deadline has arrived.
+    fn next_check_in(&mut self, now: Now, status: MemberStatus) -> Option<CaRequestKind> {
+        if self.is_first_check_in && self.check_in_at <= now.mono {
+            self.is_first_check_in = false;
+            self.postpone_first_check_in(now.mono, &status);
         }
-        if !self.is_drawn(now.mono, &status) && self.check_in_at > now.mono {
+
+        let is_drawn = self.draw(now.mono, &status);
+        if !is_drawn && self.check_in_at > now.mono {
             return None;
         }
+
         let interval = self.next_interval(&status, now.wall);
         self.check_in_at = now.mono + interval;
         // The CA would not record a check-in that directly follows this one, nor its deadline.
         self.draw_at = now.mono + DRAW_INTERVAL;
+
         self.addr.clone_from(&status.addr);
         Some(CaRequestKind::CheckIn {
             addr: status.addr,
@@ -311,12 +355,26 @@ impl CaSchedule {
         })
     }
 
-    /// Makes the draw that is due, if any. A member that has not joined does not know the cluster's
-    /// size, and checks in often anyway.
-    fn is_drawn(&mut self, now: Mono, status: &MemberStatus) -> bool {
+    /// Postpones the first check-in if the member does not need contacts from the CA.
+    fn postpone_first_check_in(&mut self, now: Mono, status: &MemberStatus) {
+        if status.is_settled {
+            // Many members may have started at the same time.
+            let delay = settled_interval(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2);
+            self.check_in_at = now + jittered(delay, &mut self.rng);
+        } else if let Some(delay) = status.joins_within {
+            // New contacts would replace those that respond, and restart the wait for silent ones.
+            self.check_in_at = now + delay;
+        }
+    }
+
+    /// Makes the draw that is due, if any, and returns `true` if this member is drawn. A member
+    /// that has not joined is never drawn: it does not know the cluster's size, and checks in often
+    /// anyway.
+    fn draw(&mut self, now: Mono, status: &MemberStatus) -> bool {
         if self.draw_at > now {
             return false;
         }
+
         self.draw_at = now + DRAW_INTERVAL;
         status.has_joined && self.rng.below(status.live.max(1) as u64) < DRAWN
     }
@@ -332,6 +390,7 @@ impl CaSchedule {
         if *certificate == self.identity.certificate {
             return;
         }
+
         self.identity.certificate = certificate.clone();
         self.retry = None;
         self.rotation = None;
@@ -341,8 +400,10 @@ impl CaSchedule {
     /// Chooses the renewal time if the certificate's root has been replaced.
     fn plan_rotation(&mut self, now: Wall) {
         if self.identity.certificate.is_issued_by_former() && self.rotation.is_none() {
-            let left = self.identity.certificate.not_after.since(now);
-            self.rotation = Some((now + left / 2000 * (self.jitter as u32), left));
+            // The jitter is in thousandths, so this falls in the first half of the remaining time.
+            let remaining = self.identity.certificate.not_after.since(now);
+            let renew_at = now + remaining / 2000 * (self.jitter as u32);
+            self.rotation = Some(Rotation { renew_at, remaining });
         }
     }
 
@@ -355,8 +416,9 @@ impl CaSchedule {
 
     /// Handles a certificate from the CA. Returns `true` if it should be installed.
     pub(crate) fn on_renewed(&mut self, now: Now, certificate: &Certificate) -> bool {
-        let was_early = std::mem::take(&mut self.role_change.1);
-        // If it is no newer than the old one, the CA's clock differs.
+        let was_early = std::mem::take(&mut self.role_change.needs_renewal);
+
+        // If a regular renewal yields no newer certificate, the CA's clock differs from ours.
         let is_newer = certificate.supersedes(&self.identity.certificate);
         if !is_newer && !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
@@ -367,7 +429,10 @@ impl CaSchedule {
     /// Handles a certificate that the core has rejected. Its root may be newer than the member's,
     /// and the next check-in fetches that root.
     pub(crate) fn on_rejected(&mut self, now: Now, reason: &str) {
-        self.role_change.1 = self.role_change.0 > Some(self.identity.certificate.grant().revision);
+        // `on_renewed` has cleared this flag, but the old certificate stays in use.
+        let installed_revision = self.identity.certificate.grant().revision;
+        self.role_change.needs_renewal = self.role_change.revision > Some(installed_revision);
+
         self.on_renewal_failed(now, reason);
         self.check_in_at = self.check_in_at.min(now.mono);
     }
@@ -375,19 +440,29 @@ impl CaSchedule {
     /// Schedules the next attempt with randomised exponential backoff, so that a CA that has been
     /// down is not flooded.
     pub(crate) fn on_renewal_failed(&mut self, now: Now, reason: &str) {
-        let first = RETRY_MIN.min(self.lifetime() / 64).max(Duration::from_millis(100));
-        // Once the certificate has expired, check-ins detect the return of the CA.
-        let has_expired = self.has_expired(now.wall);
-        let longest =
-            if has_expired { RETRY_MAX } else { RETRY_MAX.min(self.lifetime() / 16).max(first) };
-        let longest = if self.role_change.1 { first } else { longest };
-        let backoff = self.retry.map_or(first, |(_, backoff)| (backoff * 2).min(longest));
+        let backoff = self.next_backoff(now.wall);
         let delay = backoff / 2 + backoff * (self.rng.below(1000) as u32) / 1000;
-        self.retry = Some((now.mono + delay, backoff));
-        self.renewal_check_at = now.mono + self.next_check(now);
+        self.retry = Some(Retry { at: now.mono + delay, backoff });
+        self.renewal_check_at = now.mono + self.next_renewal_check(now);
 
         let expires_in_ms = self.identity.certificate.not_after.since(now.wall).as_millis() as u64;
         self.renewal_failure = Some(Event::RenewalFailed { reason: reason.into(), expires_in_ms });
+    }
+
+    /// Returns the backoff after a failed renewal. It doubles with each failure, up to a limit.
+    fn next_backoff(&self, now: Wall) -> Duration {
+        let initial = RETRY_MIN.min(self.lifetime() / 64).max(Duration::from_millis(100));
+        let Some(retry) = self.retry else { return initial };
+
+        let limit = if self.role_change.needs_renewal {
+            initial
+        } else if self.has_expired(now) {
+            // Once the certificate has expired, check-ins detect the return of the CA.
+            RETRY_MAX
+        } else {
+            RETRY_MAX.min(self.lifetime() / 16).max(initial)
+        };
+        (retry.backoff * 2).min(limit)
     }
 
     /// Takes the event for a renewal that has failed since the last call.
@@ -397,14 +472,15 @@ impl CaSchedule {
 
     /// Returns the result of the CA's last probe, if that went only to `ip`.
     pub(crate) fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
-        let (contact, is_reachable) = self.probed.as_ref()?;
+        let Probe { contact, is_reachable } = self.probed.as_ref()?;
         contact.addrs().iter().all(|addr| addr.ip() == ip).then_some(*is_reachable)
     }
 
     /// Records whether the CA can reach this member. Returns the event to report if it cannot.
     pub(crate) fn on_probed(&mut self, outcome: &CheckInOutcome) -> Option<Event> {
-        let (addr, is_reachable) = self.addr.as_ref().zip(outcome.is_reachable)?;
-        self.probed = Some((addr.clone(), is_reachable));
+        let addr = self.addr.as_ref()?;
+        let is_reachable = outcome.is_reachable?;
+        self.probed = Some(Probe { contact: addr.clone(), is_reachable });
 
         if is_reachable {
             self.reached = Some(addr.clone());
@@ -417,23 +493,30 @@ impl CaSchedule {
         })
     }
 
-    /// Returns the event to report if the CA knows of other members, but has returned no contacts. There is
-    /// none if the CA cannot reach this member, which is reported already.
+    /// Returns the event to report if the CA knows of other members, but has returned no contacts.
+    /// There is none if the CA cannot reach this member, which is reported already.
     pub(crate) fn isolation(&self) -> Option<Event> {
-        let is_unreachable = matches!(self.probed, Some((_, false)));
-        let addr = self.addr.as_ref().filter(|_| !is_unreachable)?;
+        if matches!(self.probed, Some(Probe { is_reachable: false, .. })) {
+            return None;
+        }
+
+        let addr = self.addr.as_ref()?;
         Some(Event::NoContacts { addrs: addr.addrs().to_vec() })
     }
 
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
     /// certificates are already past half of it, and would all be renewed at once.
     fn renewal(&self) -> Wall {
-        if self.role_change.1 {
-            return Wall(0);
+        if self.role_change.needs_renewal {
+            return Wall(0); // at once
         }
-        let regular =
-            || self.issued() + self.lifetime() / 2 + self.lifetime() * (self.jitter as u32) / 6000;
-        self.rotation.map_or_else(regular, |(at, _)| at)
+        if let Some(rotation) = self.rotation {
+            return rotation.renew_at;
+        }
+
+        // The jitter adds up to a sixth of the lifetime, which makes two thirds in total.
+        let lifetime = self.lifetime();
+        self.issued() + lifetime / 2 + lifetime * (self.jitter as u32) / 6000
     }
 
     /// Returns the time of issue. A certificate is backdated by the max clock skew.
@@ -445,18 +528,17 @@ impl CaSchedule {
 
     /// Returns the certificate's lifetime, or what was left of it at the root rotation.
     fn lifetime(&self) -> Duration {
-        self.rotation.map_or_else(
-            || self.identity.certificate.not_after.since(self.issued()),
-            |(_, left)| left,
-        )
+        match self.rotation {
+            Some(rotation) => rotation.remaining,
+            None => self.identity.certificate.not_after.since(self.issued()),
+        }
     }
 
-    fn next_check(&self, now: Now) -> Duration {
-        let retry = self.retry.map(|(at, _)| at.since(now.mono));
-        self.renewal()
-            .since(now.wall)
-            .max(retry.unwrap_or_default())
-            .clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
+    /// Returns the time until the next check of whether a renewal is due.
+    fn next_renewal_check(&self, now: Now) -> Duration {
+        let until_renewal = self.renewal().since(now.wall);
+        let until_retry = self.retry.map_or(Duration::ZERO, |retry| retry.at.since(now.mono));
+        until_renewal.max(until_retry).clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
     }
 
     /// Returns the maximum time until the next check-in. It is announced to the CA, so it also
@@ -468,10 +550,12 @@ impl CaSchedule {
         if status.is_settled {
             return jittered(settled_interval(status.live), &mut self.rng);
         }
+
         let is_isolated = !status.has_joined && status.joins_within.is_none();
         if is_isolated && self.responses < ISOLATED_RESPONSES_MAX {
             return jittered(ISOLATED_INTERVAL, &mut self.rng);
         }
+
         self.joining_interval = (self.joining_interval * 2).min(JOINING_INTERVAL_MAX);
         jittered(self.joining_interval, &mut self.rng)
     }

@@ -51,21 +51,25 @@ fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
 fn r14_members_adopt_new_root_renew_and_reconnect() {
     let mut world = World::joined(3);
     let next = next_authority(&world);
+
     announce_root(&mut world, 1, &next);
     world.until(|world| (1..=3).all(|n| trusts(world, n, &next)));
     assert!((1..=3).all(|n| world.shared.roots[&n] == next.root().bundle()));
+
     for n in 1..=3 {
         renew(&mut world, n, &next);
     }
     assert!((1..=3).all(|n| has_renewed(&world, n, &next)));
+
     // Re-establish every link with certificates issued by the new root.
     for n in 1..=3u8 {
         world.crash(n);
         world.start_as(identity(&next, n), n, &[n % 3 + 1]);
         world.until(|world| world.all_live(3));
     }
-    let down = |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::Down { .. }));
-    assert!(!world.ends.values().flat_map(|end| &end.events).any(down));
+
+    let is_down = |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::Down { .. }));
+    assert!(!world.ends.values().flat_map(|end| &end.events).any(is_down));
     assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
 }
 
@@ -73,19 +77,23 @@ fn r14_members_adopt_new_root_renew_and_reconnect() {
 fn r14_returning_member_learns_new_root_from_peers() {
     let mut world = World::joined(3);
     let next = next_authority(&world);
+
     world.crash(3);
     announce_root(&mut world, 1, &next);
     world.until(|world| trusts(world, 2, &next));
     renew(&mut world, 1, &next);
     renew(&mut world, 2, &next);
     world.until(|world| world.live(1) == 2 && world.live(2) == 2);
+
     // Member 3 was offline during the rotation, and there is no CA to query.
     world.start(3, &[1]);
     world.until(|world| world.all_live(3) && trusts(world, 3, &next));
     assert_eq!(world.shared.roots[&3], next.root().bundle());
+
     let is_rotation =
         |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::RootRotated { .. }));
     assert_eq!(world.ends[&3].events.iter().filter(|event| is_rotation(event)).count(), 1);
+
     renew(&mut world, 3, &next);
     assert!(has_renewed(&world, 3, &next));
 }
@@ -101,6 +109,7 @@ fn r14_newcomer_with_new_root_joins_via_outdated_members() {
 #[test]
 fn r14_root_not_signed_by_former_root_is_rejected() {
     let mut world = World::joined(2);
+
     // The attacker's root has the same network id and differs only in its key.
     let attacker = Authority::create(
         generate_key(),
@@ -112,9 +121,11 @@ fn r14_root_not_signed_by_former_root_is_rejected() {
     let attacker = attacker.expect("valid network parameters");
     let next =
         attacker.successor(generate_key(), START, START + HOUR, START + HOUR).expect("valid dates");
+
     world.start_as(identity(&next, 3), 3, &[1]);
     world.start_as(identity(&attacker, 4), 4, &[1]);
     world.run(Duration::from_secs(60));
+
     for n in 1..=2 {
         assert_eq!(world.live(n), 2);
         assert_eq!(world.ends[&n].view().root(), world.authority.root());
@@ -132,14 +143,17 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
         .sign(&root.params, &mut world.authority.key().clone())
         .expect("valid revocation list");
     world.handle(1, Input::Command(Command::SetRevocations(list.signed().bytes().to_vec())));
+
     let next = next_authority(&world);
     world.handle(1, Input::Command(Command::SetRoot(next.root().bundle())));
     assert!(trusts(&world, 1, &next));
+
     world.crash(1);
     let old = identity(&world.authority, 1);
     let saved = Identity::new(&world.shared.roots[&1], old.certificate.der(), old.signer)
         .expect("certificate is valid under the saved root");
     world.start_as(saved, 1, &[]);
+
     assert!(world.ends[&1].view().revocations().contains(&id(9)));
     assert!(trusts(&world, 1, &next));
 }
@@ -147,13 +161,15 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
 #[test]
 fn r14_certificate_starting_after_root_expiry_is_rejected() {
     let mut world = World::joined(1);
+
     // Shortly before the former root expires, a holder of its key issues a certificate that starts
     // after the expiry.
-    let (key, end) =
-        (generate_key(), Wall(world.at().wall.0 / 1000 * 1000) + Duration::from_secs(30));
+    let key = generate_key();
+    let end = Wall(world.at().wall.0 / 1000 * 1000) + Duration::from_secs(30);
     let next =
         world.authority.successor(generate_key(), START, START + HOUR, end).expect("valid dates");
     announce_root(&mut world, 1, &next);
+
     let der = world.authority.issue(
         &key.public_key(),
         id(2),
@@ -161,12 +177,10 @@ fn r14_certificate_starting_after_root_expiry_is_rejected() {
         end + HOUR,
         77,
     );
-    world.start_as(
-        Identity::new(world.authority.root().der(), &der, key)
-            .expect("certificate matches the key"),
-        2,
-        &[1],
-    );
+    let newcomer = Identity::new(world.authority.root().der(), &der, key)
+        .expect("certificate matches the key");
+    world.start_as(newcomer, 2, &[1]);
+
     world.until(|world| world.ends[&2].counters().transport.dials_failed > 0);
     assert_eq!((world.live(1), world.ends[&1].counters().transport.panics), (1, 0));
 }
@@ -174,13 +188,16 @@ fn r14_certificate_starting_after_root_expiry_is_rejected() {
 #[test]
 fn r14_new_root_is_persisted_before_new_certificate() {
     let mut world = World::joined(1);
-    let (next, now) = (next_authority(&world), world.at());
+    let next = next_authority(&world);
+    let now = world.at();
     let key = identity(&world.authority, 1).certificate.key();
     let der = next.issue(&key, id(1), now.wall, now.wall + HOUR * 9, 100);
+
     let node = &mut world.end(1).node;
     for command in [Command::SetRoot(next.root().bundle()), Command::SetCertificate(der)] {
         node.handle(now, Input::Command(command)).expect("valid command");
     }
+
     let mut saved = Vec::new();
     loop {
         match node.poll(now) {

@@ -31,16 +31,24 @@ pub(super) enum Eviction {
     Handshake(usize),
 }
 
+/// The handshakes of one host that may be evicted.
+struct HostHandshakes {
+    count: usize,
+    /// Start time and slot of the oldest one.
+    oldest: (Instant, usize),
+}
+
 /// Counts incoming handshakes and their cost, in total and per host.
 pub(crate) struct Acceptor {
     /// Number of handshakes that are in progress, or have failed but are not yet discarded.
     open: usize,
     /// Rate limit for handshakes from unvalidated addresses.
     unvalidated: KeyedRateLimiter<()>,
-    all: KeyedRateLimiter<()>,
+    /// Rate limits for validated addresses: in total, per IP address and per host.
+    total: KeyedRateLimiter<()>,
     by_addr: KeyedRateLimiter<IpAddr>,
     by_host: KeyedRateLimiter<IpAddr>,
-    /// Separate budget for each host's first handshakes, which do not count towards `all`.
+    /// Separate budget for each host's first handshakes, which do not count towards `total`.
     first: KeyedRateLimiter<()>,
     first_by_host: KeyedRateLimiter<IpAddr>,
     /// Separate budget for the addresses that members advertise. Non-members cannot pass address
@@ -48,7 +56,7 @@ pub(crate) struct Acceptor {
     members: KeyedRateLimiter<()>,
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
-    /// The subset that belongs to members that are not live.
+    /// The subset of `member_addrs` whose members are not live.
     absent_addrs: MemberAddrs,
     tokens: UsedTokens,
     /// [`HALF_OPEN_GRACE`], for the current slowdown.
@@ -60,7 +68,7 @@ impl Default for Acceptor {
         Self {
             open: 0,
             unvalidated: KeyedRateLimiter::new(UNVALIDATED_BURST, UNVALIDATED_REFILL),
-            all: KeyedRateLimiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
+            total: KeyedRateLimiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
             by_addr: KeyedRateLimiter::new(ACCEPTS_PER_HOST, ACCEPT_REFILL_PER_HOST),
             by_host: KeyedRateLimiter::new(
                 ACCEPTS_PER_HOST * ADDRS_PER_SUBNET,
@@ -112,14 +120,13 @@ impl Acceptor {
 
     /// Applies the rate limits to the first packet of a connection.
     pub(super) fn screen(&mut self, incoming: &Incoming, now: Mono) -> Admission {
-        let (from, is_validated) = (incoming.remote_address(), !incoming.may_retry());
-        if !is_validated && self.must_validate(now) {
-            Admission::Retry
-        } else if is_validated && !self.admit(from, *incoming.orig_dst_cid(), now) {
-            Admission::Ignore
-        } else {
-            Admission::Accept
+        // Quinn allows a Retry unless the packet already carries a Retry token.
+        if incoming.may_retry() {
+            return if self.must_validate(now) { Admission::Retry } else { Admission::Accept };
         }
+
+        let is_admitted = self.admit(incoming.remote_address(), *incoming.orig_dst_cid(), now);
+        if is_admitted { Admission::Accept } else { Admission::Ignore }
     }
 
     /// Records that quinn has accepted a handshake. Its Retry token is consumed only now, because
@@ -158,40 +165,61 @@ impl Acceptor {
         newcomer: SocketAddr,
         at: Instant,
     ) -> Option<Eviction> {
-        let is_closed =
+        // At the limit on handshakes, only evicting a half-open link makes room.
+        let is_evictable =
             |link: &Link| link.stage() == Stage::Closed && (link.is_half_open() || !self.is_full());
-        if let Some((slot, _)) = connections.iter().find(|(_, link)| is_closed(link)) {
+        if let Some((slot, _)) = connections.iter().find(|(_, link)| is_evictable(link)) {
             return Some(Eviction::Closed(slot));
         }
-        let handshakes = || {
-            connections
-                .iter()
-                .filter(|(_, link)| link.is_incoming() && link.stage() == Stage::Handshake)
-        };
-        let is_outsider = |link: &Link| !self.member_addrs.contains(link.remote_addr());
-        let has_priority =
-            self.member_addrs.contains(newcomer) && handshakes().any(|(_, link)| is_outsider(link));
-        // One handshake per member address is protected during the grace period, regardless of
-        // other handshakes from its host.
-        let mut protected = BTreeSet::new();
-        let mut is_protected = |link: &Link| {
-            has_priority || at < link.started() + self.grace && protected.insert(link.remote_addr())
-        };
-        // Handshake count and oldest handshake per host.
-        let mut by_host: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
-        for (slot, link) in
-            handshakes().filter(|(_, link)| is_outsider(link) || !is_protected(link))
-        {
-            let this = Reverse((link.started(), slot));
-            let (count, oldest) =
-                by_host.entry(host_of(link.remote_addr().ip())).or_insert((0, this));
-            *count += 1;
-            *oldest = this.max(*oldest);
-        }
-        let own = by_host.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
-        let &(count, Reverse((started, slot))) = by_host.values().max()?;
-        let may_evict = has_priority || own + 1 < count || at >= started + self.grace;
+
+        let has_priority = self.member_addrs.contains(newcomer)
+            && incoming_handshakes(connections).any(|(_, link)| self.is_outsider(link));
+        let by_host = self.evictable_handshakes(connections, has_priority, at);
+        let newcomer_count = by_host.get(&host_of(newcomer.ip())).map_or(0, |host| host.count);
+        let busiest = by_host.values().max_by_key(|host| (host.count, Reverse(host.oldest)))?;
+
+        let (started, slot) = busiest.oldest;
+        let may_evict =
+            has_priority || newcomer_count + 1 < busiest.count || at >= started + self.grace;
         may_evict.then_some(Eviction::Handshake(slot))
+    }
+
+    /// Groups the handshakes that may be evicted by host.
+    fn evictable_handshakes(
+        &self,
+        connections: &Connections,
+        outsiders_only: bool,
+        at: Instant,
+    ) -> BTreeMap<IpAddr, HostHandshakes> {
+        let mut by_host: BTreeMap<IpAddr, HostHandshakes> = BTreeMap::new();
+        let mut protected = BTreeSet::new();
+
+        for (slot, link) in incoming_handshakes(connections) {
+            let addr = link.remote_addr();
+            if !self.is_outsider(link) {
+                if outsiders_only {
+                    continue;
+                }
+                // One handshake per member address is protected during the grace period, regardless
+                // of other handshakes from its host.
+                if at < link.started() + self.grace && protected.insert(addr) {
+                    continue;
+                }
+            }
+
+            let handshake = (link.started(), slot);
+            let host = by_host
+                .entry(host_of(addr.ip()))
+                .or_insert(HostHandshakes { count: 0, oldest: handshake });
+            host.count += 1;
+            host.oldest = host.oldest.min(handshake);
+        }
+        by_host
+    }
+
+    /// Returns `true` if no member advertises the link's remote address.
+    fn is_outsider(&self, link: &Link) -> bool {
+        !self.member_addrs.contains(link.remote_addr())
     }
 
     /// Returns `true` if the address must be validated before the handshake; otherwise charges the
@@ -207,10 +235,16 @@ impl Acceptor {
     /// Returns `true` if a handshake may start with a peer whose address was validated by the Retry
     /// token for `id`. Each token is valid for a single handshake.
     fn admit(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
-        !self.tokens.contains(from, id, now)
-            && (self.charge_member(from, now) || self.charge_host(from.ip(), now))
+        if self.tokens.contains(from, id, now) {
+            return false;
+        }
+
+        // A member that has spent its own budget competes with non-members.
+        self.charge_member(from, now) || self.charge_host(from.ip(), now)
     }
 
+    /// Charges a handshake to the members' budget. Returns `false` if `from` is not a member's
+    /// address, or the budget is spent.
     fn charge_member(&mut self, from: SocketAddr, now: Mono) -> bool {
         let is_allowed = self.member_addrs.contains(from)
             && self.by_member.admits(&from, now)
@@ -222,23 +256,31 @@ impl Acceptor {
         is_allowed
     }
 
+    /// Charges a handshake to the budgets that anyone may use. Returns `false` if they are spent.
     fn charge_host(&mut self, ip: IpAddr, now: Mono) -> bool {
         let host = host_of(ip);
         if !self.by_addr.admits(&ip, now) || !self.by_host.admits(&host, now) {
             return false;
         }
+
         if self.first_by_host.admits(&host, now) && self.first.admits(&(), now) {
             self.first_by_host.charge(host, now);
             self.first.charge((), now);
-        } else if self.all.admits(&(), now) {
-            self.all.charge((), now);
+        } else if self.total.admits(&(), now) {
+            self.total.charge((), now);
         } else {
             return false;
         }
+
         self.by_addr.charge(ip, now);
         self.by_host.charge(host, now);
         true
     }
+}
+
+/// Returns the incoming handshakes in progress, with their slots.
+fn incoming_handshakes(connections: &Connections) -> impl Iterator<Item = (usize, &Link)> {
+    connections.iter().filter(|(_, link)| link.is_incoming() && link.stage() == Stage::Handshake)
 }
 
 /// Retry tokens that have been accepted and have not yet expired. The handshake rate limits bound
@@ -251,12 +293,13 @@ struct UsedTokens {
 
 impl UsedTokens {
     fn contains(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
-        while let Some((_, token)) =
-            self.by_age.front().filter(|(at, _)| now.since(*at) > RETRY_TOKEN_LIFETIME)
+        while let Some((used_at, token)) = self.by_age.front()
+            && now.since(*used_at) > RETRY_TOKEN_LIFETIME
         {
             self.used.remove(token);
             self.by_age.pop_front();
         }
+
         self.used.contains(&(from, id))
     }
 
@@ -279,15 +322,18 @@ impl MemberAddrs {
         for addr in &addrs {
             *self.counts.entry(canonical(*addr)).or_default() += 1;
         }
-        let before = if addrs.is_empty() {
+
+        let previous = if addrs.is_empty() {
             self.by_member.remove(&member)
         } else {
             self.by_member.insert(member, addrs)
         };
-        for addr in before.into_iter().flatten().map(canonical) {
+        for addr in previous.into_iter().flatten().map(canonical) {
             match self.counts.get_mut(&addr) {
                 Some(count @ 2..) => *count -= 1,
-                _ => drop(self.counts.remove(&addr)),
+                _ => {
+                    self.counts.remove(&addr);
+                }
             }
         }
     }

@@ -22,86 +22,98 @@ impl Transport {
             // The link was closed before quinn reported the completed handshake.
             return;
         }
+
         let certificate = self
             .connections
             .with(slot, |link| link.peer_certificate())
             .flatten()
             .unwrap_or_default();
-        let id = self.endpoint.id_of(&certificate);
+        let peer = self.endpoint.id_of(&certificate);
         let Some(link) = self.connections.get_mut(slot) else { return };
+
         // The certificate verifier has already checked that the peer is the dialled member and not
         // the local member.
-        let Some(id) =
-            id.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
+        let Some(member) =
+            peer.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
         else {
-            return self.abort(slot, at, CloseReason::Misbehaviour);
+            self.abort(slot, at, CloseReason::Misbehaviour);
+            return;
         };
-        link.on_authenticated(id, certificate);
+
+        link.on_authenticated(member, certificate);
         if link.is_incoming() {
             self.acceptor.on_finished();
             self.counters.accepts += 1;
-            self.on_accepted(slot, id, at);
+            self.on_accepted(slot, member, at);
         } else {
-            self.on_dial_authenticated(slot, id, at);
+            self.on_dial_authenticated(slot, member, at);
         }
     }
 
-    fn on_accepted(&mut self, slot: usize, id: MemberId, at: Instant) {
-        let dial = self.peers.dial(&id);
-        if self.peers.active(&id).is_some() || (dial.is_some() && self.me < id) {
-            return self.add_spare(slot, id, at);
+    /// Activates an authenticated incoming link, or makes it a spare if another link has priority.
+    fn on_accepted(&mut self, slot: usize, member: MemberId, at: Instant) {
+        let own_dial = self.peers.dial(&member);
+        let own_dial_wins = own_dial.is_some() && self.me < member;
+        if self.peers.active(&member).is_some() || own_dial_wins {
+            self.add_spare(slot, member, at);
+            return;
         }
-        self.dialer.cancel(id);
-        if let Some(loser) = dial {
+
+        self.dialer.cancel(member);
+        if let Some(loser) = own_dial {
             self.supersede(loser, slot, at);
         }
-        self.activate(slot, id);
+        self.activate(slot, member);
     }
 
     /// Handles a dial that has authenticated its peer. The peer may still refuse the link.
-    fn on_dial_authenticated(&mut self, slot: usize, id: MemberId, at: Instant) {
-        let other = self.peers.dial(&id).filter(|&other| other != slot);
-        if self.is_up(&id) {
+    fn on_dial_authenticated(&mut self, slot: usize, member: MemberId, at: Instant) {
+        let other_dial = self.peers.dial(&member).filter(|&other| other != slot);
+
+        if self.is_up(&member) {
             if !self.connections.get(slot).is_some_and(Link::is_replacement) {
                 // Either this was a dial by address, or the peer's dial completed first. Keep the
                 // existing link.
-                self.resolve_tokens(slot, id);
-                self.peers.set_dial(id, other);
-                return self.close_silently(slot, at, CloseReason::Duplicate);
+                self.resolve_tokens(slot, member);
+                self.peers.set_dial(member, other_dial);
+                self.close_silently(slot, at, CloseReason::Duplicate);
+                return;
             }
             // The peer accepts the new link once it knows that the old one has ended.
-            self.events.push(LinkEvent::Replaceable { member: id });
+            self.events.push(LinkEvent::Replaceable { member });
         }
-        match other {
+
+        match other_dial {
+            // The other dial authenticated the peer first.
             Some(other) if self.connections.member(other).is_some() => {
                 self.supersede(slot, other, at)
             }
             // The other dial may be waiting at a stale address, whereas this dial got a response.
             Some(other) => {
                 self.supersede(other, slot, at);
-                self.peers.set_dial(id, Some(slot));
+                self.peers.set_dial(member, Some(slot));
                 if let Some(link) = self.connections.get_mut(slot) {
-                    link.set_target(id);
+                    link.set_target(member);
                 }
             }
-            None => self.peers.set_dial(id, Some(slot)),
+            None => self.peers.set_dial(member, Some(slot)),
         }
     }
 
     /// Handles the first byte of a lane on an outgoing link, which confirms that the peer has
     /// accepted this link and has no other working link to the local member.
-    pub(super) fn on_confirmed(&mut self, slot: usize, id: MemberId, at: Instant) {
+    pub(super) fn on_confirmed(&mut self, slot: usize, member: MemberId, at: Instant) {
         self.finish_dial(slot);
-        if let Some(old) = self.peers.active(&id) {
+        if let Some(old) = self.peers.active(&member) {
             // The peer may have retired the old link, and its last frame may still be under way.
-            self.retire_slot(old, id, at);
-            self.events.push(LinkEvent::Down { member: id });
+            self.retire_slot(old, member, at);
+            self.events.push(LinkEvent::Down { member });
         }
-        self.activate(slot, id);
+        self.activate(slot, member);
     }
 
-    /// Takes the active link to a member out of service. It carries no more frames or new streams, but
-    /// stays open until [`Transport::close_retired`]. A spare link takes over.
+    /// Takes the active link to a member out of service. It carries no more frames or new streams,
+    /// but stays open until [`Transport::close_retired`]. A spare link takes over.
     pub(crate) fn retire(&mut self, now: Now, member: MemberId) {
         let at = self.endpoint.tick(now);
         if let Some(slot) = self.peers.active(&member) {
@@ -110,18 +122,22 @@ impl Transport {
         }
     }
 
+    /// Retires the active link in `slot`, or closes it if it is already lost.
     fn retire_slot(&mut self, slot: usize, member: MemberId, at: Instant) {
-        let Some(link) = self.connections.key(slot).filter(|_| self.is_up(&member)) else {
-            return self.close_silently(slot, at, CloseReason::Idle);
+        let Some(key) = self.connections.key(slot).filter(|_| self.is_up(&member)) else {
+            self.close_silently(slot, at, CloseReason::Idle);
+            return;
         };
+
         if let Some(evicted) = self.peers.retire(member) {
             self.close_silently(evicted, at, CloseReason::Idle);
         }
-        self.lanes.release(link, &mut self.connections);
+
+        self.lanes.release(key, &mut self.connections);
         self.connections.with(slot, |link| link.set_stage(Stage::Retired));
         self.connections.mark_busy(slot);
         self.counters.links -= 1;
-        self.events.push(LinkEvent::Retired { member, link });
+        self.events.push(LinkEvent::Retired { member, link: key });
     }
 
     pub(crate) fn close_retired(&mut self, now: Now, member: &MemberId) {
@@ -135,25 +151,29 @@ impl Transport {
     fn activate(&mut self, slot: usize, member: MemberId) {
         self.peers.set_active(member, slot);
         let Some(link) = self.connections.get_mut(slot) else { return };
-        let (addr, certificate) = (link.remote_addr(), link.activate());
+        let addr = link.remote_addr();
+        let certificate = link.activate();
         tracing::debug!(%member, %addr, "link established");
+
         self.dialer.probes().on_link(member, &addr);
         self.counters.links += 1;
         self.events.push(LinkEvent::Up { member, certificate });
         self.resolve_tokens(slot, member);
+
         self.connections.with(slot, Link::confirm);
         self.connections.mark_busy(slot);
     }
 
     /// Puts a second link on standby, and pings the active link to check whether it still works.
-    fn add_spare(&mut self, slot: usize, id: MemberId, at: Instant) {
-        if let Some(evicted) = self.peers.push_spare(id, slot) {
+    fn add_spare(&mut self, slot: usize, member: MemberId, at: Instant) {
+        if let Some(evicted) = self.peers.push_spare(member, slot) {
             self.close_silently(evicted, at, CloseReason::Duplicate);
         }
         if let Some(link) = self.connections.get_mut(slot) {
             link.set_stage(Stage::Spare { until: at + SPARE_TIMEOUT });
         }
-        if let Some(active) = self.peers.active(&id) {
+
+        if let Some(active) = self.peers.active(&member) {
             self.connections.with(active, |link| link.check_liveness(at));
             self.connections.mark_busy(active);
         }
@@ -162,14 +182,14 @@ impl Transport {
     /// Handles the expiry of a spare's standby period. The spare replaces the active link unless
     /// the active link has passed its liveness check.
     pub(super) fn on_spare_timeout(&mut self, slot: usize, at: Instant) {
-        let Some(id) = self.connections.member(slot) else { return };
-        match self.peers.active(&id) {
+        let Some(member) = self.connections.member(slot) else { return };
+        match self.peers.active(&member) {
             Some(active) if self.connections.with(active, |link| link.is_alive()) == Some(true) => {
                 self.close_silently(slot, at, CloseReason::Duplicate);
             }
             // Ending the active link promotes the spare.
             Some(active) => self.abort(active, at, CloseReason::Duplicate),
-            None => self.activate(slot, id),
+            None => self.activate(slot, member),
         }
     }
 
@@ -191,7 +211,8 @@ impl Transport {
 
     /// Reports `member` as the result of the address dials waiting on this link.
     fn resolve_tokens(&mut self, slot: usize, member: MemberId) {
-        for token in self.connections.get_mut(slot).map(Link::take_tokens).unwrap_or_default() {
+        let Some(link) = self.connections.get_mut(slot) else { return };
+        for token in link.take_tokens() {
             self.events.push(LinkEvent::AddrUp { token, member });
         }
     }

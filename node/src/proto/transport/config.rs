@@ -47,8 +47,10 @@ impl EndpointSetup {
     ) -> Result<Self, rustls::Error> {
         let clock = Arc::new(WallClock::default());
         let scalar = identity.signer.scalar();
-        let (root, me) = (identity.root.clone(), identity.certificate.id);
+        let root = identity.root.clone();
+        let me = identity.certificate.id;
         let tls = Tls::new(root, me, private_key(&scalar), clock.clone(), provider)?;
+
         let transport = Arc::new(transport());
         let initial_cids = Arc::new(Mutex::new(seed.child("quic initial cid").rng()));
         Ok(Self { tls, clock, transport, keys: Keys::derive(&scalar), seed, initial_cids })
@@ -56,10 +58,10 @@ impl EndpointSetup {
 
     pub(super) fn endpoint(&self) -> EndpointConfig {
         let mut config = EndpointConfig::new(Arc::new(self.keys.reset()));
-        let cids = self.seed.child("quic cid");
+        let cid_seed = self.seed.child("quic cid");
         config
             .rng_seed(Some(self.seed.child("quic").0))
-            .cid_generator(move || Box::new(Cids(cids.rng())))
+            .cid_generator(move || Box::new(CidGenerator(cid_seed.rng())))
             .grease_quic_bit(true)
             .min_reset_interval(RESET_INTERVAL);
         config
@@ -67,11 +69,12 @@ impl EndpointSetup {
 
     pub(super) fn client(&self, certificate: &[u8]) -> Result<ClientConfig, rustls::Error> {
         let mut config = ClientConfig::new(Arc::new(self.tls.client(certificate)?));
-        let cids = Arc::clone(&self.initial_cids);
+        let rng = Arc::clone(&self.initial_cids);
         let generate = move || {
-            let mut cids = cids.lock().unwrap_or_else(PoisonError::into_inner);
-            ConnectionId::new(&cids.next_u64().to_le_bytes()[..INITIAL_CID_LEN])
+            let mut rng = rng.lock().unwrap_or_else(PoisonError::into_inner);
+            ConnectionId::new(&rng.next_u64().to_le_bytes()[..INITIAL_CID_LEN])
         };
+
         config
             .transport_config(self.transport.clone())
             .token_store(Arc::new(NoneTokenStore))
@@ -161,9 +164,10 @@ impl std::fmt::Debug for Keys {
     }
 }
 
-struct Cids(Rng);
+/// Draws connection ids from a seeded generator, so that simulations are reproducible.
+struct CidGenerator(Rng);
 
-impl ConnectionIdGenerator for Cids {
+impl ConnectionIdGenerator for CidGenerator {
     fn generate_cid(&mut self) -> ConnectionId {
         ConnectionId::new(&self.0.next_u64().to_le_bytes()[..CID_LEN])
     }

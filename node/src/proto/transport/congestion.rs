@@ -58,6 +58,7 @@ pub(super) fn last_acked(connection: &Connection) -> Option<Instant> {
 struct BypassController {
     inner: Box<dyn Controller>,
     bypass: PingBypass,
+    /// Send time of the newest acknowledged packet.
     acked: Option<Instant>,
 }
 

@@ -17,7 +17,9 @@ struct Slot {
     link: Link,
     /// Distinguishes successive connections in one slot, because quinn reuses handles.
     generation: u32,
+    /// Whether the slot is listed in `Connections::busy`.
     is_busy: bool,
+    /// Whether the slot is listed in `Connections::senders`.
     is_sender: bool,
     /// Whether quinn has panicked on this connection. A poisoned connection must not be used again.
     is_poisoned: bool,
@@ -42,11 +44,11 @@ impl Connections {
         if slot >= self.slots.len() {
             self.slots.resize_with(slot + 1, || None);
         }
+
         self.generations = self.generations.wrapping_add(1);
-        let generation = self.generations;
         let entry = Slot {
             link,
-            generation,
+            generation: self.generations,
             is_busy: false,
             is_sender: false,
             is_poisoned: false,
@@ -58,7 +60,8 @@ impl Connections {
 
     pub(super) fn remove(&mut self, slot: usize) -> Option<Link> {
         self.set_deadline(slot, None);
-        Some(self.slots.get_mut(slot)?.take()?.link)
+        let entry = self.slots.get_mut(slot)?.take()?;
+        Some(entry.link)
     }
 
     pub(super) fn get(&self, slot: usize) -> Option<&Link> {
@@ -102,8 +105,10 @@ impl Connections {
     pub(super) fn with<R>(&mut self, slot: usize, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
         let entry = self.entry(slot).filter(|entry| !entry.is_poisoned)?;
         let result = catch_unwind(AssertUnwindSafe(|| f(&mut entry.link)));
+
         if result.is_err() {
-            tracing::error!(member = ?entry.link.member(), "the QUIC library panicked: dropping this link");
+            let member = entry.link.member();
+            tracing::error!(?member, "the QUIC library panicked: dropping this link");
             entry.is_poisoned = true;
             self.panics += 1;
             self.mark_busy(slot);
@@ -128,16 +133,18 @@ impl Connections {
 
     pub(super) fn mark_busy(&mut self, slot: usize) {
         if let Some(entry) = self.entry(slot)
-            && !std::mem::replace(&mut entry.is_busy, true)
+            && !entry.is_busy
         {
+            entry.is_busy = true;
             self.busy.push_back(slot);
         }
     }
 
     pub(super) fn mark_sender(&mut self, slot: usize) {
         if let Some(entry) = self.entry(slot)
-            && !std::mem::replace(&mut entry.is_sender, true)
+            && !entry.is_sender
         {
+            entry.is_sender = true;
             self.senders.push_back(slot);
         }
     }
@@ -163,13 +170,15 @@ impl Connections {
     pub(super) fn set_deadline(&mut self, slot: usize, at: Option<Instant>) {
         let Some(entry) = self.entry(slot) else { return };
         let old = std::mem::replace(&mut entry.deadline, at);
-        if old != at {
-            if let Some(old) = old {
-                self.deadlines.remove(&(old, slot));
-            }
-            if let Some(at) = at {
-                self.deadlines.insert((at, slot));
-            }
+        if old == at {
+            return;
+        }
+
+        if let Some(old) = old {
+            self.deadlines.remove(&(old, slot));
+        }
+        if let Some(at) = at {
+            self.deadlines.insert((at, slot));
         }
     }
 

@@ -48,6 +48,7 @@ impl Dialer {
     pub(super) fn admit_probed(&mut self, target: DialTarget, addr: SocketAddr) -> bool {
         let has_permit = self.in_flight < DIALS_MAX;
         if !has_permit {
+            // Otherwise the dial would probe again when it leaves the queue.
             self.probes.mark_reachable(&addr);
             self.queue.push_front((target, addr));
         }

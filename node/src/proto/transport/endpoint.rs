@@ -33,6 +33,7 @@ impl Endpoint {
         let certificate = identity.certificate.der();
         let client = setup.client(certificate)?;
         let server = Arc::new(setup.server(certificate)?);
+
         let quic =
             quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
         Ok(Self { quic, client, setup, origin })
@@ -69,7 +70,7 @@ impl Endpoint {
         self.instant(now.mono)
     }
 
-    pub(super) fn instant(&self, at: ifrit_core::Mono) -> Instant {
+    pub(super) fn instant(&self, at: Mono) -> Instant {
         self.origin.checked_add(Duration::from_nanos(at.0)).unwrap_or(self.origin)
     }
 

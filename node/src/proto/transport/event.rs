@@ -112,8 +112,9 @@ impl StreamKey {
 
     /// Returns the range of all possible streams of a link.
     pub(crate) fn all_of(link: LinkKey) -> RangeInclusive<Self> {
-        let (first, last) = (VarInt::from_u32(0).into(), VarInt::MAX.into());
-        Self { link, id: first }..=Self { link, id: last }
+        let first = Self { link, id: VarInt::from_u32(0).into() };
+        let last = Self { link, id: VarInt::MAX.into() };
+        first..=last
     }
 }
 
@@ -164,14 +165,16 @@ impl CloseReason {
 /// Formats the reason why a connection ended, for logging.
 pub(super) fn describe_close(reason: &ConnectionError) -> String {
     let mismatch = TransportErrorCode::crypto(AlertDescription::NoApplicationProtocol.into());
-    if matches!(reason, ConnectionError::ConnectionClosed(it) if it.error_code == mismatch) {
+    if matches!(reason, ConnectionError::ConnectionClosed(close) if close.error_code == mismatch) {
         return "the peer runs an incompatible version: upgrade all members".into();
     }
+
     // Other errors may contain text supplied by the peer, which may be unauthenticated.
     let ConnectionError::ApplicationClosed(closed) = reason else {
         return escaped(&reason.to_string());
     };
-    let why = match closed.error_code.into_inner() {
+
+    let description = match closed.error_code.into_inner() {
         0 => "link is not needed",
         1 => "protocol violation by this member",
         2 => "this member's certificate has expired or been revoked",
@@ -182,12 +185,12 @@ pub(super) fn describe_close(reason: &ConnectionError) -> String {
         7 => "timed out waiting for this member",
         code => return format!("closed by peer with code {code}"),
     };
-    format!("closed by peer: {why}")
+    format!("closed by peer: {description}")
 }
 
 impl From<DisconnectReason> for CloseReason {
-    fn from(why: DisconnectReason) -> Self {
-        match why {
+    fn from(reason: DisconnectReason) -> Self {
+        match reason {
             DisconnectReason::Misbehaviour => Self::Misbehaviour,
             DisconnectReason::Expired => Self::Expired,
             DisconnectReason::Crowded => Self::Crowded,

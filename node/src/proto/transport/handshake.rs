@@ -23,8 +23,13 @@ impl Transport {
     pub(crate) fn dial(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         if member == self.me {
             self.events.push(LinkEvent::Down { member });
-        } else if !self.is_up(&member) && !self.dialer.is_queued(member) && !self.join_dial(member)
-        {
+            return;
+        }
+        if self.is_up(&member) || self.dialer.is_queued(member) {
+            return;
+        }
+
+        if !self.join_dial(member) {
             self.enqueue(now, DialTarget::Member(member), addr);
         }
     }
@@ -37,6 +42,7 @@ impl Transport {
         let is_recent = handshake.is_some_and(|link| {
             link.remote_addr() == addr && at < link.started() + DIAL_SLOT_TIMEOUT
         });
+
         if !is_recent {
             self.cancel_unanswered_dial(member, at);
         }
@@ -63,10 +69,11 @@ impl Transport {
     /// there, and `Up` once the existing link has ended or been retired.
     pub(crate) fn move_link(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
-        if self.is_up(&member)
-            && !self.is_dialing(&member)
-            && let Some(link) = self.connect(at, Some(member), addr)
-        {
+        if !self.is_up(&member) || self.is_dialing(&member) {
+            return;
+        }
+
+        if let Some(link) = self.connect(at, Some(member), addr) {
             link.set_replacement();
         }
     }
@@ -84,7 +91,12 @@ impl Transport {
 
     fn enqueue(&mut self, now: Now, target: DialTarget, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
-        if self.dialer.push(target, addr) { self.start_dials(at) } else { self.fail_dial(target) }
+        let is_queued = self.dialer.push(target, addr);
+        if is_queued {
+            self.start_dials(at);
+        } else {
+            self.fail_dial(target);
+        }
     }
 
     /// Starts as many queued dials as the limits allow.
@@ -98,7 +110,9 @@ impl Transport {
                 // fault.
                 self.events.push(LinkEvent::Dialing { member });
             }
-            if self.dialer.probes().start(at, target, addr) {
+
+            let is_probing = self.dialer.probes().start(at, target, addr);
+            if is_probing {
                 self.send_probes(at);
             } else {
                 self.start_handshake(at, target, addr);
@@ -108,8 +122,9 @@ impl Transport {
 
     /// Sends the probes that are due, and fails the dials whose probes have timed out.
     pub(super) fn send_probes(&mut self, at: Instant) {
-        for target in self.dialer.probes().poll(at, |to, probe| self.packets.push_probe(to, probe))
-        {
+        let timed_out =
+            self.dialer.probes().poll(at, |to, probe| self.packets.push_probe(to, probe));
+        for target in timed_out {
             self.fail_dial(target);
         }
     }
@@ -125,26 +140,35 @@ impl Transport {
             ProbePacket::Probe(response) if !self.packets.is_full() => {
                 self.packets.push_answer(from, local, response)
             }
-            ProbePacket::Response(target, addr) if self.dialer.admit_probed(target, addr) => {
-                self.start_handshake(at, target, addr)
+            ProbePacket::Response(target, addr) => {
+                let may_start = self.dialer.admit_probed(target, addr);
+                if may_start {
+                    self.start_handshake(at, target, addr);
+                }
             }
-            ProbePacket::Probe(_) | ProbePacket::Response(..) | ProbePacket::Ignored => {}
+            ProbePacket::Probe(_) | ProbePacket::Ignored => {}
         }
     }
 
     /// Starts the handshake of a dial, unless another handshake has reached the member in the
     /// meantime.
     fn start_handshake(&mut self, at: Instant, target: DialTarget, addr: SocketAddr) {
-        if target.member().is_some_and(|member| self.join_dial(member)) {
+        if let Some(member) = target.member()
+            && self.join_dial(member)
+        {
             return;
         }
-        match (self.connect(at, target.member(), addr), target) {
-            (Some(link), DialTarget::Any(token)) => link.add_tokens([token]),
-            (Some(_), DialTarget::Member(_)) => {}
-            (None, _) => self.fail_dial(target),
+
+        let Some(link) = self.connect(at, target.member(), addr) else {
+            self.fail_dial(target);
+            return;
+        };
+        if let DialTarget::Any(token) = target {
+            link.add_tokens([token]);
         }
     }
 
+    /// Creates an outgoing link, which takes a dial permit. Returns `None` if quinn refuses.
     fn connect(
         &mut self,
         at: Instant,
@@ -153,11 +177,13 @@ impl Transport {
     ) -> Option<&mut Link> {
         let (handle, conn) = self.endpoint.connect(at, addr, member)?;
         tracing::debug!(%addr, ?member, "dialing");
+
         self.counters.dials += 1;
         self.dialer.on_started();
         if let Some(member) = member {
             self.peers.set_dial(member, Some(handle.0));
         }
+
         self.connections.insert(handle, Link::new(conn, Direction::Outgoing(member), at));
         self.connections.get_mut(handle.0)
     }
@@ -174,6 +200,7 @@ impl Transport {
     pub(super) fn on_incoming(&mut self, at: Instant, incoming: Incoming, buf: &mut Vec<u8>) {
         buf.clear();
         let from = incoming.remote_address();
+
         match self.acceptor.screen(&incoming, self.endpoint.mono(at)) {
             Admission::Ignore => {
                 tracing::trace!(%from, "rate-limited handshake");
@@ -186,8 +213,12 @@ impl Transport {
                     self.packets.push_response(&transmit, buf);
                 }
             }
-            Admission::Accept if self.reserve_slot(from, at) => self.accept(at, incoming, buf),
             Admission::Accept => {
+                if self.reserve_slot(from, at) {
+                    self.accept(at, incoming, buf);
+                    return;
+                }
+
                 tracing::trace!(%from, "refused handshake: too many connections");
                 self.counters.refusals += 1;
                 let transmit = self.endpoint.quic().refuse(incoming, buf);
@@ -202,6 +233,7 @@ impl Transport {
         if !self.acceptor.is_full() && self.endpoint.open_connections() < LINKS_MAX {
             return true;
         }
+
         let slot = match self.acceptor.select_eviction(&self.connections, newcomer, at) {
             Some(Eviction::Closed(slot)) => slot,
             Some(Eviction::Handshake(slot)) => {
@@ -211,6 +243,8 @@ impl Transport {
             }
             None => return false,
         };
+
+        // Send the link's last packets now, because it is discarded without draining.
         let mut buf = Vec::new();
         while let Some(transmit) =
             self.connections.with(slot, |link| link.transmit(at, &mut buf)).flatten()
@@ -222,8 +256,11 @@ impl Transport {
     }
 
     fn accept(&mut self, at: Instant, incoming: Incoming, buf: &mut Vec<u8>) {
-        let (from, now) = (incoming.remote_address(), self.endpoint.mono(at));
-        let token = (!incoming.may_retry()).then(|| *incoming.orig_dst_cid());
+        let from = incoming.remote_address();
+        let now = self.endpoint.mono(at);
+        let is_validated = !incoming.may_retry();
+        let token = is_validated.then(|| *incoming.orig_dst_cid());
+
         let accept = || self.endpoint.quic().accept(incoming, at, buf, None).map_err(Box::new);
         match catch_unwind(AssertUnwindSafe(accept)) {
             Ok(Ok((handle, conn))) => {

@@ -33,12 +33,19 @@ fn priority(lane: Lane) -> i32 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FramingError;
 
+/// Bytes waiting to be written to a lane.
+#[derive(Debug)]
+struct Entry {
+    bytes: Vec<u8>,
+    /// Length of the frame without its prefix, or 0 for the byte that opens the lane.
+    frame_len: usize,
+}
+
 /// The sending side of a lane.
 #[derive(Debug, Default)]
 pub(super) struct LaneOut {
     stream: Option<StreamId>,
-    /// Buffers to write, each paired with the length of its frame payload.
-    queue: VecDeque<(Vec<u8>, usize)>,
+    queue: VecDeque<Entry>,
     /// Number of bytes of the first entry that have already been written.
     written: usize,
     /// Number of frame bytes in the queue.
@@ -48,29 +55,31 @@ pub(super) struct LaneOut {
 impl LaneOut {
     /// Queues a frame. Fails if the queue is full, which the core must prevent.
     pub(super) fn push(&mut self, frame: &[u8]) -> Result<(), FramingError> {
-        if self.bytes + frame.len() > LANE_BYTES_MAX || frame.len() > FRAME_MAX || frame.is_empty()
-        {
+        let is_full = self.bytes + frame.len() > LANE_BYTES_MAX;
+        if is_full || frame.len() > FRAME_MAX || frame.is_empty() {
             return Err(FramingError);
         }
-        let mut entry = Vec::with_capacity(PREFIX + frame.len());
-        entry.extend_from_slice(&(frame.len() as u32).to_be_bytes());
-        entry.extend_from_slice(frame);
+
+        let mut bytes = Vec::with_capacity(PREFIX + frame.len());
+        bytes.extend_from_slice(&(frame.len() as u32).to_be_bytes());
+        bytes.extend_from_slice(frame);
+
         self.bytes += frame.len();
-        self.queue.push_back((entry, frame.len()));
+        self.queue.push_back(Entry { bytes, frame_len: frame.len() });
         Ok(())
     }
 
     /// Queues raw bytes without a length prefix.
     #[cfg(test)]
     pub(super) fn push_raw(&mut self, bytes: Vec<u8>) {
-        self.queue.push_back((bytes, 0));
+        self.queue.push_back(Entry { bytes, frame_len: 0 });
     }
 
     /// Returns all bytes that would be sent on a new stream.
     #[cfg(test)]
     pub(super) fn all(&self, lane: Lane) -> Vec<u8> {
-        [vec![opener(lane)], self.queue.iter().flat_map(|(entry, _)| entry.clone()).collect()]
-            .concat()
+        let queued = self.queue.iter().flat_map(|entry| entry.bytes.iter().copied());
+        std::iter::once(opener(lane)).chain(queued).collect()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -87,7 +96,7 @@ impl LaneOut {
             let stream = conn.streams().open(Dir::Uni)?;
             // This cannot fail on a new stream.
             let _ = conn.send_stream(stream).set_priority(priority(lane));
-            self.queue.push_front((vec![opener(lane)], 0));
+            self.queue.push_front(Entry { bytes: vec![opener(lane)], frame_len: 0 });
             self.stream = Some(stream);
         }
         self.stream
@@ -97,16 +106,18 @@ impl LaneOut {
     /// queue.
     pub(super) fn flush(&mut self, lane: Lane, conn: &mut Connection) -> Result<u32, FramingError> {
         let Some(stream) = self.open(lane, conn) else { return Ok(0) };
+
         let mut flushed = 0;
-        while let Some((entry, frame)) = self.queue.front() {
-            match conn.send_stream(stream).write(&entry[self.written..]) {
+        while let Some(entry) = self.queue.front() {
+            match conn.send_stream(stream).write(&entry.bytes[self.written..]) {
                 Ok(written) => self.written += written,
                 Err(WriteError::Blocked) => break,
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => return Err(FramingError),
             }
-            if self.written == entry.len() {
-                flushed += *frame;
-                self.bytes -= *frame;
+
+            if self.written == entry.bytes.len() {
+                flushed += entry.frame_len;
+                self.bytes -= entry.frame_len;
                 self.written = 0;
                 self.queue.pop_front();
             }
@@ -141,30 +152,33 @@ impl LaneIn {
         if let Some(frame) = self.deferred.take() {
             return Ok(Some(frame));
         }
-        while let Some(want) = self.missing()? {
-            if want == 0 {
+
+        loop {
+            let missing = self.missing()?;
+            if missing == 0 {
                 let mut frame = std::mem::take(&mut self.partial);
                 frame.drain(..PREFIX);
                 return Ok(Some(frame));
             }
-            if !read(conn, self.stream, want, &mut self.partial)? {
-                break;
+
+            if !read(conn, self.stream, missing, &mut self.partial)? {
+                return Ok(None);
             }
         }
-        Ok(None)
     }
 
     /// Returns the number of bytes needed to complete the length prefix or, once that is known, the
     /// frame.
-    fn missing(&self) -> Result<Option<usize>, FramingError> {
+    fn missing(&self) -> Result<usize, FramingError> {
         let Some(prefix) = self.partial.first_chunk::<PREFIX>() else {
-            return Ok(Some(PREFIX - self.partial.len()));
+            return Ok(PREFIX - self.partial.len());
         };
+
         let length = u32::from_be_bytes(*prefix) as usize;
         if length == 0 || length > FRAME_MAX {
             return Err(FramingError);
         }
-        Ok(Some(PREFIX + length - self.partial.len()))
+        Ok(PREFIX + length - self.partial.len())
     }
 }
 
@@ -178,6 +192,7 @@ pub(super) fn read(
 ) -> Result<bool, FramingError> {
     let mut stream = conn.recv_stream(stream);
     let mut chunks = stream.read(true).map_err(|_| FramingError)?;
+
     let result = match chunks.next(max) {
         Ok(Some(chunk)) => {
             into.extend_from_slice(&chunk.bytes);
@@ -186,6 +201,7 @@ pub(super) fn read(
         Err(ReadError::Blocked) => Ok(false),
         Ok(None) | Err(ReadError::Reset(_)) => Err(FramingError),
     };
+
     let _ = chunks.finalize();
     result
 }

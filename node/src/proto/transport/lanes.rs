@@ -45,8 +45,9 @@ impl Lanes {
     pub(super) fn mark_readable(&mut self, slot: usize, lane: Lane, connections: &mut Connections) {
         if let Some(key) = connections.key(slot)
             && let Some(entry) = connections.get_mut(slot).and_then(|link| link.lane_in(lane))
-            && !std::mem::replace(&mut entry.queued, true)
+            && !entry.queued
         {
+            entry.queued = true;
             self.readable[lane as usize].push_back(key);
         }
     }
@@ -58,6 +59,7 @@ impl Lanes {
         Some(self.read_link(key, lane, connections).unwrap_or(LaneRead::Blocked))
     }
 
+    /// Reads `lane` from one link. Returns `None` if there is nothing to report.
     fn read_link(
         &mut self,
         key: LinkKey,
@@ -65,16 +67,20 @@ impl Lanes {
         connections: &mut Connections,
     ) -> Option<LaneRead> {
         let link = connections.by_key(key)?;
-        let (stage, from) = (link.stage(), link.member()?);
+        let stage = link.stage();
+        let from = link.member()?;
+
         let read = connections.with(key.slot, |link| link.next_frame(lane))?;
         // Reading may open the receive window, which must be announced to the peer.
         connections.mark_sender(key.slot);
+
         match read {
             Ok(Some(bytes)) => {
                 self.readable[lane as usize].push_back(key);
                 let is_retired = stage == Stage::Retired;
                 Some(LaneRead::Frame(Frame { from, lane, bytes, is_retired, link: key }))
             }
+            // No more data can arrive, so the lane has ended.
             _ if stage == Stage::Lost => {
                 self.set_wide(key, lane, false, connections);
                 let link = connections.by_key(key)?;
@@ -82,7 +88,8 @@ impl Lanes {
                 (!link.has_incoming_lanes()).then_some(LaneRead::Drained(key.slot))
             }
             Ok(None) => {
-                connections.by_key(key)?.lane_in(lane)?.queued = false;
+                let entry = connections.by_key(key)?.lane_in(lane)?;
+                entry.queued = false;
                 self.set_wide(key, lane, false, connections);
                 None
             }
@@ -98,6 +105,7 @@ impl Lanes {
         };
         entry.deferred = Some(frame.bytes);
         self.set_wide(frame.link, frame.lane, true, connections);
+
         // The lane remains flagged as queued, so that it is not queued again while paused.
         let queue = &mut self.readable[frame.lane as usize];
         if queue.back() == Some(&frame.link) {
@@ -130,6 +138,7 @@ impl Lanes {
         if entry.wide == wide || (wide && self.wide >= LANE_EXTRA_WINDOWS_MAX) {
             return;
         }
+
         entry.wide = wide;
         self.wide = if wide { self.wide + 1 } else { self.wide - 1 };
         connections.with(key.slot, Link::apply_receive_window);

@@ -2,12 +2,12 @@
 
 use super::{
     Transport,
-    event::{CloseReason, LinkEvent, StreamKey},
+    event::{CloseReason, LinkEvent, LinkKey, StreamKey},
     lane::FramingError,
     link::{Link, Stage},
 };
 use crate::limits::{BATCHES_PER_SERVICE, HANDSHAKE_TIMEOUT, PINGS_WAITING_MAX};
-use ifrit_core::{Lane, Now};
+use ifrit_core::{Lane, MemberId, Now};
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, EndpointEvent, Event, StreamEvent};
 use std::time::Instant;
 
@@ -25,8 +25,11 @@ impl Transport {
     pub(crate) fn transmit(&mut self, now: Now) -> bool {
         let at = self.endpoint.tick(now);
         let Some(slot) = self.connections.next_sender() else { return false };
+
         self.scratch.clear();
-        if (0..BATCHES_PER_SERVICE).all(|_| self.send_batch(slot, at)) {
+        let has_more = (0..BATCHES_PER_SERVICE).all(|_| self.send_batch(slot, at));
+
+        if has_more {
             self.connections.mark_sender(slot);
         } else {
             self.poll_quic(slot, at);
@@ -39,13 +42,14 @@ impl Transport {
 
     /// Queues one batch. Returns `false` if the link has nothing more to send.
     fn send_batch(&mut self, slot: usize, at: Instant) -> bool {
-        match self.connections.with(slot, |link| link.transmit(at, &mut self.scratch)).flatten() {
-            Some(transmit) => {
-                let is_reply = self.connections.get(slot).is_some_and(Link::is_half_open);
-                self.packets.push(&transmit, &mut self.scratch, is_reply);
-            }
-            None => return self.connections.with(slot, Link::acknowledge) == Some(true),
-        }
+        let batch = self.connections.with(slot, |link| link.transmit(at, &mut self.scratch));
+        let Some(transmit) = batch.flatten() else {
+            // Acknowledging a ping early may produce one more packet.
+            return self.connections.with(slot, Link::acknowledge) == Some(true);
+        };
+
+        let is_reply = self.connections.get(slot).is_some_and(Link::is_half_open);
+        self.packets.push(&transmit, &mut self.scratch, is_reply);
         true
     }
 
@@ -55,13 +59,16 @@ impl Transport {
             self.connections.with(slot, |link| link.quic().poll_endpoint_events()).flatten()
         {
             if event.is_drained() {
-                return self.discard(slot);
+                self.discard(slot);
+                return;
             }
-            if let Some(response) = self.endpoint.quic().handle_event(ConnectionHandle(slot), event)
-            {
+
+            let response = self.endpoint.quic().handle_event(ConnectionHandle(slot), event);
+            if let Some(response) = response {
                 self.connections.with(slot, |link| link.quic().handle_event(response));
             }
         }
+
         while let Some(event) = self.connections.with(slot, |link| link.quic().poll()).flatten() {
             match event {
                 Event::Connected => self.on_connected(slot, at),
@@ -74,13 +81,12 @@ impl Transport {
     }
 
     fn on_stream_event(&mut self, slot: usize, event: StreamEvent) {
-        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot))
-        else {
-            return;
-        };
+        let Some(link) = self.connections.get(slot) else { return };
+        let Some(key) = self.connections.key(slot) else { return };
         let Some(member) = link.stream_member() else { return };
+
         let stream = |id| StreamKey::new(key, id);
-        self.events.push(match event {
+        let link_event = match event {
             StreamEvent::Readable { id } if id.dir() == Dir::Uni => {
                 if let Some(lane) = link.lane_by_stream(id) {
                     self.lanes.mark_readable(slot, lane, &mut self.connections);
@@ -99,49 +105,63 @@ impl Transport {
             StreamEvent::Available { dir: Dir::Bi } => LinkEvent::Available { member },
             // `poll_lanes` runs after every event. It also accepts new streams.
             _ => return,
-        });
+        };
+        self.events.push(link_event);
     }
 
     /// Accepts new lanes and streams, and writes as much lane data as flow control allows.
     fn poll_lanes(&mut self, slot: usize, at: Instant) {
-        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot))
-        else {
+        let Some(link) = self.connections.get(slot) else { return };
+        let Some(key) = self.connections.key(slot) else { return };
+        let Some(member) = link.member() else { return };
+        let stage = link.stage();
+        if !matches!(stage, Stage::Up | Stage::Unconfirmed | Stage::Retired) {
             return;
-        };
-        let (stage @ (Stage::Up | Stage::Unconfirmed | Stage::Retired), Some(member)) =
-            (link.stage(), link.member())
-        else {
-            return;
-        };
-        let lanes = match self.connections.with(slot, Link::accept_lanes) {
+        }
+
+        let new_lanes = match self.connections.with(slot, Link::accept_lanes) {
             Some(Ok(lanes)) => lanes,
-            Some(Err(FramingError)) => return self.on_malformed(slot, at),
+            Some(Err(FramingError)) => {
+                self.on_malformed(slot, at);
+                return;
+            }
             None => return,
         };
+
+        // The peer's first lane confirms an outgoing link.
         if stage == Stage::Unconfirmed {
-            if lanes.is_empty() {
+            if new_lanes.is_empty() {
                 return;
             }
             self.on_confirmed(slot, member, at);
         }
-        for lane in lanes {
+
+        for lane in new_lanes {
             self.lanes.mark_readable(slot, lane, &mut self.connections);
         }
-        while let Some(id) =
-            self.connections.with(slot, |link| link.quic().streams().accept(Dir::Bi)).flatten()
-        {
-            self.events.push(LinkEvent::Opened { stream: StreamKey::new(key, id), from: member });
-        }
+        self.accept_streams(key, member);
+
         let on_written = |lane, bytes| {
             if stage != Stage::Retired {
                 self.events.push(LinkEvent::Written { member, lane, bytes });
             }
         };
-        if self.connections.with(slot, |link| link.flush(on_written)) == Some(Err(FramingError)) {
+        let flushed = self.connections.with(slot, |link| link.flush(on_written));
+        if flushed == Some(Err(FramingError)) {
             self.on_malformed(slot, at);
         }
+
         if let Some(round_trip) = self.connections.with(slot, Link::take_acked).flatten() {
             self.events.push(LinkEvent::Acked { member, round_trip });
+        }
+    }
+
+    /// Reports the bidirectional streams that the peer has opened.
+    fn accept_streams(&mut self, key: LinkKey, from: MemberId) {
+        while let Some(id) =
+            self.connections.with(key.slot, |link| link.quic().streams().accept(Dir::Bi)).flatten()
+        {
+            self.events.push(LinkEvent::Opened { stream: StreamKey::new(key, id), from });
         }
     }
 
@@ -149,6 +169,7 @@ impl Transport {
         while let Some(bytes) = self.connections.with(slot, Link::next_ping).flatten() {
             let Some(link) = self.connections.get_mut(slot) else { return };
             let Some(from) = link.active_member() else { continue };
+
             self.counters.pings_in += 1;
             if link.admits_ping(at) && self.events.pings() < PINGS_WAITING_MAX {
                 self.events.push(LinkEvent::Datagram { from, bytes: bytes.to_vec() });
@@ -160,15 +181,13 @@ impl Transport {
 
     /// Handles the deadline of a link's current stage, if it has passed.
     pub(super) fn on_stage_timeout(&mut self, slot: usize, at: Instant) {
-        let Some(link) = self.connections.get_mut(slot) else { return };
+        let Some(link) = self.connections.get(slot) else { return };
         match link.stage() {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
                 self.abort(slot, at, CloseReason::Timeout)
             }
-            Stage::Handshake | Stage::Unconfirmed
-                if at >= link.permit_deadline() && link.take_permit() =>
-            {
-                self.dialer.release_permit()
+            Stage::Handshake | Stage::Unconfirmed if at >= link.permit_deadline() => {
+                self.release_permit(slot)
             }
             Stage::Spare { until } if until <= at => self.on_spare_timeout(slot, at),
             _ => {}
@@ -179,13 +198,14 @@ impl Transport {
         self.counters.malformed += 1;
         let member = self.connections.member(slot);
         self.log.malformed(member, at);
+
         self.abort(slot, at, CloseReason::Malformed);
         if let Some(member) = member {
             self.events.push(LinkEvent::Malformed { member });
         }
     }
 
-    /// Takes the event for a peer's latest rejection of the local certificate, if there is a new one.
+    /// Takes the event for the latest unreported rejection of the local certificate by a peer.
     pub(crate) fn take_rejection(&mut self) -> Option<crate::Event> {
         self.log.take_rejection()
     }
@@ -194,25 +214,34 @@ impl Transport {
     fn on_lost(&mut self, slot: usize, at: Instant, error: &ConnectionError) {
         let Some(link) = self.connections.get(slot) else { return };
         self.log.lost(link, at, error);
-        if let (Stage::Unconfirmed, Some(member)) = (link.stage(), link.member())
+
+        if link.stage() == Stage::Unconfirmed
+            && let Some(member) = link.member()
             && !self.peers.is_connected(&member)
-            && matches!(error, ConnectionError::ApplicationClosed(close) if close.error_code == CloseReason::Duplicate.code())
+            && let ConnectionError::ApplicationClosed(close) = error
+            && close.error_code == CloseReason::Duplicate.code()
         {
             self.events.push(LinkEvent::RefusedAsDuplicate);
         }
         if link.stage() != Stage::Up {
-            return self.on_ended(slot);
+            self.on_ended(slot);
+            return;
         }
 
         if matches!(error, ConnectionError::ApplicationClosed(_)) {
             self.events.push(LinkEvent::ClosedByPeer);
         }
+
+        // Lanes that the peer opened just before the end may hold frames too.
         let accepted = self.connections.with(slot, Link::accept_lanes);
         let Some(link) = self.connections.get_mut(slot) else { return };
         link.set_stage(Stage::Lost);
         if !link.has_incoming_lanes() || accepted == Some(Err(FramingError)) {
-            return self.on_ended(slot);
+            self.on_ended(slot);
+            return;
         }
+
+        // The link ends once all its lanes have been drained.
         for lane in Lane::ALL {
             self.lanes.mark_readable(slot, lane, &mut self.connections);
         }
@@ -237,18 +266,23 @@ impl Transport {
     pub(super) fn on_ended(&mut self, slot: usize) {
         let stage = self.detach(slot);
         let Some(link) = self.connections.get(slot) else { return };
-        let (target, member) = (link.target(), link.member());
+        let target = link.target();
+        let member = link.member();
+
         match stage {
             Stage::Handshake if link.is_incoming() => self.counters.accepts_failed += 1,
             Stage::Handshake | Stage::Unconfirmed => {
                 self.counters.dials_failed += 1;
                 self.dialer.probes().mark_unreachable(link.remote_addr());
+
                 if let Some(member) = target.or(member)
                     && self.peers.active(&member).is_none()
-                    && !self.promote_spare(member)
-                    && target.is_some()
                 {
-                    self.events.push(LinkEvent::Down { member });
+                    let is_promoted = self.promote_spare(member);
+                    // The failure of a dial by address has already been reported, as `AddrDown`.
+                    if !is_promoted && target.is_some() {
+                        self.events.push(LinkEvent::Down { member });
+                    }
                 }
             }
             Stage::Up | Stage::Lost => {
@@ -268,9 +302,11 @@ impl Transport {
         let Some(key) = self.connections.key(slot) else { return Stage::Closed };
         self.lanes.release(key, &mut self.connections);
         self.connections.set_deadline(slot, None);
+
         let Some(link) = self.connections.get_mut(slot) else { return Stage::Closed };
         let stage = link.stage();
         link.set_stage(Stage::Closed);
+
         // Remove the link from `peers` before its slot can be reused.
         if let Some(member) = link.member().or_else(|| link.target()) {
             self.peers.remove_link(&member, slot);
@@ -278,6 +314,7 @@ impl Transport {
         for token in link.take_tokens() {
             self.events.push(LinkEvent::AddrDown { token });
         }
+
         match stage {
             // An incoming handshake counts as half-open until it is discarded.
             Stage::Handshake if link.is_incoming() => {}
@@ -294,17 +331,25 @@ impl Transport {
 
     /// Releases the resources of a dial that has succeeded or failed.
     pub(super) fn finish_dial(&mut self, slot: usize) {
-        if self.connections.get_mut(slot).is_some_and(Link::take_permit) {
-            self.dialer.release_permit();
-        }
+        self.release_permit(slot);
         debug_assert!(self.connections.stage(slot).is_some_and(|stage| stage != Stage::Up));
         self.dialer.on_finished();
+    }
+
+    /// Returns a link's dial permit to the dialer, if the link still holds one.
+    fn release_permit(&mut self, slot: usize) {
+        let had_permit = self.connections.get_mut(slot).is_some_and(Link::take_permit);
+        if had_permit {
+            self.dialer.release_permit();
+        }
     }
 
     /// Removes a connection that is drained, poisoned or evicted.
     pub(super) fn discard(&mut self, slot: usize) {
         self.on_ended(slot);
-        if self.connections.remove(slot).is_some_and(|link| link.is_half_open()) {
+
+        let was_half_open = self.connections.remove(slot).is_some_and(|link| link.is_half_open());
+        if was_half_open {
             self.acceptor.on_finished();
         }
         self.endpoint.quic().handle_event(ConnectionHandle(slot), EndpointEvent::drained());

@@ -42,12 +42,21 @@ pub(super) enum Stage {
     },
     /// The active link to its member.
     Up,
-    /// The core has finished with the link, which stays open for the streams that it already carries.
+    /// The core has finished with the link, which stays open for its existing streams.
     Retired,
     /// The connection was lost. Data that arrived earlier is still being read.
     Lost,
     /// The connection is closed, but quinn has not finished draining it.
     Closed,
+}
+
+/// The result of [`Link::ping`].
+#[derive(Default)]
+pub(super) struct PingOutcome {
+    /// A packet that must be sent, even if it does not contain the ping.
+    pub(super) packet: Option<Transmit>,
+    /// Whether the packet contains the ping.
+    pub(super) is_sent: bool,
 }
 
 pub(super) struct Link {
@@ -206,12 +215,8 @@ impl Link {
 
     /// Returns the leaf certificate that the peer has presented.
     pub(super) fn peer_certificate(&self) -> Option<Vec<u8>> {
-        let chain = self
-            .conn
-            .crypto_session()
-            .peer_identity()?
-            .downcast::<Vec<CertificateDer<'static>>>()
-            .ok()?;
+        let identity = self.conn.crypto_session().peer_identity()?;
+        let chain = identity.downcast::<Vec<CertificateDer<'static>>>().ok()?;
         Some(chain.first()?.to_vec())
     }
 
@@ -281,8 +286,9 @@ impl Link {
     /// Returns the time at which a pending dial stops counting towards the limit on concurrent
     /// dials.
     pub(super) fn permit_deadline(&self) -> Instant {
-        self.started
-            + if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT }
+        let timeout =
+            if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT };
+        self.started + timeout
     }
 
     /// Returns the deadline of the current stage.
@@ -305,22 +311,18 @@ impl Link {
         self.conn.poll_transmit(now, BATCH_SEGMENTS, buf)
     }
 
-    /// Sends a ping or pong regardless of congestion control. Returns a packet that must be sent,
-    /// and whether it contains the ping.
-    pub(super) fn ping(
-        &mut self,
-        now: Instant,
-        bytes: &[u8],
-        buf: &mut Vec<u8>,
-    ) -> (Option<Transmit>, bool) {
-        let before = self.conn.stats().frame_tx.datagram;
-        let Some(bypass) = PingBypass::of(&self.conn) else { return (None, false) };
+    /// Sends a ping or pong regardless of congestion control.
+    pub(super) fn ping(&mut self, now: Instant, bytes: &[u8], buf: &mut Vec<u8>) -> PingOutcome {
+        let sent_before = self.conn.stats().frame_tx.datagram;
+        let Some(bypass) = PingBypass::of(&self.conn) else { return PingOutcome::default() };
         if self.conn.datagrams().send(Bytes::copy_from_slice(bytes), true).is_err() {
-            return (None, false);
+            return PingOutcome::default();
         }
+
         self.pinged = Some(now);
         let packet = bypass.open(|| self.conn.poll_transmit(now, 1, buf));
-        (packet, self.conn.stats().frame_tx.datagram > before)
+        let is_sent = self.conn.stats().frame_tx.datagram > sent_before;
+        PingOutcome { packet, is_sent }
     }
 
     /// Immediately acknowledges a ping or pong to which no reply was sent. Returns `true` if there
@@ -330,9 +332,11 @@ impl Link {
     /// data follows a ping or pong, so the delay would only cause an extra wakeup, and the peer's
     /// loss detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
+        let was_pinged = std::mem::take(&mut self.was_pinged);
         let due = self.last_received + ACK_DELAY;
+
         // Only the delayed-ACK timer expires at exactly this instant.
-        let is_due = std::mem::take(&mut self.was_pinged) && self.conn.poll_timeout() == Some(due);
+        let is_due = was_pinged && self.conn.poll_timeout() == Some(due);
         if is_due {
             self.conn.handle_timeout(due);
         }
@@ -352,15 +356,19 @@ impl Link {
 
     /// Returns the round-trip time once the peer has acknowledged the last ping or a later packet.
     pub(super) fn take_acked(&mut self) -> Option<Duration> {
-        self.pinged.filter(|pinged| self.is_acked_since(*pinged))?;
+        if !self.is_acked_since(self.pinged?) {
+            return None;
+        }
+
         self.pinged = None;
         Some(self.conn.rtt())
     }
 
     /// Writes as much as flow control allows on all lanes. Higher-priority lanes are written first,
     /// and each gets a larger send window than the lanes below it.
-    pub(super) fn flush(&mut self, written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
-        let flushed = self.flush_lanes(written);
+    pub(super) fn flush(&mut self, on_written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
+        let flushed = self.flush_lanes(on_written);
+        // Withdraw the lanes' reserve, even after an error, so that streams cannot use it.
         self.conn.set_send_window(self.send_window);
         flushed
     }
@@ -373,8 +381,8 @@ impl Link {
 
     /// Updates quinn's receive window after a lane gains or loses its extra window.
     pub(super) fn apply_receive_window(&mut self) {
-        let wide = self.lanes_in.iter().flatten().filter(|lane| lane.wide).count() as u64;
-        let window = self.receive_window + wide * u64::from(STREAM_WINDOW);
+        let wide_lanes = self.lanes_in.iter().flatten().filter(|lane| lane.wide).count() as u64;
+        let window = self.receive_window + wide_lanes * u64::from(STREAM_WINDOW);
         self.conn.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
     }
 
@@ -384,17 +392,18 @@ impl Link {
         self.conn.set_send_window(window);
     }
 
-    fn flush_lanes(&mut self, mut written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
+    fn flush_lanes(&mut self, mut on_written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
         for lane in Lane::ALL {
             let out = &mut self.lanes_out[lane as usize];
             if out.is_idle() {
                 continue;
             }
+
             let rank = Lane::App as u64 - lane as u64;
             self.conn.set_send_window(self.send_window + rank * LANE_RESERVE);
             let bytes = out.flush(lane, &mut self.conn)?;
             if bytes > 0 {
-                written(lane, bytes);
+                on_written(lane, bytes);
             }
         }
         Ok(())
@@ -412,6 +421,7 @@ impl Link {
         while let Some(stream) = self.conn.streams().accept(Dir::Uni) {
             self.unidentified.push(stream);
         }
+
         let mut identified = Vec::new();
         for stream in std::mem::take(&mut self.unidentified) {
             let mut opener = Vec::new();
@@ -419,6 +429,7 @@ impl Link {
                 self.unidentified.push(stream);
                 continue;
             }
+
             match opener.first().copied().and_then(lane_of) {
                 Some(lane) if self.lanes_in[lane as usize].is_some() => return Err(FramingError),
                 Some(lane) => {
@@ -426,7 +437,9 @@ impl Link {
                     identified.push(lane);
                 }
                 // A lane introduced by a later version. Refuse the lane, but keep the link.
-                None => drop(self.conn.recv_stream(stream).stop(CloseReason::Unknown.code())),
+                None => {
+                    let _ = self.conn.recv_stream(stream).stop(CloseReason::Unknown.code());
+                }
             }
         }
         Ok(identified)
@@ -434,14 +447,14 @@ impl Link {
 
     pub(super) fn lane_by_stream(&self, stream: StreamId) -> Option<Lane> {
         Lane::ALL.into_iter().find(|&lane| {
-            self.lanes_in[lane as usize].as_ref().is_some_and(|lane| lane.stream == stream)
+            self.lanes_in[lane as usize].as_ref().is_some_and(|lane_in| lane_in.stream == stream)
         })
     }
 
     /// Returns the next complete frame of a lane.
     pub(super) fn next_frame(&mut self, lane: Lane) -> Result<Option<Vec<u8>>, FramingError> {
         match &mut self.lanes_in[lane as usize] {
-            Some(lane) => lane.next(&mut self.conn),
+            Some(lane_in) => lane_in.next(&mut self.conn),
             None => Ok(None),
         }
     }
@@ -471,12 +484,15 @@ impl Link {
     /// low because it costs memory even when unused, and it doubles because granting streams one at
     /// a time would cost extra packets.
     pub(super) fn on_stream_accepted(&mut self) {
+        self.accepted_streams += 1;
+
         let credit = self.conn.max_concurrent_streams(Dir::Bi);
         let open = self.conn.streams().remote_open_streams(Dir::Bi);
-        let doubled = (2 * credit).min(PEER_STREAMS_MAX as u64);
-        self.accepted_streams += 1;
+        let is_half_used = open * 2 >= credit;
         let is_busy = credit < STREAMS_BUSY && self.accepted_streams > STREAMS_TURNOVER * credit;
-        if (open * 2 >= credit || is_busy) && doubled > credit {
+
+        let doubled = (2 * credit).min(PEER_STREAMS_MAX as u64);
+        if (is_half_used || is_busy) && doubled > credit {
             let doubled = VarInt::from_u64(doubled).expect("PEER_STREAMS_MAX fits in a varint");
             self.conn.set_max_concurrent_streams(Dir::Bi, doubled);
         }

@@ -24,28 +24,33 @@ impl LinkLog {
     /// Logs why a link ended. Failed handshakes are logged at info level, because they are the only
     /// symptom of a bad certificate or clock.
     pub(super) fn lost(&mut self, link: &Link, at: Instant, error: &ConnectionError) {
-        // A peer cancels its dial if another link to the local member is established first. That is
-        // not a failure and must not count against the throttle.
-        let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
-        let (addr, reason) = (link.remote_addr(), describe_close(error));
+        let addr = link.remote_addr();
+        let reason = describe_close(error);
+
         // The address is not remembered, because a load balancer may lead to a peer next time.
         if reason.contains(OWN_CERTIFICATE) {
-            return tracing::debug!(%addr, "a seed address leads to this member");
+            tracing::debug!(%addr, "a seed address leads to this member");
+            return;
         }
+
         // This is only the peer's claim, so it has no effect on readiness.
         if is_rejection(error) && !reason.contains("another network") {
             self.rejection = Some(Event::CertificateRejected { addr, reason: reason.clone() });
         }
 
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
-            (Stage::Handshake, true) if !is_cancelled => {
+            (Stage::Handshake, true) if !is_cancellation(error) => {
                 (&mut self.failed_accepts, "incoming handshake failed")
             }
             (Stage::Handshake | Stage::Unconfirmed, false) => {
                 (&mut self.failed_dials, "dial failed")
             }
-            _ => return tracing::debug!(%addr, member = ?link.member(), %reason, "link lost"),
+            _ => {
+                tracing::debug!(%addr, member = ?link.member(), %reason, "link lost");
+                return;
+            }
         };
+
         match throttle.check(at) {
             Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{message}"),
             None => tracing::debug!(%addr, %reason, "{message}"),
@@ -61,6 +66,13 @@ impl LinkLog {
             tracing::warn!(?member, suppressed, "closing link: peer sent invalid frames");
         }
     }
+}
+
+/// Returns `true` if the peer cancelled its dial, as it does when another link to the local member
+/// is established first. That is not a failure and must not count against the throttle.
+fn is_cancellation(error: &ConnectionError) -> bool {
+    let ConnectionError::ConnectionClosed(close) = error else { return false };
+    close.error_code == TransportErrorCode::APPLICATION_ERROR
 }
 
 /// Returns `true` if the peer closed a link because it does not accept the local certificate.

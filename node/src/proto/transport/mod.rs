@@ -53,7 +53,7 @@ use self::{
     endpoint::Endpoint,
     event::CloseReason,
     lanes::{LaneRead, Lanes},
-    link::{Link, Stage},
+    link::{Link, PingOutcome, Stage},
     log::LinkLog,
     peers::Peers,
     probe::Probes,
@@ -153,9 +153,8 @@ impl Transport {
         FlowControl::new(&mut self.connections, &self.endpoint, key)
     }
 
-    /// Opens a stream to a member and sends `stream_type` as its first byte. Returns `None` if
-    /// there is no link or no stream credit: try again after [`LinkEvent::Up`] or
-    /// [`LinkEvent::Available`].
+    /// Opens a stream to a member and sends `header` as its first bytes. Returns `None` if there is
+    /// no link or no stream credit: try again after [`LinkEvent::Up`] or [`LinkEvent::Available`].
     pub(crate) fn open_stream(&mut self, to: &MemberId, header: Vec<u8>) -> Option<StreamKey> {
         self.open_stream_on(self.link_to(to)?, header)
     }
@@ -165,9 +164,10 @@ impl Transport {
         self.connections.by_key(link)?;
         let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
         let key = StreamKey::new(link, id);
+
         let mut stream = self.stream(key);
         stream.set_header(header);
-        // Any error is reported again by the next write.
+        // An empty write flushes the header. Any error is reported again by the next write.
         let _ = stream.write(&[]);
         Some(key)
     }
@@ -185,9 +185,12 @@ impl Transport {
         tracing::trace!(%from, len = bytes.len(), "received datagram");
         self.counters.datagrams_in += 1;
         self.counters.bytes_in += bytes.len() as u64;
+
         if let Some(probe) = self.dialer.probes().parse(bytes) {
-            return self.on_probe(at, from, local, probe);
+            self.on_probe(at, from, local, probe);
+            return;
         }
+
         let mut response = std::mem::take(&mut self.scratch);
         response.clear();
         match self.endpoint.handle(at, from, local, ecn, bytes, &mut response) {
@@ -215,14 +218,16 @@ impl Transport {
             self.on_stage_timeout(slot, at);
             self.connections.mark_busy(slot);
         }
+
         self.send_probes(at);
         self.start_dials(at);
     }
 
     /// Returns the time at which [`Transport::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let at = self.connections.deadline().into_iter().chain(self.dialer.deadline()).min()?;
-        Some(self.endpoint.mono(at))
+        let deadlines = [self.connections.deadline(), self.dialer.deadline()];
+        let earliest = deadlines.into_iter().flatten().min()?;
+        Some(self.endpoint.mono(earliest))
     }
 
     /// Services one link with pending events. Returns `false` if there is none.
@@ -231,6 +236,7 @@ impl Transport {
         if self.dialer.take_wakeup() {
             self.start_dials(at);
         }
+
         let Some(slot) = self.connections.next_busy() else { return false };
         if self.connections.is_poisoned(slot) {
             self.discard(slot);
@@ -249,26 +255,30 @@ impl Transport {
     /// Sends a ping or pong, bypassing congestion control. Returns `false` if it was not sent.
     pub(crate) fn send_ping(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> bool {
         let at = self.endpoint.tick(now);
-        let mut is_sent = false;
-        if let Some(slot) = self.active(&to) {
-            self.connections.mark_busy(slot);
-            self.scratch.clear();
-            let (packet, has_ping) = self
-                .connections
-                .with(slot, |link| link.ping(at, bytes, &mut self.scratch))
-                .unwrap_or_default();
-            if let Some(transmit) = packet {
-                self.packets.push(&transmit, &mut self.scratch, false);
-            }
-            is_sent = has_ping;
+        let Some(slot) = self.active(&to) else {
+            self.counters.pings_unsent += 1;
+            return false;
+        };
+
+        self.connections.mark_busy(slot);
+        self.scratch.clear();
+        let PingOutcome { packet, is_sent } = self
+            .connections
+            .with(slot, |link| link.ping(at, bytes, &mut self.scratch))
+            .unwrap_or_default();
+        if let Some(transmit) = packet {
+            self.packets.push(&transmit, &mut self.scratch, false);
         }
-        let counter =
-            if is_sent { &mut self.counters.pings_out } else { &mut self.counters.pings_unsent };
-        *counter += 1;
+
+        if is_sent {
+            self.counters.pings_out += 1;
+        } else {
+            self.counters.pings_unsent += 1;
+        }
         is_sent
     }
 
-    /// Sends a probe (R27).
+    /// Sends one of the core's probes, which need no link (R27).
     pub(crate) fn send_core_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.packets.push_probe(to, bytes);
     }
@@ -288,6 +298,7 @@ impl Transport {
     pub(crate) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, bytes: &[u8]) -> bool {
         let at = self.endpoint.tick(now);
         let Some(slot) = self.active(&to) else { return false };
+
         tracing::trace!(%to, ?lane, len = bytes.len(), "sending frame");
         match self.connections.with(slot, |link| link.lane_out(lane).push(bytes)) {
             Some(Ok(())) => self.counters.frames_out += 1,
@@ -313,7 +324,8 @@ impl Transport {
         loop {
             match self.lanes.read(lane, &mut self.connections)? {
                 LaneRead::Frame(frame) => {
-                    tracing::trace!(from = %frame.from, ?lane, len = frame.bytes.len(), "received frame");
+                    let len = frame.bytes.len();
+                    tracing::trace!(from = %frame.from, ?lane, len, "received frame");
                     self.counters.frames_in += 1;
                     return Some(frame);
                 }
@@ -341,14 +353,16 @@ impl Transport {
     pub(crate) fn close(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, ?reason, "closing links");
+
         self.dialer.cancel(member);
         for slot in self.peers.remove(&member) {
             self.close_silently(slot, at, reason.into());
         }
     }
 
-    /// Closes the links to a member that no longer work, or else cancels the dial to it. A spare link
-    /// takes over, because it is newer. Only that, and the termination of streams, are reported.
+    /// Closes the active and retired links to a member or, if none is active, cancels an unanswered
+    /// dial to it. A spare link takes over, because it is newer. Only the takeover and the
+    /// termination of streams are reported.
     pub(crate) fn abandon(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, ?reason, "abandoning link");
@@ -419,14 +433,13 @@ impl Transport {
 
     /// Returns `true` if a member has acknowledged a packet that was sent at or after `since`.
     pub(crate) fn is_acked_since(&self, member: &MemberId, since: Now) -> bool {
-        let link = self.active(member).and_then(|slot| self.connections.get(slot));
-        link.is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
+        self.active_link(member)
+            .is_some_and(|link| link.is_acked_since(self.endpoint.instant(since.mono)))
     }
 
     /// Returns `true` if the active link to a member comes from [`Transport::move_link`].
     pub(crate) fn has_moved(&self, member: &MemberId) -> bool {
-        let link = self.active(member).and_then(|slot| self.connections.get(slot));
-        link.is_some_and(Link::is_replacement)
+        self.active_link(member).is_some_and(Link::is_replacement)
     }
 
     /// Returns `true` if a dial to the member is queued or in progress.
@@ -442,7 +455,7 @@ impl Transport {
 
     /// Returns the remote address of the active link to a member.
     pub(crate) fn addr_of(&self, member: &MemberId) -> Option<SocketAddr> {
-        Some(self.connections.get(self.active(member)?)?.remote_addr())
+        self.active_link(member).map(Link::remote_addr)
     }
 
     pub(crate) fn counters(&self) -> TransportCounters {
@@ -483,5 +496,9 @@ impl Transport {
     /// Returns the slot of the active link to a member, unless that link is already lost.
     fn active(&self, member: &MemberId) -> Option<usize> {
         self.peers.active(member).filter(|slot| self.connections.stage(*slot) == Some(Stage::Up))
+    }
+
+    fn active_link(&self, member: &MemberId) -> Option<&Link> {
+        self.connections.get(self.active(member)?)
     }
 }

@@ -35,7 +35,8 @@ impl Peers {
     /// Retires the active link. Evicts and returns the link that was retired before.
     pub(super) fn retire(&mut self, member: MemberId) -> Option<usize> {
         let peer = self.0.entry(member).or_default();
-        std::mem::replace(&mut peer.retired, peer.active.take())
+        let active = peer.active.take();
+        std::mem::replace(&mut peer.retired, active)
     }
 
     /// Returns `true` if the member has an active or a spare link.
@@ -73,6 +74,7 @@ impl Peers {
         for role in [active, older, newer, dial, retired] {
             role.take_if(|other| *other == slot);
         }
+
         if *peer == PeerLinks::default() {
             self.0.remove(member);
         }
@@ -87,7 +89,8 @@ impl Peers {
     /// Returns the number of active links, and the number of spares and dials.
     #[cfg(test)]
     pub(super) fn count(&self) -> (usize, usize) {
+        let active = self.0.values().filter_map(|peer| peer.active);
         let others = self.0.values().flat_map(|peer| [peer.dial, peer.spares[0], peer.spares[1]]);
-        (self.0.values().filter_map(|peer| peer.active).count(), others.flatten().count())
+        (active.count(), others.flatten().count())
     }
 }

@@ -27,7 +27,7 @@ const HASH_PROBE: &[u8] = b"ifrit knock 1";
 
 pub(super) fn word(network: &NetworkId, number: u8) -> Word {
     let [first, b, c, d, e, f, g, h, ..] = hash(HASH_PROBE, &[&network.0, &[number]]);
-    [0x40 | first >> 2, b, c, d, e, f, g, h]
+    [0x40 | (first >> 2), b, c, d, e, f, g, h]
 }
 
 pub(super) fn id_prefix(member: &MemberId) -> Word {
@@ -43,6 +43,7 @@ struct Probe {
     cookie: Word,
     /// Time of the next retransmission, or of the timeout.
     due: Instant,
+    /// Number of probes sent so far.
     sent: u32,
 }
 
@@ -58,7 +59,9 @@ pub(super) enum ProbePacket {
 
 #[derive(Debug)]
 pub(crate) struct Probes {
-    words: [Word; 2],
+    probe_word: Word,
+    response_word: Word,
+    /// The prefix of the local member's id.
     me: Word,
     rng: Rng,
     pending: Vec<Probe>,
@@ -71,9 +74,9 @@ pub(crate) struct Probes {
 
 impl Probes {
     pub(super) fn new(network: &NetworkId, me: &MemberId, rng: Rng) -> Self {
-        let words = [0, 1].map(|number| word(network, number));
         Self {
-            words,
+            probe_word: word(network, 0),
+            response_word: word(network, 1),
             me: id_prefix(me),
             rng,
             pending: Vec::new(),
@@ -110,11 +113,13 @@ impl Probes {
         if !self.unreachable.contains(&addr) {
             return false;
         }
+
         let bypass = self.next_bypass.get_or_insert(at + DIAL_PROBE_BYPASS_INTERVAL);
         if *bypass <= at {
             *bypass = at + DIAL_PROBE_BYPASS_INTERVAL;
             return false;
         }
+
         let cookie = self.rng.next_u64().to_be_bytes();
         self.pending.push(Probe { target, addr, cookie, due: at, sent: 0 });
         true
@@ -132,32 +137,33 @@ impl Probes {
                 timed_out.push(probe.target);
                 continue;
             }
+
             let wanted = probe.target.member().as_ref().map(id_prefix).unwrap_or_default();
-            send(probe.addr, [self.words[0], wanted, probe.cookie].concat());
+            send(probe.addr, [self.probe_word, wanted, probe.cookie].concat());
             probe.due = at + DIAL_PROBE_TIMEOUT * (1 << probe.sent);
             probe.sent += 1;
         }
+
         self.pending.retain(|probe| !timed_out.contains(&probe.target));
         timed_out
     }
 
-    /// Parses a datagram. Returns `None` unless it is a probe or a response to one.
+    /// Parses a datagram. Returns `None` unless it is a probe or a response to one. A response ends
+    /// the probing for its dial.
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Option<ProbePacket> {
         match bytes.as_chunks::<8>() {
-            ([word, wanted, cookie], []) if *word == self.words[0] => {
+            ([word, wanted, cookie], []) if *word == self.probe_word => {
                 let is_for_me = *wanted == self.me || *wanted == Word::default();
-                Some(if is_for_me {
-                    ProbePacket::Probe([self.words[1], *cookie].concat())
-                } else {
-                    ProbePacket::Ignored
-                })
+                if !is_for_me {
+                    return Some(ProbePacket::Ignored);
+                }
+                Some(ProbePacket::Probe([self.response_word, *cookie].concat()))
             }
-            ([word, cookie], []) if *word == self.words[1] => {
+            ([word, cookie], []) if *word == self.response_word => {
                 let index = self.pending.iter().position(|probe| probe.cookie == *cookie);
-                let probe = index.map(|index| self.pending.swap_remove(index));
-                Some(probe.map_or(ProbePacket::Ignored, |probe| {
-                    ProbePacket::Response(probe.target, probe.addr)
-                }))
+                let Some(index) = index else { return Some(ProbePacket::Ignored) };
+                let probe = self.pending.swap_remove(index);
+                Some(ProbePacket::Response(probe.target, probe.addr))
             }
             _ => None,
         }

@@ -28,6 +28,7 @@ impl PacketQueue {
             std::mem::take(buf)
         };
         buf.clear();
+
         self.enqueue(Packet {
             to: transmit.destination,
             local: transmit.src_ip,
@@ -46,12 +47,12 @@ impl PacketQueue {
         }
     }
 
-    /// Queues a datagram that belongs to no connection, and that the local member sends of its own accord.
+    /// Queues an unsolicited datagram that belongs to no connection.
     pub(super) fn push_probe(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.enqueue(Packet { to, local: None, ecn: None, segment: None, bytes, is_reply: false });
     }
 
-    /// Queues the reply to such a datagram, which arrived at `local`.
+    /// Queues the reply to a probe that arrived at `local`.
     pub(super) fn push_answer(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8>) {
         self.enqueue(Packet { to, local, ecn: None, segment: None, bytes, is_reply: true });
     }
@@ -59,6 +60,7 @@ impl PacketQueue {
     fn enqueue(&mut self, packet: Packet) {
         let len = packet.bytes.len();
         tracing::trace!(to = %packet.to, len, "sending datagram");
+
         self.datagrams += packet.segment.map_or(1, |segment| len.div_ceil(segment)) as u64;
         self.bytes += len as u64;
         self.packets.push_back(packet);

@@ -9,7 +9,7 @@ use super::{
 use crate::limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX};
 use bytes::Bytes;
 use ifrit_core::Now;
-use quinn_proto::{Chunks, ReadError, SendStream, VarInt, WriteError};
+use quinn_proto::{Chunks, ReadError, SendStream, StreamId, VarInt, WriteError};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,10 @@ impl<'a> Stream<'a> {
     /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data
     /// has been read.
     pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
-        self.read_with(|chunks| read_chunk(chunks, max, into).map_or_else(|end| end, Read::Bytes))
+        self.read_with(|chunks| match read_chunk(chunks, max, into) {
+            Ok(len) => Read::Bytes(len),
+            Err(stop) => stop,
+        })
     }
 
     /// Appends all available data, up to `max` bytes. Returns the number of bytes read and the
@@ -82,8 +85,8 @@ impl<'a> Stream<'a> {
         let stop = self.read_with(|chunks| {
             while total < max {
                 match read_chunk(chunks, max - total, into) {
-                    Ok(read) => total += read,
-                    Err(end) => return end,
+                    Ok(len) => total += len,
+                    Err(stop) => return stop,
                 }
             }
             Read::Bytes(total)
@@ -92,15 +95,15 @@ impl<'a> Stream<'a> {
     }
 
     fn read_with(&mut self, read: impl FnOnce(&mut Chunks<'_>) -> Read) -> Read {
-        let read = self.connections.update(self.key.link, |link| {
+        let outcome = self.connections.update(self.key.link, |link| {
             let mut stream = link.quic().recv_stream(self.key.id);
             let mut chunks = stream.read(true).ok()?;
-            let read = read(&mut chunks);
+            let outcome = read(&mut chunks);
             // `update` has already queued the link for sending.
             let _ = chunks.finalize();
-            Some(read)
+            Some(outcome)
         });
-        read.flatten().unwrap_or(Read::Reset(Reset::Dropped))
+        outcome.flatten().unwrap_or(Read::Reset(Reset::Dropped))
     }
 
     /// Sets the bytes to send before the next write: the stream's type and name, or the status of a
@@ -134,43 +137,44 @@ impl<'a> Stream<'a> {
         message: &Bytes,
         part: Range<usize>,
     ) -> Result<usize, Reset> {
-        let mut at = part.start;
+        let mut offset = part.start;
         loop {
-            let written = if at > message.len() / 2 {
-                self.write(&message[at..part.end])?
+            let written = if offset > message.len() / 2 {
+                self.write(&message[offset..part.end])?
             } else {
-                let mut chunks = [message.slice(at..part.end)];
+                let mut chunks = [message.slice(offset..part.end)];
                 self.write_with(|mut stream| {
                     stream.write_chunks(&mut chunks).map(|written| written.bytes)
                 })?
             };
-            at += written;
-            // Quinn reports a stream as writable only after a write that was blocked.
-            if written == 0 || at == part.end {
-                return Ok(at - part.start);
+            offset += written;
+
+            // Retry after a partial write, because quinn reports a stream as writable only after a
+            // write that was blocked.
+            if written == 0 || offset == part.end {
+                return Ok(offset - part.start);
             }
         }
     }
 
+    /// Runs `write` once the stream's header has been written.
     fn write_with(
         &mut self,
         write: impl FnOnce(SendStream<'_>) -> Result<usize, WriteError>,
     ) -> Result<usize, Reset> {
         let id = self.key.id;
         let written = self.connections.update(self.key.link, |link| {
-            while let Some(header) = link.stream_headers().get(&id).cloned() {
-                match link.quic().send_stream(id).write(&header)? {
-                    0 => return Ok(0),
-                    len if len == header.len() => link.stream_headers().remove(&id),
-                    len => link.stream_headers().insert(id, header[len..].to_vec()),
-                };
+            if !write_header(link, id)? {
+                return Ok(0);
             }
-            // quinn checks for a full send window first, which would hide a cancellation.
+
+            // Quinn checks for a full send window first, which would hide a cancellation.
             if let Ok(Some(code)) = link.quic().send_stream(id).stopped() {
                 return Err(WriteError::Stopped(code));
             }
             write(link.quic().send_stream(id))
         });
+
         match written {
             Some(Ok(written)) => Ok(written),
             Some(Err(WriteError::Blocked)) => Ok(0),
@@ -253,14 +257,35 @@ impl<'a> FlowControl<'a> {
 
     pub(crate) fn set_keep_alive(&mut self, now: Now, enabled: bool) {
         let at = self.endpoint.tick(now);
-        if self.connections.by_key(self.link).is_some_and(|link| link.set_keep_alive(at, enabled)) {
+        let Some(link) = self.connections.by_key(self.link) else { return };
+
+        let is_changed = link.set_keep_alive(at, enabled);
+        if is_changed {
+            // The link's deadline is recomputed when it next transmits.
             self.connections.mark_sender(self.link.slot);
         }
     }
 }
 
+/// Writes what remains of a stream's header. Returns `true` once nothing remains.
+fn write_header(link: &mut Link, id: StreamId) -> Result<bool, WriteError> {
+    while let Some(header) = link.stream_headers().get(&id).cloned() {
+        let written = link.quic().send_stream(id).write(&header)?;
+        if written == 0 {
+            return Ok(false);
+        }
+
+        if written == header.len() {
+            link.stream_headers().remove(&id);
+        } else {
+            link.stream_headers().insert(id, header[written..].to_vec());
+        }
+    }
+    Ok(true)
+}
+
 /// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a
-/// whole buffer alive.
+/// whole buffer alive. If there is no chunk, the error gives the reason.
 fn read_chunk(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize, Read> {
     match chunks.next(max) {
         Ok(Some(chunk)) => {

@@ -27,6 +27,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
 use std::{
+    fmt,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -111,6 +112,7 @@ impl Tls {
     fn chain(&self, certificate: &[u8]) -> Vec<CertificateDer<'static>> {
         let root = &self.checker.trusted.root;
         let leaf = Certificate::parse(certificate, root);
+
         let mut chain = vec![owned(certificate)];
         if let Some(former) = root.former()
             && leaf.is_ok_and(|leaf| !leaf.is_issued_by_former())
@@ -130,6 +132,7 @@ impl Tls {
             .dangerous()
             .with_custom_certificate_verifier(self.checker.clone())
             .with_client_auth_cert(self.chain(certificate), self.key.clone_key())?;
+
         config.alpn_protocols = vec![ALPN.to_vec()];
         config.enable_sni = false;
         config.resumption = Resumption::disabled();
@@ -144,6 +147,7 @@ impl Tls {
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(self.checker.clone())
             .with_single_cert(self.chain(certificate), self.key.clone_key())?;
+
         config.alpn_protocols = vec![ALPN.to_vec()];
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -225,26 +229,40 @@ impl CertificateChecker {
                 "invalid chain: expected a leaf, optionally followed by a cross certificate and a new root",
             ));
         }
+
         match (Certificate::parse(leaf, &self.trusted.root), chain) {
             (Ok(certificate), _) => self.check_against(&self.trusted, leaf, &certificate, usage),
             (Err(ProfileError::UnknownRoot), [cross, root]) => {
-                let current = &self.trusted.root;
-                let next = current.successor(&[root, current.der(), cross].concat(), &RingVerifier);
-                let next =
-                    TrustedRoots::new(next.ok_or_else(|| {
-                        invalid_certificate(&ProfileError::UnknownRoot.to_string())
-                    })?)?;
-                let certificate = Certificate::parse(leaf, &next.root);
-                let certificate =
-                    certificate.map_err(|error| invalid_certificate(&error.to_string()))?;
-                let id = self.check_against(&next, leaf, &certificate, usage)?;
-                *self.learned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next.root);
-                Ok(id)
+                self.check_against_successor(leaf, cross, root, usage)
             }
-            (Err(error), _) => Err(invalid_certificate(&error.to_string())),
+            (Err(error), _) => Err(invalid_certificate(error)),
         }
     }
 
+    /// Verifies a leaf against `root`, which `cross` must prove to be the successor of the trusted
+    /// root. The successor is remembered only if the leaf is valid.
+    fn check_against_successor(
+        &self,
+        leaf: &CertificateDer<'_>,
+        cross: &[u8],
+        root: &[u8],
+        usage: KeyUsage,
+    ) -> Result<MemberId, Error> {
+        let current = &self.trusted.root;
+        let bundle = [root, current.der(), cross].concat();
+        let Some(successor) = current.successor(&bundle, &RingVerifier) else {
+            return Err(invalid_certificate(ProfileError::UnknownRoot));
+        };
+        let successor = TrustedRoots::new(successor)?;
+
+        let certificate = Certificate::parse(leaf, &successor.root).map_err(invalid_certificate)?;
+        let id = self.check_against(&successor, leaf, &certificate, usage)?;
+
+        *self.learned.lock().unwrap_or_else(PoisonError::into_inner) = Some(successor.root);
+        Ok(id)
+    }
+
+    /// Verifies `leaf`, whose parsed form is `certificate`, against the given roots.
     fn check_against(
         &self,
         trusted: &TrustedRoots,
@@ -256,9 +274,9 @@ impl CertificateChecker {
             return Err(invalid_certificate(OWN_CERTIFICATE));
         }
         let time = self.verification_time(certificate)?;
+
         ifrit_core::planted!(UnsignedLeaf => return Ok(certificate.id));
-        let leaf = EndEntityCert::try_from(leaf)
-            .map_err(|error| invalid_certificate(&error.to_string()))?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(invalid_certificate)?;
         leaf.verify_for_usage(
             &[webpki::ring::ECDSA_P256_SHA256],
             &trusted.anchors,
@@ -268,7 +286,7 @@ impl CertificateChecker {
             None,
             None,
         )
-        .map_err(|error| invalid_certificate(&error.to_string()))?;
+        .map_err(invalid_certificate)?;
         Ok(certificate.id)
     }
 
@@ -283,6 +301,7 @@ impl CertificateChecker {
                 if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet };
             return Err(Error::InvalidCertificate(error));
         }
+
         Ok(unix(now.clamp(certificate.not_before, certificate.not_after)))
     }
 
@@ -312,12 +331,9 @@ fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {
     Ok(anchor.to_owned())
 }
 
-fn invalid_certificate(reason: &str) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::from(Box::<
-        dyn std::error::Error + Send + Sync,
-    >::from(
-        reason.to_owned(),
-    )))))
+fn invalid_certificate(reason: impl fmt::Display) -> Error {
+    let reason: Box<dyn std::error::Error + Send + Sync> = reason.to_string().into();
+    Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::from(reason))))
 }
 
 fn unix(wall: Wall) -> UnixTime {
@@ -334,6 +350,7 @@ impl ServerCertVerifier for CertificateChecker {
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let id = self.check(leaf, chain, KeyUsage::server_auth())?;
+
         let name = name.to_str();
         ifrit_core::planted!(AnyServer => return Ok(ServerCertVerified::assertion()));
         if name != ANY_MEMBER && MemberId::from_base32(&name) != Ok(id) {

@@ -1,9 +1,12 @@
-//! Tracks how far neighbours have taken over the local member's broadcasts, and carries its delivery
-//! positions over to the next run.
+//! Tracks how far neighbours have taken over the local member's broadcasts, and carries its
+//! delivery positions over to the next run.
 
-use super::{BroadcastState, RESTART_GAP_DELTAS, store::Stamp};
+use super::{
+    BroadcastState, RESTART_GAP_DELTAS,
+    store::{Position, Stamp},
+};
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::RunId};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 /// The local member's broadcasts to one name.
 #[derive(Debug, Default)]
@@ -17,6 +20,43 @@ pub(super) struct Published {
     relayed: (u64, Mono),
     /// Number of broadcasts that need no confirmation.
     settled: u64,
+}
+
+impl Published {
+    /// Returns `true` if the broadcast lies beyond the range that has been sent to any neighbour.
+    pub(super) fn is_unsent(&self, sequence: u64) -> bool {
+        let (uploaded_end, _) = self.uploaded;
+        sequence >= uploaded_end
+    }
+
+    /// Returns the number of unconfirmed broadcasts, given the range that each of the quorum's
+    /// neighbours has confirmed. A neighbour needs no broadcasts before the start of its range.
+    fn unconfirmed(&self, stored: Range<u64>, confirmed: &[Range<u64>], quorum: &Quorum) -> usize {
+        let (relayed_end, _) = self.relayed;
+
+        // Between two of these bounds, the same neighbours need each broadcast.
+        let starts = confirmed.iter().map(|range| range.start);
+        let bounds: BTreeSet<_> = starts.chain([0, stored.end]).collect();
+
+        let mut count = 0;
+        for (&start, &end) in bounds.iter().zip(bounds.iter().skip(1)) {
+            let needing = confirmed.iter().filter(|range| range.start <= start);
+            let mut positions: Vec<_> = needing.map(|range| range.end).collect();
+            positions.sort_unstable_by(|a, b| b.cmp(a));
+
+            // The position that `contacts` of them have reached, or all of them if there are fewer.
+            let quorum_position = positions.iter().take(quorum.contacts).next_back();
+            let done = match quorum_position {
+                Some(next) => self.settled.max(*next),
+                None if quorum.peers <= confirmed.len() => end,
+                // The last members of a cluster to stop have only their earlier confirmations.
+                None if confirmed.is_empty() => relayed_end,
+                None => relayed_end.max(stored.start),
+            };
+            count += (end - done.clamp(start, end)) as usize;
+        }
+        count
+    }
 }
 
 /// The members that can take over the work of a member that stops.
@@ -38,29 +78,39 @@ const OLD_POSITION_LEN: usize = 56;
 const MAGIC: [u8; 8] = *b"position";
 
 impl BroadcastState {
-    /// Exempts the broadcasts that a neighbour took over a detection bound ago from confirmation. Pings have
-    /// announced them to the connected ones since, and a silent neighbour could otherwise delay every stop.
+    /// Exempts from confirmation the broadcasts that a neighbour took over at least a detection
+    /// bound ago. Pings have since announced them to the connected neighbours, and a silent one
+    /// could otherwise delay every stop.
     pub(crate) fn settle(&mut self, now: Mono) {
         let bound = Params::derive(&self.network).detection;
-        for published in self.published.values_mut().filter(|it| now.since(it.relayed.1) >= bound) {
-            published.settled = published.relayed.0;
+        for published in self.published.values_mut() {
+            let (relayed_end, relayed_at) = published.relayed;
+            if now.since(relayed_at) >= bound {
+                published.settled = relayed_end;
+            }
         }
     }
 
-    /// Records that the network has no other member, so that later ones need none of the broadcasts so far.
+    /// Records that the network has no other member, so that later ones need none of the broadcasts
+    /// so far.
     pub(crate) fn on_alone(&mut self, now: Mono) {
         for (run_id, published) in &mut self.published {
-            published.relayed = (self.store.range(*run_id).0.end, now);
+            let (stored, _) = self.store.range(*run_id);
+            published.relayed = (stored.end, now);
         }
     }
 
-    /// Announces each local run to every neighbour that has not confirmed all of it, and asks for its
-    /// position.
+    /// Announces each local run to every neighbour that has not confirmed all of it, and asks for
+    /// its position.
     pub(crate) fn request_confirmations(&mut self) {
         for (run_id, published) in &self.published {
-            let end = self.store.range(*run_id).0.end;
-            for (id, peer) in self.peers.iter_mut().filter(|_| published.settled < end) {
-                if peer.confirmed(*run_id, &self.store).end < end {
+            let (stored, _) = self.store.range(*run_id);
+            if published.settled >= stored.end {
+                continue;
+            }
+
+            for (id, peer) in &mut self.peers {
+                if peer.confirmed(*run_id, &self.store).end < stored.end {
                     peer.queue_range(*run_id);
                     peer.to_confirm.insert(*run_id);
                     self.active.insert(*id);
@@ -70,89 +120,82 @@ impl BroadcastState {
     }
 
     pub(super) fn on_confirmation(&mut self, now: Mono, from: MemberId, run_id: RunId, next: u64) {
-        let (Some(Published { relayed, .. }), Some(peer)) =
-            (self.published.get_mut(&run_id), self.peers.get_mut(&from))
-        else {
-            return;
-        };
-        let stored = self.store.range(run_id).0;
+        let Some(published) = self.published.get_mut(&run_id) else { return };
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+
+        let (stored, _) = self.store.range(run_id);
         peer.confirmed.insert(run_id, next.min(stored.end));
+
+        // The position advances only if the confirmation leaves no stored broadcast out.
         let confirmed = peer.confirmed(run_id, &self.store);
-        if confirmed.contains(&relayed.0.max(stored.start)) {
-            *relayed = (confirmed.end, now);
+        let (relayed_end, _) = published.relayed;
+        if confirmed.contains(&relayed_end.max(stored.start)) {
+            published.relayed = (confirmed.end, now);
         }
     }
 
-    /// Returns the number of local broadcasts that are not settled, and that too few of the neighbours
-    /// that need them have confirmed.
+    /// Returns the number of local broadcasts that are not settled, and that too few of the
+    /// neighbours that need them have confirmed.
     pub(crate) fn unconfirmed(&self, quorum: &Quorum) -> usize {
-        let unconfirmed = |(run_id, published): (&RunId, &Published)| {
-            let stored = self.store.range(*run_id).0;
-            let confirmed =
-                |id| self.peers.get(id).map_or(0..0, |it| it.confirmed(*run_id, &self.store));
-            let ranges = Vec::from_iter(quorum.neighbours.iter().map(confirmed));
-            // Between two of these bounds, the same neighbours need each broadcast.
-            let bounds =
-                BTreeSet::from_iter(ranges.iter().map(|it| it.start).chain([0, stored.end]));
-            let missing = |(&start, &end): (&u64, &u64)| {
-                let mut positions =
-                    Vec::from_iter(ranges.iter().filter(|it| it.start <= start).map(|it| it.end));
-                positions.sort_unstable_by(|a, b| b.cmp(a));
-                let done = match positions.iter().take(quorum.contacts).next_back() {
-                    Some(next) => published.settled.max(*next),
-                    None if quorum.peers <= ranges.len() => end,
-                    // The last members of a cluster to stop have only their earlier confirmations.
-                    None if ranges.is_empty() => published.relayed.0,
-                    None => published.relayed.0.max(stored.start),
-                };
-                (end - done.clamp(start, end)) as usize
+        let mut count = 0;
+        for (run_id, published) in &self.published {
+            let (stored, _) = self.store.range(*run_id);
+            let confirmed_by = |id: &MemberId| {
+                self.peers.get(id).map_or(0..0, |peer| peer.confirmed(*run_id, &self.store))
             };
-            bounds.iter().zip(bounds.iter().skip(1)).map(missing).sum::<usize>()
-        };
-        self.published.iter().map(unconfirmed).sum()
+            let confirmed: Vec<_> = quorum.neighbours.iter().map(confirmed_by).collect();
+            count += published.unconfirmed(stored, &confirmed, quorum);
+        }
+        count
     }
 
     /// Encodes the time of the member's first start, and the position up to which each run has been
     /// delivered.
     pub(crate) fn positions(&self) -> Vec<u8> {
         let mut out = [MAGIC, self.first_start.0.to_be_bytes()].concat();
-        for (RunId { author, run, name }, floor, next) in self.store.positions() {
-            out.extend(author.0);
-            out.extend([floor, run, next].map(u64::to_be_bytes).as_flattened());
-            out.extend(name);
+        for Position { run_id, floor, next } in self.store.positions() {
+            out.extend(run_id.author.0);
+            out.extend([floor, run_id.run, next].map(u64::to_be_bytes).as_flattened());
+            out.extend(run_id.name);
         }
         out
     }
 
-    /// Skips the broadcasts that an earlier run has delivered, given its [`Self::positions`]. Unless the
-    /// member `wants_history`, also skips those from before its first start.
+    /// Skips the broadcasts that an earlier run has delivered, given its [`Self::positions`].
+    /// Unless the member `wants_history`, also skips those from before its first start.
     pub(crate) fn restore(&mut self, now: Now, saved: &[u8], wants_history: bool) {
-        let (first_start, positions, len) = match saved
-            .strip_prefix(&MAGIC)
-            .and_then(<[u8]>::split_first_chunk)
-        {
+        let versioned = saved.strip_prefix(&MAGIC).and_then(<[u8]>::split_first_chunk);
+        let (first_start, positions, position_len) = match versioned {
             Some((time, rest)) => (Wall(u64::from_be_bytes(*time)), rest, POSITION_LEN),
-            None => (if saved.is_empty() { now.wall } else { Wall(0) }, saved, OLD_POSITION_LEN),
+            None if saved.is_empty() => (now.wall, saved, POSITION_LEN),
+            // Version 0.1.0 did not save the time of the first start.
+            None => (Wall(0), saved, OLD_POSITION_LEN),
         };
+
         // If the clock has been set back, the member's age is only known to within the clock skew.
         let first_start = if first_start > now.wall {
             Wall(now.wall.0.saturating_sub(self.network.max_clock_skew().as_millis() as u64))
         } else {
             first_start
         };
-        (self.first_start, self.restored_at) = (first_start, now);
+
+        self.first_start = first_start;
+        self.restored_at = now;
         if !saved.is_empty() {
             self.gaps_until = now.mono + self.delta * RESTART_GAP_DELTAS;
         }
         if !wants_history {
-            self.since =
-                Stamp::at(now.mono).earlier_by(now.wall.since(first_start).as_millis() as u64);
+            let age = now.wall.since(first_start).as_millis() as u64;
+            self.since = Stamp::at(now.mono).earlier_by(age);
         }
-        for (id, rest) in positions.chunks_exact(len).filter_map(<[u8]>::split_first_chunk) {
+
+        let positions = positions.chunks_exact(position_len);
+        for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
             let ([floor, run, next, name @ ..], _) = rest.as_chunks() else { continue };
             let [floor, run, next] = [*floor, *run, *next].map(u64::from_be_bytes);
             let name = name.first().copied().unwrap_or_default();
-            self.store.restore(now.mono, (RunId { author: MemberId(*id), run, name }, floor, next));
+            let run_id = RunId { author: MemberId(*author), run, name };
+            self.store.restore(now.mono, Position { run_id, floor, next });
         }
     }
 }

@@ -34,8 +34,8 @@ pub(super) struct Offer {
     pub(super) is_start: bool,
     /// Arrival order. Earlier offers have lower values and are preferred.
     pub(super) order: u64,
-    /// Time since which the offer has waited for requests that cover less. It is served next, so that a
-    /// neighbour cannot throttle a run by offering one broadcast at a time.
+    /// Time since which the offer has waited for requests that cover less. It is served next, so
+    /// that a neighbour cannot throttle a run by offering one broadcast at a time.
     pub(super) passed_over_at: Option<Mono>,
     /// The outstanding request, and the time until which no other neighbour is asked. Streams are
     /// reliable, so requests are never retransmitted.
@@ -46,24 +46,41 @@ pub(super) struct Offer {
 }
 
 impl Offer {
+    /// Replaces the offer. A request that lies outside the new range counts as failed.
     pub(super) fn update(&mut self, range: Range<u64>, is_start: bool) {
         let is_withdrawn = |(transfer, _): &mut (Transfer, Mono)| {
             transfer.range.end <= range.start || range.end <= transfer.range.start
         };
-        self.has_failed |= self.request.take_if(is_withdrawn).is_some();
-        (self.range, self.is_start) = (range, is_start);
+        let withdrawn = self.request.take_if(is_withdrawn);
+        self.has_failed |= withdrawn.is_some();
+
+        self.range = range;
+        self.is_start = is_start;
+    }
+
+    /// Returns `true` if the outstanding request has missed its deadline.
+    pub(super) fn is_overdue(&self, now: Mono) -> bool {
+        self.request.as_ref().is_some_and(|(_, deadline)| *deadline <= now)
     }
 
     /// Counts a broadcast towards the request. Returns `false` if it was not requested.
     pub(super) fn on_body(&mut self, sequence: u64, size: usize) -> bool {
-        let request = self.request.as_mut().filter(|(it, _)| it.range.contains(&sequence));
-        let Some((transfer, deadline)) = request else { return false };
-        if sequence > transfer.range.start {
-            (self.range.start, self.has_failed) = (sequence, true);
+        let Some((transfer, deadline)) = &mut self.request else { return false };
+        if !transfer.range.contains(&sequence) {
+            return false;
         }
+
+        // The neighbour has skipped broadcasts that it offered.
+        if sequence > transfer.range.start {
+            self.range.start = sequence;
+            self.has_failed = true;
+        }
+
         // A neighbour that keeps up with the fastest author is never overdue.
         *deadline = *deadline + Duration::from_micros(size as u64 * 1_000_000 / BROADCAST_RATE);
-        if !transfer.advance(sequence, size) {
+
+        let has_more = transfer.advance(sequence, size);
+        if !has_more {
             self.request = None;
         }
         true
@@ -73,8 +90,8 @@ impl Offer {
 #[derive(Debug, Default)]
 pub(super) struct Fetch {
     pub(super) offers: BTreeMap<MemberId, Offer>,
-    /// Verified broadcasts that have not been delivered, with the latest time at which each can have
-    /// been sent.
+    /// Verified broadcasts that have not been delivered, with the latest time at which each can
+    /// have been sent.
     pub(super) buffered: BTreeMap<u64, (Stamp, BroadcastMessage)>,
     /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
@@ -88,14 +105,32 @@ impl Fetch {
         self.offers.get(author).is_some_and(|offer| offer.is_start && offer.range.start == first)
     }
 
-    /// Returns `true` if `sequence` precedes every buffered broadcast. Each run may buffer its lowest
-    /// broadcast even if other runs have filled the buffer.
+    /// Returns `true` if the broadcasts before `first` count as history rather than as missed:
+    /// the author says so, or a neighbour does and no neighbour offers any of them.
+    pub(super) fn is_history_before(&self, author: &MemberId, first: u64) -> bool {
+        let is_undisputed = self.offers.values().all(|offer| offer.range.start >= first)
+            && self.offers.values().any(|offer| offer.is_start && offer.range.start == first);
+        is_undisputed || self.is_start_by(author, first)
+    }
+
+    /// Returns the start and the deadline of the lowest request that has not failed.
+    pub(super) fn lowest_pending(&self) -> Option<(u64, Mono)> {
+        self.offers
+            .values()
+            .filter(|offer| !offer.has_failed)
+            .filter_map(|offer| offer.request.as_ref())
+            .map(|(transfer, deadline)| (transfer.range.start, *deadline))
+            .min()
+    }
+
+    /// Returns `true` if `sequence` precedes every buffered broadcast. Each run may buffer its
+    /// lowest broadcast even if other runs have filled the buffer.
     pub(super) fn is_lowest(&self, sequence: u64) -> bool {
         self.buffered.keys().next().is_none_or(|first| sequence < *first)
     }
 
-    /// Returns the part of an offer to request, given the `next` broadcast to deliver. Gaps within the
-    /// buffer are left until they block delivery.
+    /// Returns the part of an offer to request, given the `next` broadcast to deliver. Gaps within
+    /// the buffer are left until they block delivery.
     pub(super) fn wanted(&self, offer: &Offer, next: u64) -> Range<u64> {
         let start = offer.range.start.max(next);
         match self.buffered.first_key_value().zip(self.buffered.last_key_value()) {

@@ -26,13 +26,14 @@ const HEADER_LEN: usize = 5;
 /// A frame on a relay stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RelayFrame {
-    /// Offers the broadcasts `first..next` of a run. `is_start` claims that the earlier ones are from
-    /// before the receiver's start, rather than lost.
+    /// Offers the broadcasts `first..next` of a run. `is_start` claims that the earlier ones are
+    /// from before the receiver's start, rather than lost.
     Range { run_id: RunId, first: u64, next: u64, tip: Tip, is_start: bool },
     /// The age of a broadcast in milliseconds, and the broadcast as signed by its author.
     Body(u32, Vec<u8>),
     /// Requests those of the broadcasts `first..next` that the receiver stores, up to
-    /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the run's last request.
+    /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the run's last
+    /// request.
     Pull { run_id: RunId, first: u64, next: u64 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
@@ -41,7 +42,8 @@ pub(crate) enum RelayFrame {
     Tips(Vec<Tip>),
     /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
-    /// Asks how far the receiver has delivered a run of the sender, after an upload or before a stop.
+    /// Asks how far the receiver has delivered a run of the sender, after an upload or before a
+    /// stop.
     Confirm { run_id: RunId },
     /// Responds to [`RelayFrame::Confirm`] with the next sequence number to be delivered.
     Delivered { run_id: RunId, next: u64 },
@@ -67,18 +69,19 @@ impl RelayFrame {
     pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 4 * 8 + size_of::<Tip>() + 1;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let of = |run_id: &RunId, numbers: &[u64]| {
-            let id = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.name].concat();
-            Vec::from_iter(id.into_iter().chain(numbers.iter().flat_map(|it| it.to_be_bytes())))
-        };
         match self {
             Self::Range { run_id, first, next, tip, is_start } => {
-                join(TAG_RANGE, &[&of(run_id, &[*first, *next]), tip, &[u8::from(*is_start)]])
+                let range = encode_run(run_id, &[*first, *next]);
+                join(TAG_RANGE, &[&range, tip, &[u8::from(*is_start)]])
             }
             Self::Body(age, bytes) => join(TAG_BODY, &[&age.to_be_bytes(), bytes]),
-            Self::Pull { run_id, first, next } => join(TAG_PULL, &[&of(run_id, &[*first, *next])]),
-            Self::Confirm { run_id } => join(TAG_CONFIRM, &[&of(run_id, &[])]),
-            Self::Delivered { run_id, next } => join(TAG_DELIVERED, &[&of(run_id, &[*next])]),
+            Self::Pull { run_id, first, next } => {
+                join(TAG_PULL, &[&encode_run(run_id, &[*first, *next])])
+            }
+            Self::Confirm { run_id } => join(TAG_CONFIRM, &[&encode_run(run_id, &[])]),
+            Self::Delivered { run_id, next } => {
+                join(TAG_DELIVERED, &[&encode_run(run_id, &[*next])])
+            }
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
             Self::Unknown(tips) => join(TAG_UNKNOWN, &[tips.as_flattened()]),
@@ -92,20 +95,19 @@ impl RelayFrame {
         let mut fields = Fields(content);
         let frame = match tag {
             TAG_RANGE => {
-                let (run_id, (first, next)) = (fields.run_id()?, fields.range()?);
-                Self::Range {
-                    run_id,
-                    first,
-                    next,
-                    tip: fields.array()?,
-                    is_start: fields.array()? != [0],
-                }
+                let run_id = fields.run_id()?;
+                let (first, next) = fields.range()?;
+                let tip = fields.array()?;
+                let is_start = fields.array()? != [0];
+                Self::Range { run_id, first, next, tip, is_start }
             }
             TAG_BODY => {
-                Self::Body(u32::from_be_bytes(fields.array()?), take(&mut fields.0).to_vec())
+                let age = u32::from_be_bytes(fields.array()?);
+                Self::Body(age, take(&mut fields.0).to_vec())
             }
             TAG_PULL => {
-                let (run_id, (first, next)) = (fields.run_id()?, fields.range()?);
+                let run_id = fields.run_id()?;
+                let (first, next) = fields.range()?;
                 Self::Pull { run_id, first, next }
             }
             TAG_AGAIN => Self::Again,
@@ -117,6 +119,7 @@ impl RelayFrame {
             TAG_AGE => Self::Age(fields.number()?),
             _ => return Ok(None),
         };
+
         if fields.0.is_empty() { Ok(Some(frame)) } else { Err(Malformed) }
     }
 }
@@ -136,9 +139,9 @@ impl Fields<'_> {
     }
 
     fn range(&mut self) -> Result<(u64, u64), Malformed> {
-        Some((self.number()?, self.number()?))
-            .filter(|(first, next)| first <= next)
-            .ok_or(Malformed)
+        let first = self.number()?;
+        let next = self.number()?;
+        if first <= next { Ok((first, next)) } else { Err(Malformed) }
     }
 
     fn run_id(&mut self) -> Result<RunId, Malformed> {
@@ -161,7 +164,8 @@ pub(crate) struct FrameReader {
 impl FrameReader {
     /// Returns the buffer to which received bytes should be appended.
     pub(crate) fn fill(&mut self) -> &mut Vec<u8> {
-        self.bytes.drain(..std::mem::take(&mut self.consumed));
+        self.bytes.drain(..self.consumed);
+        self.consumed = 0;
         &mut self.bytes
     }
 
@@ -178,6 +182,7 @@ impl FrameReader {
             if len > size_of::<u32>() + BroadcastMessage::MAX {
                 return Err(Malformed);
             }
+
             let Some(content) = rest.get(..len) else { return Ok(None) };
             let frame = RelayFrame::parse(tag, content)?;
             self.consumed += HEADER_LEN + len;
@@ -188,6 +193,16 @@ impl FrameReader {
     }
 }
 
+/// Encodes a run id followed by sequence numbers.
+fn encode_run(run_id: &RunId, numbers: &[u64]) -> Vec<u8> {
+    let mut out = [&run_id.author.0[..], &run_id.run.to_be_bytes(), &run_id.name].concat();
+    for number in numbers {
+        out.extend(number.to_be_bytes());
+    }
+    out
+}
+
+/// Encodes a frame whose payload is the concatenation of `parts`.
 fn join(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = Vec::with_capacity(HEADER_LEN + len);

@@ -1,5 +1,5 @@
-//! Reliable broadcast: every correct member delivers an author's broadcasts to each name exactly once
-//! and in order. Names are independent, so a *run* here is one name in one run of an author.
+//! Reliable broadcast: every correct member delivers an author's broadcasts to each name exactly
+//! once and in order. Names are independent, so a *run* here is one name in one run of an author.
 //!
 //! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
 //! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
@@ -20,22 +20,22 @@
 //! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
 //! broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed.
 //! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
-//! or within 4Δ if a trusted neighbour still offers the missing ones. A restarted member waits up to
-//! 16Δ for its links, because neighbours that have restarted too store nothing older. If an author crashes before
-//! any member has fetched its last broadcasts, their loss is undetectable.
+//! or within 4Δ if a trusted neighbour still offers the missing ones. A restarted member waits up
+//! to 10Δ for its links, because neighbours that have restarted too store nothing older. If an
+//! author crashes before any member has fetched its last broadcasts, their loss is undetectable.
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
 //! limit are fetched later and do not delay other authors.
 //!
-//! **History.** A member tells each neighbour its age ([`RelayFrame::Age`]), and is offered only the
-//! broadcasts that the neighbour has stored for less time. This compares no clocks, and errs towards
-//! delivery, so one correct neighbour suffices for everything since the start. A Byzantine or
-//! partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of a run
-//! as history if no neighbour stores it any more.
+//! **History.** A member tells each neighbour its age ([`RelayFrame::Age`]), and is offered only
+//! the broadcasts that the neighbour has stored for less time. This compares no clocks, and errs
+//! towards delivery, so one correct neighbour suffices for everything since the start. A Byzantine
+//! or partitioned neighbour can pass on history. A Byzantine one can also pass off the beginning of
+//! a run as history if no neighbour stores it any more.
 //!
-//! A member that has just started believes the ages of its backlog, up to what the timestamps allow. If
-//! an author's clock is ahead, it may pass on that much history. If the clock is behind, a Byzantine relay
-//! can make it withhold from members that first started within that time.
+//! A member that has just started believes the ages of its backlog, up to what the timestamps
+//! allow. If an author's clock is ahead, it may pass on that much history. If the clock is behind,
+//! a Byzantine relay can make it withhold from members that first started within that time.
 //!
 //! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence
 //! number, members may disagree on which one they deliver. Each member delivers only one, and
@@ -91,12 +91,13 @@ const UPLOAD_LIMIT: RateLimit =
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time after a start, in multiples of Δ, during which a member believes the ages that relays claim.
-/// Its backlog would otherwise look new to other newcomers. Later, a false age would only spread.
+/// Time after a start, in multiples of Δ, during which a member believes the ages that relays
+/// claim. Its backlog would otherwise look new to other newcomers. Later, a false age would only
+/// spread.
 const CATCH_UP_DELTAS: u32 = 16;
-/// Time after a restart, in multiples of Δ, for which a member waits for a neighbour that can fill a gap.
-/// It covers a join that waits for silent contacts. The gap holds back later broadcasts, so this must end
-/// within the recovery bound.
+/// Time after a restart, in multiples of Δ, for which a member waits for a neighbour that can fill
+/// a gap. It covers a join that waits for silent contacts. The gap holds back later broadcasts, so
+/// this must end within the recovery bound.
 const RESTART_GAP_DELTAS: u32 = 10;
 
 /// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
@@ -124,7 +125,8 @@ pub(crate) trait Validator {
 /// future.
 pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMessage) -> bool {
     let max_clock_skew = network.max_clock_skew();
-    message.at() > now + max_clock_skew || message.at() + BROADCAST_RETENTION + max_clock_skew < now
+    let is_future = message.at() > now + max_clock_skew;
+    is_future || message.at() + BROADCAST_RETENTION + max_clock_skew < now
 }
 
 /// An event emitted by the state machine.
@@ -234,21 +236,24 @@ impl BroadcastState {
         let run_id = RunId { author: self.me, run, name: RunId::name_hash(name) };
         let too_many = BroadcastError::TooManyNames { limit: BROADCAST_NAMES_MAX };
         let sequence = self.store.next(run_id).ok_or(too_many)?;
+
         let quota = self.store.quota(now, self.me);
         if !quota.has(1, AUTHOR_LIMIT, now) {
             return Err(BroadcastError::Busy { wait: quota.ready_at(1, AUTHOR_LIMIT).since(now) });
         }
+
         // Keep pace with the fastest neighbour while it makes progress.
         let published = self.published.entry(run_id).or_default();
-        if published.unsent_bytes as u64 > BROADCAST_BURST
-            && now.since(published.uploaded.1) < self.delta
-        {
+        let (_, uploaded_at) = published.uploaded;
+        if published.unsent_bytes as u64 > BROADCAST_BURST && now.since(uploaded_at) < self.delta {
             return Err(BroadcastError::Busy { wait: self.delta / 64 });
         }
+
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
         let message =
             BroadcastMessage::new(&self.network, run_id, sequence, wall, (name, bytes), sign);
         published.unsent_bytes += size(&message);
+
         // Opening the run may end an earlier local run, but no broadcasts are lost.
         self.open(now, run_id);
         self.store.append(now, Stamp::at(now), message);
@@ -279,6 +284,7 @@ impl BroadcastState {
         if self.peers.contains_key(&id) {
             return;
         }
+
         let mut peer = PeerState::default();
         if let Some(uploaded) = self.saved_quotas.remove(&id) {
             peer.uploaded = uploaded;
@@ -286,6 +292,7 @@ impl BroadcastState {
         for run_id in self.store.runs() {
             peer.queue_range(run_id);
         }
+
         self.peers.insert(id, peer);
         self.active.insert(id);
     }
@@ -293,12 +300,14 @@ impl BroadcastState {
     /// Removes a disconnected neighbour and reassigns its outstanding requests.
     pub(crate) fn remove_peer(&mut self, now: Mono, id: &MemberId, validator: &impl Validator) {
         let affected = self.withdraw_all(id);
-        if let Some(peer) = self.peers.remove(id)
+        let removed = self.peers.remove(id);
+        if let Some(peer) = removed
             && !peer.uploaded.is_full(now)
         {
             self.saved_quotas.insert(*id, peer.uploaded);
         }
         self.active.remove(id);
+
         for run_id in affected {
             self.plan(now, run_id, validator);
         }
@@ -322,7 +331,8 @@ impl BroadcastState {
                 self.active.insert(from);
             }
             RelayFrame::Age(age) if peer.started_at.is_none() => {
-                // The peer measured its age after it was asked, so it did not start before this time.
+                // The peer measured its age after it was asked, so it did not start before this
+                // time.
                 peer.started_at = peer.asked_at.map(|at| at.earlier_by(age));
                 if peer.started_at.is_some() {
                     self.on_neighbour_returned(&from);
@@ -346,12 +356,15 @@ impl BroadcastState {
                 }
                 self.active.insert(from);
             }
+            // An ignored peer is still served, but its offers, bodies and confirmations are
+            // dropped.
             _ if peer.ignored_until.is_some() => {}
             RelayFrame::Delivered { run_id, next } => self.on_confirmation(now, from, run_id, next),
             RelayFrame::Tips(mut tips) => {
                 tips.retain(|tip| self.store.run_of(tip).is_none());
-                // On overflow, fall back to requesting all announcements.
                 peer.unknown.extend(tips);
+
+                // On overflow, fall back to requesting all announcements.
                 if peer.unknown.len() > frame::TIPS_MAX {
                     peer.unknown.truncate(frame::TIPS_MAX);
                     peer.needs_resync = true;
@@ -368,8 +381,9 @@ impl BroadcastState {
 
     /// Returns the time at which [`BroadcastState::wake`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
+        let timer = self.timers.first().map(|(at, _)| *at);
         let prune = (self.store.bytes() > 0).then_some(self.prune_at);
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(prune).min()
+        timer.into_iter().chain(prune).min()
     }
 
     pub(crate) fn wake(&mut self, now: Mono, validator: &impl Validator) {
@@ -380,6 +394,7 @@ impl BroadcastState {
                 Timer::Peer(id) => self.on_peer_timer(now, id),
             }
         }
+
         if self.prune_at <= now {
             self.prune_at = now + PRUNE_INTERVAL;
             let author_ttl = BROADCAST_RETENTION + 2 * self.network.max_clock_skew();
@@ -410,6 +425,7 @@ impl BroadcastState {
                 peer.asked_at = Some(Stamp::at(now));
                 return Some(RelayFrame::AskAge);
             }
+
             let runs = peer.take_pending_tips();
             let stored = runs
                 .into_iter()
@@ -420,24 +436,14 @@ impl BroadcastState {
                 peer.uploaded.take(tips.as_flattened().len() as u64, UPLOAD_LIMIT, now);
                 return Some(RelayFrame::Tips(tips));
             }
-            // Until the peer has responded, it is only known to have been running when it was asked.
-            let (is_age_known, since) =
-                (peer.started_at.is_some(), peer.started_at.or(peer.asked_at)?);
-            let offer = |run_id| {
-                let ((stored, tip), (first, is_start)) =
-                    (self.store.range(run_id), self.store.first_since(run_id, since));
-                let first = if is_age_known || first == stored.start { first } else { stored.end };
-                let frame = RelayFrame::Range {
-                    run_id,
-                    first,
-                    next: stored.end,
-                    tip,
-                    is_start: is_start && is_age_known,
-                };
-                (first..stored.end, frame)
-            };
+
+            // Until the peer has responded, it is only known to have been running when it was
+            // asked.
+            let since = peer.started_at.or(peer.asked_at)?;
+            let is_age_known = peer.started_at.is_some();
+
             if let Some(run_id) = peer.next_pending_range() {
-                let (range, frame) = offer(run_id);
+                let (range, frame) = announcement(&self.store, run_id, since, is_age_known);
                 let theirs = self.fetches.get(&run_id).and_then(|fetch| fetch.offers.get(to));
                 if range.is_empty() || theirs.is_some_and(|theirs| theirs.range.end >= range.end) {
                     continue;
@@ -445,22 +451,30 @@ impl BroadcastState {
                 peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
                 return Some(frame);
             }
+
             let Some((run_id, mut transfer)) = peer.uploads.pop() else {
                 return peer.to_confirm.pop_first().map(|run_id| RelayFrame::Confirm { run_id });
             };
-            let sequence = transfer.range.start.max(self.store.range(run_id).0.start);
+
+            let (stored, _) = self.store.range(run_id);
+            let sequence = transfer.range.start.max(stored.start);
             let entry =
                 self.store.entry(run_id, sequence).filter(|_| sequence < transfer.range.end);
             let Some((sent, message)) = entry else {
                 // Nothing of the request is stored, so tell the peer what is.
                 peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
-                return Some(offer(run_id).1);
+                let (_, frame) = announcement(&self.store, run_id, since, is_age_known);
+                return Some(frame);
             };
-            if transfer.advance(sequence, size(message)) {
+
+            let has_more = transfer.advance(sequence, size(message));
+            if has_more {
                 peer.uploads.push(run_id, transfer);
             }
-            if let Some(published) =
-                self.published.get_mut(&run_id).filter(|it| sequence >= it.uploaded.0)
+
+            // The first upload of a local broadcast is followed by a request to confirm it.
+            if let Some(published) = self.published.get_mut(&run_id)
+                && published.is_unsent(sequence)
             {
                 let is_last = self.store.next(run_id) == Some(sequence + 1);
                 published.unsent_bytes =
@@ -468,6 +482,7 @@ impl BroadcastState {
                 published.uploaded = (sequence + 1, now);
                 peer.to_confirm.insert(run_id);
             }
+
             peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
             let age = sent.age(now).try_into().unwrap_or(u32::MAX);
             return Some(RelayFrame::Body(age, message.signed().bytes().to_vec()));
@@ -477,22 +492,24 @@ impl BroadcastState {
     /// Returns the next request or response to send on the stream that a neighbour has opened.
     pub(crate) fn next_pull(&mut self, now: Mono, to: &MemberId) -> Option<RelayFrame> {
         let peer = self.peers.get_mut(to)?;
-        if std::mem::take(&mut peer.needs_age) {
+        if peer.needs_age {
+            peer.needs_age = false;
             // Round up, because both ends truncate their clocks.
             return Some(RelayFrame::Age(self.since.age(now).saturating_add(1)));
         }
-        if std::mem::take(&mut peer.needs_resync) {
+        if peer.needs_resync {
+            peer.needs_resync = false;
             return Some(RelayFrame::Again);
         }
+
         if let Some(run_id) = peer.to_report.pop_first() {
-            return Some(RelayFrame::Delivered {
-                run_id,
-                next: self.store.next(run_id).unwrap_or(0),
-            });
+            let next = self.store.next(run_id).unwrap_or(0);
+            return Some(RelayFrame::Delivered { run_id, next });
         }
         if !peer.unknown.is_empty() {
             return Some(RelayFrame::Unknown(std::mem::take(&mut peer.unknown)));
         }
+
         let (run_id, range) = peer.pulls.pop_first()?;
         Some(RelayFrame::Pull { run_id, first: range.start, next: range.end })
     }
@@ -504,26 +521,33 @@ impl BroadcastState {
         (range, is_start): (Range<u64>, bool),
         tip: frame::Tip,
     ) {
-        let next = self.store.next(run_id).filter(|_| !self.published.contains_key(&run_id));
-        let (Some(next), Some(peer)) = (next, self.peers.get_mut(&from)) else { return };
-        // If the tips differ, the peer must see the local one too, or it would miss the equivocation.
-        if range.end > next || range.end == next && tip == self.store.range(run_id).1 {
+        if self.published.contains_key(&run_id) {
+            return;
+        }
+        let Some(next) = self.store.next(run_id) else { return };
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+
+        // If the tips differ, the peer must see the local one too, or it would miss the
+        // equivocation.
+        let (_, local_tip) = self.store.range(run_id);
+        if range.end > next || (range.end == next && tip == local_tip) {
             peer.cancel_announcements(run_id);
         }
+
         // An empty range offers nothing, regardless of where it starts.
         if range.end <= next || range.is_empty() {
             self.withdraw(&from, run_id);
-            return self.check_tip(from, run_id, range.clone().next_back(), tip);
+            self.check_tip(from, run_id, range.clone().next_back(), tip);
+            return;
         }
+
         let offers = &mut self.fetches.entry(run_id).or_default().offers;
         if let Some(offer) = offers.get_mut(&from) {
             offer.update(range, is_start);
         } else if peer.admit_offer(run_id) {
             self.offer_counter += 1;
-            offers.insert(
-                from,
-                Offer { range, is_start, order: self.offer_counter, ..Offer::default() },
-            );
+            let offer = Offer { range, is_start, order: self.offer_counter, ..Offer::default() };
+            offers.insert(from, offer);
         }
     }
 
@@ -541,25 +565,32 @@ impl BroadcastState {
                 return;
             }
             Err(BroadcastMessageError::Malformed) => {
-                return self.on_invalid_data(now, from, validator);
+                self.on_invalid_data(now, from, validator);
+                return;
             }
         };
+
+        let max_age = self.max_credible_age(now, from, &message);
+        let age = max_age.min(Duration::from_millis(age.into())).as_millis() as u64;
+        let sent = Stamp::at(now).earlier_by(age).max(self.since);
+
         let run_id = message.run_id();
-        let uptime = now.since(self.restored_at.mono);
-        // A false age would hide the broadcast from other members, so its timestamp caps a relay's claim.
-        let limit = match from == run_id.author {
-            _ if uptime >= self.delta * CATCH_UP_DELTAS => Duration::ZERO,
-            true => Duration::MAX,
-            false => (self.restored_at.wall + uptime).since(message.at()),
-        };
-        let age = limit.min(Duration::from_millis(age.into())).as_millis() as u64;
-        self.buffer(
-            now,
-            from,
-            (Stamp::at(now).earlier_by(age).max(self.since), message),
-            validator,
-        );
+        self.buffer(now, from, sent, message, validator);
         self.plan(now, run_id, validator);
+    }
+
+    /// Returns the greatest age that is believed for a `message` received from `from`.
+    fn max_credible_age(&self, now: Mono, from: MemberId, message: &BroadcastMessage) -> Duration {
+        let uptime = now.since(self.restored_at.mono);
+        if uptime >= self.delta * CATCH_UP_DELTAS {
+            Duration::ZERO
+        } else if from == message.run_id().author {
+            Duration::MAX
+        } else {
+            // A false age would hide the broadcast from other members, so its timestamp caps a
+            // relay's claim.
+            (self.restored_at.wall + uptime).since(message.at())
+        }
     }
 
     /// Verifies and buffers a broadcast, if it was requested and is new.
@@ -567,43 +598,60 @@ impl BroadcastState {
         &mut self,
         now: Mono,
         from: MemberId,
-        (sent, message): (Stamp, BroadcastMessage),
+        sent: Stamp,
+        message: BroadcastMessage,
         validator: &impl Validator,
     ) {
-        let (run_id, sequence) = (message.run_id(), message.sequence());
+        let run_id = message.run_id();
+        let sequence = message.sequence();
         let (Some(next), Some(fetch)) = (self.store.next(run_id), self.fetches.get_mut(&run_id))
         else {
-            return self.check_equivocation(now, from, &message, validator);
+            self.check_equivocation(now, from, &message, validator);
+            return;
         };
+
         let is_new = sequence >= next && !fetch.buffered.contains_key(&sequence);
         let is_full = self.buffered_bytes >= BROADCAST_WAITING_BYTES && sequence != next;
         let has_capacity = !is_full || fetch.is_lowest(sequence);
-        let offer = fetch.offers.get_mut(&from);
-        let offer =
-            offer.and_then(|offer| offer.on_body(sequence, size(&message)).then_some(offer));
-        let Some(offer) = offer.filter(|_| is_new) else {
-            return self.check_equivocation(now, from, &message, validator);
+
+        let Some(offer) = fetch.offers.get_mut(&from) else {
+            self.check_equivocation(now, from, &message, validator);
+            return;
         };
-        // The author may have left the view since the request, which is not the relay's fault (R10).
+        // A duplicate counts towards the request too.
+        let is_requested = offer.on_body(sequence, size(&message));
+        if !is_requested || !is_new {
+            self.check_equivocation(now, from, &message, validator);
+            return;
+        }
+
+        // The author may have left the view since the request, which is not the relay's fault
+        // (R10).
         if !validator.knows(&run_id.author) || !has_capacity {
             return;
         }
         if validator.is_untimely(&message) {
             // Treat the broadcast as missing: correct neighbours will have dropped it as well.
-            (offer.range.start, offer.has_failed) = (sequence + 1, true);
+            offer.range.start = sequence + 1;
+            offer.has_failed = true;
             return;
         }
         if !validator.verifies(&message) {
-            return self.on_invalid_data(now, from, validator);
+            self.on_invalid_data(now, from, validator);
+            return;
         }
-        if sequence == next && offer.request.as_ref().is_none_or(|(_, deadline)| *deadline > now) {
+
+        if sequence == next && !offer.is_overdue(now) {
             offer.has_failed = false;
         }
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.on_response();
         }
+
         let cost = message.bytes().len() + BROADCAST_OVERHEAD;
         self.store.quota(now, run_id.author).take(cost as u64, AUTHOR_LIMIT, now);
+
+        // If the buffer is full, this is the run's lowest broadcast, and it displaces the highest.
         self.buffered_bytes += size(&message);
         if is_full && let Some((_, (_, highest))) = fetch.buffered.pop_last() {
             self.buffered_bytes -= size(&highest);
@@ -621,29 +669,28 @@ impl BroadcastState {
         message: &BroadcastMessage,
         validator: &impl Validator,
     ) {
-        let (run_id, sequence) = (message.run_id(), message.sequence());
+        let run_id = message.run_id();
+        let sequence = message.sequence();
         let fetch = self.fetches.get(&run_id);
-        let buffered = fetch.and_then(|fetch| Some(&fetch.buffered.get(&sequence)?.1));
-        let Some(ours) =
-            self.store.get(run_id, sequence).or(buffered).map(BroadcastMessage::signed)
-        else {
-            return;
-        };
-        if ours.body() == message.signed().body()
+        let buffered = fetch.and_then(|fetch| fetch.buffered.get(&sequence)).map(|(_, ours)| ours);
+        let Some(ours) = self.store.get(run_id, sequence).or(buffered) else { return };
+
+        if ours.signed().body() == message.signed().body()
             || self.store.is_equivocated(run_id)
             || !validator.knows(&run_id.author)
         {
             return;
         }
-        let event = BroadcastEvent::Equivocation {
-            run_id,
-            ours: ours.clone(),
-            theirs: message.signed().clone(),
-        };
         if !validator.verifies(message) {
             self.on_invalid_data(now, from, validator);
-        } else if self.store.mark_equivocated(run_id) {
-            self.events.push_back(event);
+            return;
+        }
+
+        let ours = ours.signed().clone();
+        let theirs = message.signed().clone();
+        let is_first = self.store.mark_equivocated(run_id);
+        if is_first {
+            self.events.push_back(BroadcastEvent::Equivocation { run_id, ours, theirs });
         }
     }
 
@@ -665,9 +712,11 @@ impl BroadcastState {
     /// Reports a relay that sent invalid data and temporarily ignores it.
     fn on_invalid_data(&mut self, now: Mono, from: MemberId, validator: &impl Validator) {
         self.events.push_back(BroadcastEvent::InvalidData { relay: from });
+
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let until = peer.ignore(now);
         self.timers.insert((until, Timer::Peer(from)));
+
         for run_id in self.withdraw_all(&from) {
             self.plan(now, run_id, validator);
         }
@@ -679,6 +728,7 @@ impl BroadcastState {
             peer.ignored_until = None;
             peer.needs_resync = true;
         }
+
         if peer.is_resend_pending && peer.resend_at <= now {
             peer.is_resend_pending = false;
             peer.resend_at = now + self.delta;
@@ -686,6 +736,7 @@ impl BroadcastState {
                 peer.queue_range(run_id);
             }
         }
+
         self.active.insert(id);
     }
 
@@ -694,25 +745,30 @@ impl BroadcastState {
     fn announce(&mut self, run_id: RunId, fetch: &Fetch, validator: &impl Validator) {
         let (range, tip) = self.store.range(run_id);
         let rings = self.network.rings;
+        // The tip selects the rings, so that all members use the same ones.
+        let first_ring = usize::from(tip[0] % rings);
+
         let mut notified = Vec::with_capacity(EAGER_FANOUT + LAZY_FANOUT);
-        for ring in (0..rings).cycle().skip(usize::from(tip[0] % rings)).take(rings.into()) {
-            let next = validator.successor(ring).filter(|id| !notified.contains(id));
-            let Some(id) = next else { continue };
-            if notified.len() >= EAGER_FANOUT + LAZY_FANOUT {
+        for ring in (0..rings).cycle().skip(first_ring).take(rings.into()) {
+            let Some(id) = validator.successor(ring) else { continue };
+            if notified.contains(&id) || notified.len() >= EAGER_FANOUT + LAZY_FANOUT {
                 continue;
             }
             let Some(peer) = self.peers.get_mut(&id) else { continue };
-            let is_up_to_date =
-                fetch.offers.get(&id).is_some_and(|offer| offer.range.end >= range.end);
-            match notified.len() {
-                _ if is_up_to_date => {}
-                0..EAGER_FANOUT => {
-                    peer.queue_range(run_id);
-                    self.active.insert(id);
-                }
-                _ => peer.queue_tip(run_id),
-            }
+
+            // A successor that is up to date still counts towards the fan-out.
+            let is_eager = notified.len() < EAGER_FANOUT;
             notified.push(id);
+            if fetch.offers.get(&id).is_some_and(|offer| offer.range.end >= range.end) {
+                continue;
+            }
+
+            if is_eager {
+                peer.queue_range(run_id);
+                self.active.insert(id);
+            } else {
+                peer.queue_tip(run_id);
+            }
         }
     }
 
@@ -721,27 +777,35 @@ impl BroadcastState {
     fn open(&mut self, now: Mono, run_id: RunId) {
         for (ended, next) in self.store.open(now, run_id) {
             let last = self.fetches.get(&ended).and_then(|fetch| fetch.buffered.last_key_value());
-            self.events
-                .extend(last.map(|(last, (_, it))| BroadcastEvent::missed(it, next..last + 1)));
+            if let Some((sequence, (_, message))) = last {
+                self.events.push_back(BroadcastEvent::missed(message, next..sequence + 1));
+            }
         }
     }
 
     /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected
     /// runs.
     fn withdraw_all(&mut self, id: &MemberId) -> Vec<RunId> {
-        let runs = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
-        runs.into_iter().filter(|run_id| self.withdraw(id, *run_id)).collect()
+        let mut runs = self.peers.get(id).map(PeerState::offers).unwrap_or_default();
+        runs.retain(|run_id| self.withdraw(id, *run_id));
+        runs
     }
 
-    /// Withdraws a neighbour's offer for a run, along with the request. Returns `true` if there was one.
+    /// Withdraws a neighbour's offer for a run, along with the request. Returns `true` if there was
+    /// one.
     fn withdraw(&mut self, id: &MemberId, run_id: RunId) -> bool {
         let offer = self.fetches.get_mut(&run_id).and_then(|fetch| fetch.offers.remove(id));
-        if offer.is_some()
-            && self.peers.get_mut(id).is_some_and(|peer| peer.on_offer_removed(run_id))
-        {
-            self.active.insert(*id);
+        if offer.is_none() {
+            return false;
         }
-        offer.is_some()
+
+        if let Some(peer) = self.peers.get_mut(id) {
+            let needs_resync = peer.on_offer_removed(run_id);
+            if needs_resync {
+                self.active.insert(*id);
+            }
+        }
+        true
     }
 
     /// Returns the total number of entries in all collections and the number of bytes stored or
@@ -751,4 +815,21 @@ impl BroadcastState {
         let peers: usize = self.peers.values().map(PeerState::entries).sum();
         (peers + self.fetches.len() + self.timers.len(), self.store.bytes() + self.buffered_bytes)
     }
+}
+
+/// Returns the part of a run to offer to a peer that started at `since`, and the frame that
+/// offers it.
+fn announcement(
+    store: &MessageStore,
+    run_id: RunId,
+    since: Stamp,
+    is_age_known: bool,
+) -> (Range<u64>, RelayFrame) {
+    let (stored, tip) = store.range(run_id);
+    let (first, is_start) = store.first_since(run_id, since);
+
+    // If some broadcasts may predate the peer, offer nothing until its age is known.
+    let first = if is_age_known || first == stored.start { first } else { stored.end };
+    let is_start = is_start && is_age_known;
+    (first..stored.end, RelayFrame::Range { run_id, first, next: stored.end, tip, is_start })
 }

@@ -26,15 +26,18 @@ impl<T> RunQueue<T> {
     /// Appends an entry, or replaces that of the same run in place.
     pub(super) fn push(&mut self, run_id: RunId, value: T) {
         let end = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.order.insert(*self.entries.entry(run_id).or_insert(end), (run_id, value));
+        let key = *self.entries.entry(run_id).or_insert(end);
+        self.order.insert(key, (run_id, value));
     }
 
     fn remove(&mut self, run_id: RunId) -> Option<(RunId, T)> {
-        self.order.remove(&self.entries.remove(&run_id)?)
+        let key = self.entries.remove(&run_id)?;
+        self.order.remove(&key)
     }
 
     pub(super) fn pop(&mut self) -> Option<(RunId, T)> {
-        self.remove(self.order.first_key_value()?.1.0)
+        let (_, &(run_id, _)) = self.order.first_key_value()?;
+        self.remove(run_id)
     }
 
     fn is_empty(&self) -> bool {
@@ -92,16 +95,17 @@ impl PeerState {
         self.pulls.insert(run_id, range);
     }
 
-    /// Returns the part of a local run that the peer has confirmed. It starts after the broadcasts that
-    /// predate the peer.
+    /// Returns the part of a local run that the peer has confirmed. It starts after the broadcasts
+    /// that predate the peer.
     pub(super) fn confirmed(&self, run_id: RunId, store: &MessageStore) -> Range<u64> {
         let first = self.started_at.map(|at| store.first_since(run_id, at));
         let start = first.filter(|(_, is_start)| *is_start).map_or(0, |(first, _)| first);
-        start..self.confirmed.get(&run_id).map_or(start, |next| start.max(*next))
+        let end = self.confirmed.get(&run_id).map_or(start, |next| start.max(*next));
+        start..end
     }
 
-    /// Queues a response. A correct peer has at most one request per offer, so the oldest one beyond
-    /// twice that number is obsolete.
+    /// Queues a response. A correct peer has at most one request per offer, so the oldest one
+    /// beyond twice that number is obsolete.
     pub(super) fn queue_upload(&mut self, run_id: RunId, range: Range<u64>) {
         self.uploads.remove(run_id);
         if self.uploads.entries.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
@@ -110,28 +114,38 @@ impl PeerState {
         self.uploads.push(run_id, Transfer::new(range));
     }
 
-    /// Counts a new offer if there is capacity, half of which is reserved for authors with few offers.
+    /// Counts a new offer if there is capacity, half of which is reserved for authors with few
+    /// offers. Returns `true` if the offer was added.
     pub(super) fn admit_offer(&mut self, run_id: RunId) -> bool {
-        let mut of_author = self.offers.range(RunId { run: 0, name: [0; 8], ..run_id }..);
-        let has_many =
-            of_author.nth(BROADCAST_RUNS_MAX - 1).is_some_and(|it| it.author == run_id.author);
-        let has_capacity =
-            self.offers.len() < BROADCAST_OFFERS_PER_PEER / if has_many { 2 } else { 1 };
-        self.overflowed |= !has_capacity;
-        has_capacity && self.offers.insert(run_id)
+        let mut from_author = self.offers.range(RunId { run: 0, name: [0; 8], ..run_id }..);
+        let has_many = from_author
+            .nth(BROADCAST_RUNS_MAX - 1)
+            .is_some_and(|offer| offer.author == run_id.author);
+        let capacity =
+            if has_many { BROADCAST_OFFERS_PER_PEER / 2 } else { BROADCAST_OFFERS_PER_PEER };
+
+        if self.offers.len() >= capacity {
+            self.overflowed = true;
+            return false;
+        }
+        self.offers.insert(run_id)
     }
 
     pub(super) fn offers(&self) -> Vec<RunId> {
         self.offers.iter().copied().collect()
     }
 
-    /// Returns `true` if there is now capacity for the offers that were dropped.
+    /// Forgets an offer and its unsent request. Returns `true` if there is now capacity for the
+    /// offers that were dropped, in which case a resync is queued.
     pub(super) fn on_offer_removed(&mut self, run_id: RunId) -> bool {
         self.offers.remove(&run_id);
         self.pulls.remove(&run_id);
+
         let has_capacity = self.overflowed && self.offers.len() <= BROADCAST_OFFERS_PER_PEER / 4;
-        self.overflowed &= !has_capacity;
-        self.needs_resync |= has_capacity;
+        if has_capacity {
+            self.overflowed = false;
+            self.needs_resync = true;
+        }
         has_capacity
     }
 
@@ -151,7 +165,7 @@ impl PeerState {
     }
 
     pub(super) fn next_pending_range(&mut self) -> Option<RunId> {
-        Some(self.pending_ranges.pop()?.0)
+        self.pending_ranges.pop().map(|(run_id, ())| run_id)
     }
 
     /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on
@@ -163,8 +177,13 @@ impl PeerState {
 
     /// Takes the runs whose tips should be sent now.
     pub(super) fn take_pending_tips(&mut self) -> Vec<RunId> {
-        let count = if std::mem::take(&mut self.should_send_tips) { TIPS_MAX } else { 0 };
-        std::iter::from_fn(|| Some(self.pending_tips.pop()?.0)).take(count).collect()
+        if !self.should_send_tips {
+            return Vec::new();
+        }
+        self.should_send_tips = false;
+
+        let pending = std::iter::from_fn(|| self.pending_tips.pop());
+        pending.take(TIPS_MAX).map(|(run_id, ())| run_id).collect()
     }
 
     /// Returns `true` if there is an announcement or broadcast to send.

@@ -2,7 +2,7 @@
 
 use super::{
     AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator,
-    fetch::{Fetch, Offer, Transfer},
+    fetch::{Fetch, Transfer},
     peer::PeerState,
     store::{Stamp, size},
 };
@@ -12,6 +12,19 @@ use ifrit_core::{MemberId, Mono, records::RunId};
 /// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
 
+/// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// [`Mono::NEVER`] if the offer has not been passed over.
+    passed_over_at: Mono,
+    start: u64,
+    faults: u32,
+    /// The offer's arrival order.
+    order: u64,
+    end: u64,
+    peer: MemberId,
+}
+
 impl BroadcastState {
     /// Advances a possibly incomplete run and reschedules its timer.
     pub(super) fn plan(&mut self, now: Mono, run_id: RunId, validator: &impl Validator) {
@@ -19,6 +32,7 @@ impl BroadcastState {
         if let Some(at) = fetch.timer.take() {
             self.timers.remove(&(at, Timer::Run(run_id)));
         }
+
         match self.advance(now, run_id, &mut fetch, validator) {
             Some(at) => {
                 fetch.timer = Some(at);
@@ -26,8 +40,9 @@ impl BroadcastState {
                 self.fetches.insert(run_id, fetch);
             }
             None => {
-                self.buffered_bytes -=
-                    fetch.buffered.values().map(|(_, it)| size(it)).sum::<usize>();
+                let discarded: usize =
+                    fetch.buffered.values().map(|(_, message)| size(message)).sum();
+                self.buffered_bytes -= discarded;
                 self.discard_offers(run_id, &mut fetch, u64::MAX);
             }
         }
@@ -48,22 +63,22 @@ impl BroadcastState {
             if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
+
             // An unknown author may become known later. Poll infrequently, since anyone can
             // fabricate author ids.
             let is_known = validator.knows(&run_id.author);
             let resume_at = if is_known { self.request(now, run_id, fetch, next) } else { None };
             let resume_at = resume_at.unwrap_or(now + self.delta);
+
             let deadline = self.gap_deadline(now, run_id, fetch, next);
             let Some((&first, (_, message))) =
                 fetch.buffered.first_key_value().filter(|_| deadline <= now)
             else {
                 return Some(resume_at.min(deadline));
             };
-            let starts = || fetch.offers.values().map(|offer| (offer.range.start, offer.is_start));
-            let is_undisputed = starts().all(|(start, _)| start >= first)
-                && starts().any(|start| start == (first, true));
-            let is_history =
-                next == 0 && (is_undisputed || fetch.is_start_by(&run_id.author, first));
+
+            // The wait for the gap before `first` has ended, so skip it.
+            let is_history = next == 0 && fetch.is_history_before(&run_id.author, first);
             if !is_history {
                 self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
@@ -89,6 +104,7 @@ impl BroadcastState {
             self.store.append(now, sent, message);
             next += 1;
         }
+
         if next > first {
             fetch.blocked_since = None;
             self.announce(run_id, fetch, validator);
@@ -100,80 +116,108 @@ impl BroadcastState {
     fn discard_offers(&mut self, run_id: RunId, fetch: &mut Fetch, next: u64) {
         fetch.offers.retain(|id, offer| {
             offer.request.take_if(|(transfer, _)| transfer.range.end <= next);
-            let is_useful = offer.range.end > next;
-            if !is_useful
-                && self.peers.get_mut(id).is_some_and(|peer| peer.on_offer_removed(run_id))
-            {
-                self.active.insert(*id);
+            if offer.range.end > next {
+                return true;
             }
-            is_useful
+
+            if let Some(peer) = self.peers.get_mut(id) {
+                let needs_resync = peer.on_offer_removed(run_id);
+                if needs_resync {
+                    self.active.insert(*id);
+                }
+            }
+            false
         });
     }
 
     /// Returns the time at which to give up on `next`, because later broadcasts are buffered.
     fn gap_deadline(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
+
         // Only the author's offer ends a newcomer's wait, because a relay may be withholding.
         if next == 0 && fetch.is_start_by(&run_id.author, *first) {
             return now;
         }
+
         let is_trusted = |id: &MemberId| self.peers.get(id).is_some_and(PeerState::is_trusted);
-        let mut offers =
-            fetch.offers.iter().filter(|(id, it)| it.range.start < *first && is_trusted(id));
-        let deltas = if offers.clone().next().is_some() { OFFERED_GAP_TIMEOUT } else { 1 };
+        let mut gap_offers =
+            fetch.offers.iter().filter(|(id, offer)| offer.range.start < *first && is_trusted(id));
+        let is_offered = gap_offers.clone().next().is_some();
+        let deltas = if is_offered { OFFERED_GAP_TIMEOUT } else { 1 };
+
         // The timeout does not run while the author's quota prevents a request.
         let has_quota = self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
-        if !has_quota && offers.any(|(_, offer)| offer.request.is_none()) {
+        if !has_quota && gap_offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
         }
-        let deadline = *fetch.blocked_since.get_or_insert(now) + self.delta * deltas;
-        // What the author no longer offers is unlikely to be stored elsewhere, and history is not wanted.
+        let blocked_since = *fetch.blocked_since.get_or_insert(now);
+        let deadline = blocked_since + self.delta * deltas;
+
+        // A restarted member waits for more neighbours, unless that is pointless: what the author
+        // no longer offers is unlikely to be stored elsewhere, and history is not wanted.
         let is_settled = fetch.offers.contains_key(&run_id.author)
-            || next == 0 && fetch.offers.values().all(|offer| offer.is_start);
+            || (next == 0 && fetch.offers.values().all(|offer| offer.is_start));
         if is_settled { deadline } else { deadline.max(self.gaps_until) }
     }
 
-    /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet. Prefers
-    /// an offer that was passed over, then the neighbour with the fewest faults, and then the oldest
-    /// offer. Returns the time at which to try again.
+    /// Requests the lowest broadcasts on offer, unless a request for them is not overdue yet.
+    /// Returns the time at which to try again.
     fn request(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Option<Mono> {
         for (id, offer) in &mut fetch.offers {
-            let is_overdue = offer.request.as_ref().is_some_and(|(_, deadline)| *deadline <= now);
-            if is_overdue && !std::mem::replace(&mut offer.has_failed, true) {
+            if offer.is_overdue(now) && !offer.has_failed {
+                offer.has_failed = true;
                 self.peers.get_mut(id)?.faults += 1;
             }
         }
-        let has_capacity = self.buffered_bytes < BROADCAST_WAITING_BYTES;
-        loop {
-            let pending = fetch.offers.values().filter(|offer| !offer.has_failed);
-            let pending = pending.filter_map(|offer| offer.request.as_ref());
-            let pending =
-                pending.map(|(transfer, deadline)| (transfer.range.start, *deadline)).min();
-            let candidate = |(id, offer): (&MemberId, &Offer)| {
-                let (wanted, peer) = (fetch.wanted(offer, next), self.peers.get(id)?);
-                let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
-                let rank = (offer.passed_over_at.unwrap_or(Mono::NEVER), wanted.start, peer.faults);
-                (!wanted.is_empty() && is_lower && (has_capacity || fetch.is_lowest(wanted.start)))
-                    .then_some((rank, offer.order, wanted.end, *id))
-            };
-            let idle = fetch.offers.iter().filter(|(_, offer)| offer.request.is_none());
-            let Some(((_, start, _), _, end, id)) = idle.filter_map(candidate).min() else {
-                return pending.map(|(_, deadline)| deadline);
-            };
+
+        while let Some(Candidate { start, end, peer, .. }) = self.best_candidate(fetch, next) {
             let quota = self.store.quota(now, run_id.author);
             if !quota.has(1, AUTHOR_LIMIT, now) {
                 return Some(quota.ready_at(1, AUTHOR_LIMIT));
             }
-            for (other, offer) in &mut fetch.offers {
-                if *other == id {
+
+            for (id, offer) in &mut fetch.offers {
+                if *id == peer {
                     offer.request = Some((Transfer::new(start..end), now + self.delta / 8));
                     offer.passed_over_at = None;
                 } else if offer.range.end > end && offer.request.is_none() {
                     offer.passed_over_at.get_or_insert(now);
                 }
             }
-            self.peers.get_mut(&id)?.queue_pull(run_id, start..end);
-            self.active.insert(id);
+
+            self.peers.get_mut(&peer)?.queue_pull(run_id, start..end);
+            self.active.insert(peer);
         }
+
+        fetch.lowest_pending().map(|(_, deadline)| deadline)
+    }
+
+    /// Selects a request that starts below all pending ones. Prefers an offer that was passed over,
+    /// then the lowest broadcasts, then the neighbour with the fewest faults, and then the oldest
+    /// offer.
+    fn best_candidate(&self, fetch: &Fetch, next: u64) -> Option<Candidate> {
+        let has_capacity = self.buffered_bytes < BROADCAST_WAITING_BYTES;
+        let pending = fetch.lowest_pending();
+
+        let idle = fetch.offers.iter().filter(|(_, offer)| offer.request.is_none());
+        let candidates = idle.filter_map(|(id, offer)| {
+            let peer = self.peers.get(id)?;
+            let wanted = fetch.wanted(offer, next);
+            let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
+            let fits = has_capacity || fetch.is_lowest(wanted.start);
+            if wanted.is_empty() || !is_lower || !fits {
+                return None;
+            }
+
+            Some(Candidate {
+                passed_over_at: offer.passed_over_at.unwrap_or(Mono::NEVER),
+                start: wanted.start,
+                faults: peer.faults,
+                order: offer.order,
+                end: wanted.end,
+                peer: *id,
+            })
+        });
+        candidates.min()
     }
 }

@@ -144,9 +144,10 @@ impl Relay {
 
     /// Returns the encoded positions up to which broadcasts have been delivered.
     pub(crate) fn delivered(&self) -> Vec<u8> {
-        self.draining
-            .as_ref()
-            .map_or_else(|| self.broadcasts.positions(), |draining| draining.delivered.clone())
+        match &self.draining {
+            Some(draining) => draining.delivered.clone(),
+            None => self.broadcasts.positions(),
+        }
     }
 
     /// Broadcasts `bytes` to all members.
@@ -159,16 +160,14 @@ impl Relay {
         if bytes.len() > BROADCAST_MAX {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
+
         // The epoch of the next note identifies the run: no earlier or later run uses it (R15).
+        let run = io.view.epoch().saturating_add(1);
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
-        let published = self.broadcasts.publish(
-            io.now,
-            io.view.epoch().saturating_add(1),
-            (name.as_str(), bytes),
-            sign,
-            &validator,
-        );
+        let published =
+            self.broadcasts.publish(io.now, run, (name.as_str(), bytes), sign, &validator);
+
         self.flush(io);
         published
     }
@@ -178,12 +177,14 @@ impl Relay {
             self.refresh_neighbours(io);
         }
         self.broadcasts.wake(io.now.mono, &self.validator(io));
-        if let Some(draining) =
-            self.draining.as_mut().filter(|draining| draining.confirm_at <= io.now.mono)
+
+        if let Some(draining) = &mut self.draining
+            && draining.confirm_at <= io.now.mono
         {
             draining.confirm_at = io.now.mono + CONFIRM_INTERVAL;
             self.broadcasts.request_confirmations();
         }
+
         self.flush(io);
     }
 
@@ -197,6 +198,7 @@ impl Relay {
         self.refresh_at = io.now.mono + self.delta;
         self.backoff.retain(|_, until| *until > io.now.mono);
         self.banned.retain(|_, until| *until > io.now.mono);
+
         let ring_neighbours: BTreeSet<_> = io.view.neighbours().into_iter().collect();
         for id in &ring_neighbours {
             self.add_neighbour(*id, io);
@@ -218,6 +220,7 @@ impl Relay {
         if self.neighbours.contains_key(&id) || self.backoff.contains_key(&id) {
             return;
         }
+
         let neighbour =
             Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
         self.neighbours.insert(id, neighbour);
@@ -235,23 +238,27 @@ impl Relay {
         {
             return None;
         }
+
         // Every new stream triggers a full set of announcements, so a neighbour must wait for half
         // of the local backoff before reopening a stream.
         let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
         if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
             return None;
         }
+
         let old = self.neighbours.get(&from);
         let is_second = old.is_some_and(|old| old.link == key.link && old.remote.stream.is_some());
         if is_second || old.is_some_and(|old| old.link != key.link) {
             self.remove_neighbour(from, io);
         }
+
         self.backoff.remove(&from);
         self.add_neighbour(from, io);
         if is_second {
             // Treat a second stream as a failure of the first.
             self.backoff.insert(from, io.now.mono + self.delta);
         }
+
         let neighbour =
             self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
         neighbour.remote.stream = Some(key);
@@ -277,6 +284,7 @@ impl Relay {
             }
         };
         io.counters.broadcast_bytes_in += read as u64;
+
         let mut checks = 0;
         while let Some(stream) = self.stream(&from, key) {
             match stream.reader.next() {
@@ -294,6 +302,7 @@ impl Relay {
                 }
             }
         }
+
         self.flush(io);
         // Charge each signature check as the number of bytes that could be read in the same time.
         read + checks * BROADCAST_CHECK_COST
@@ -302,18 +311,19 @@ impl Relay {
     /// Writes pending frames to a neighbour, as far as flow control allows.
     pub(crate) fn flush_to(&mut self, to: MemberId, io: &mut Io<'_>) {
         let Self { broadcasts, neighbours, .. } = self;
-        let Some(Neighbour { local: own, remote: theirs, .. }) = neighbours.get_mut(&to) else {
-            return;
-        };
+        let Some(Neighbour { local, remote, .. }) = neighbours.get_mut(&to) else { return };
         let now = io.now.mono;
+
         let content = || broadcasts.next_content(now, &to);
-        let content_result = write(own, io, content, |io| {
+        let content_result = write(local, io, content, |io| {
             io.open_stream(to, vec![stream_type::RELAY], Owner::Relay(to))
         });
+
         // Requests refer to announcements on the neighbour's stream, so there are none until that
         // stream exists.
-        let request_result = write(theirs, io, || broadcasts.next_pull(now, &to), |_| None);
-        if content_result.and(request_result).is_err() {
+        let request_result = write(remote, io, || broadcasts.next_pull(now, &to), |_| None);
+
+        if content_result.is_err() || request_result.is_err() {
             self.disconnect(to, io);
         }
     }
@@ -349,18 +359,20 @@ impl Relay {
 
     /// Handles the loss of a link and all its streams.
     pub(crate) fn on_link_lost(&mut self, link: LinkKey, io: &mut Io<'_>) {
-        let gone = self.neighbours.iter().filter(|(_, neighbour)| neighbour.link == link);
-        for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let on_link = self.neighbours.iter().filter(|(_, neighbour)| neighbour.link == link);
+        let lost: Vec<_> = on_link.map(|(id, _)| *id).collect();
+        for id in lost {
             self.neighbours.remove(&id);
             self.broadcasts.remove_peer(io.now.mono, &id, &self.validator(io));
         }
+
         self.refresh_at = io.now.mono;
         self.flush(io);
     }
 
     fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
-        let Neighbour { local: own, remote: theirs, .. } = self.neighbours.get_mut(id)?;
-        [own, theirs].into_iter().find(|stream| stream.stream == Some(key))
+        let Neighbour { local, remote, .. } = self.neighbours.get_mut(id)?;
+        [local, remote].into_iter().find(|stream| stream.stream == Some(key))
     }
 
     fn validator<'a>(&self, io: &Io<'a>) -> ViewValidator<'a> {
@@ -372,8 +384,10 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
     let event = match event {
         BroadcastEvent::Delivered(message) => {
             io.counters.broadcasts_in += 1;
-            let (run_id, sequence) = (message.run_id(), message.sequence());
+            let run_id = message.run_id();
+            let sequence = message.sequence();
             tracing::trace!(author = %run_id.author, sequence, "delivering broadcast");
+
             let body = Bytes::copy_from_slice(message.bytes());
             NodeEvent::Broadcast(Broadcast::Message {
                 author: run_id.author,
@@ -385,22 +399,20 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
             })
         }
         BroadcastEvent::Missed { run_id, name, numbers } => {
-            let (from, to) = (numbers.start, numbers.end);
             NodeEvent::Broadcast(Broadcast::Missed {
                 author: run_id.author,
                 run: run_id.run,
                 name: Name::new(&name).unwrap_or_default(),
-                from,
-                to,
+                from: numbers.start,
+                to: numbers.end,
             })
         }
         BroadcastEvent::Equivocation { run_id, ours, theirs } => {
-            let [one, other] = [ours, theirs].map(|signed| Bytes::copy_from_slice(signed.bytes()));
             NodeEvent::Broadcast(Broadcast::Equivocation {
                 author: run_id.author,
                 run: run_id.run,
-                one,
-                other,
+                one: Bytes::copy_from_slice(ours.bytes()),
+                other: Bytes::copy_from_slice(theirs.bytes()),
             })
         }
         BroadcastEvent::InvalidData { relay } => {
@@ -427,12 +439,14 @@ fn write<'a>(
             to.frame = frame.encode();
             to.written = 0;
         }
-        if let Some(open) = open.take()
-            && to.stream.is_none()
+
+        if to.stream.is_none()
+            && let Some(open) = open.take()
         {
             to.stream = open(io);
         }
         let Some(key) = to.stream else { return Ok(()) };
+
         match io.transport.stream(key).write(&to.frame[to.written..])? {
             0 => return Ok(()),
             written => {

@@ -40,7 +40,8 @@ impl Stamp {
 struct Run {
     /// Next sequence number. All lower ones have been delivered or reported as missed.
     next: u64,
-    /// The most recent contiguous broadcasts, each with the latest time at which it can have been sent.
+    /// The most recent contiguous broadcasts, each with the latest time at which it can have been
+    /// sent.
     stored: VecDeque<(Stamp, BroadcastMessage)>,
     bytes: usize,
     /// The same time for the last broadcast that is no longer stored, if known.
@@ -66,6 +67,15 @@ struct Author {
     /// Time at which the author's last broadcast was stored, or this entry's creation time if there
     /// is none.
     last_seen: Mono,
+}
+
+/// How far a run has been delivered, as saved across restarts.
+pub(super) struct Position {
+    pub(super) run_id: RunId,
+    /// The author's lowest run number that has not ended.
+    pub(super) floor: u64,
+    /// Next sequence number.
+    pub(super) next: u64,
 }
 
 /// Stored broadcasts of all authors.
@@ -108,6 +118,10 @@ impl MessageStore {
         self.authors.get(&run_id.author)?.runs.get(&run_id)
     }
 
+    fn run_mut(&mut self, run_id: RunId) -> Option<&mut Run> {
+        self.authors.get_mut(&run_id.author)?.runs.get_mut(&run_id)
+    }
+
     fn author(&mut self, now: Mono, id: MemberId) -> &mut Author {
         self.authors.entry(id).or_insert_with(|| Author {
             floor: 0,
@@ -118,15 +132,20 @@ impl MessageStore {
         })
     }
 
-    /// Returns the next expected sequence number, or `None` if the run has ended or has too many names.
+    /// Returns the next expected sequence number, or `None` if the run has ended or has too many
+    /// names.
     pub(super) fn next(&self, run_id: RunId) -> Option<u64> {
         let Some(author) = self.authors.get(&run_id.author) else { return Some(0) };
-        let named = |byte| RunId { name: [byte; 8], ..run_id };
-        let names = || author.runs.range(named(0)..=named(u8::MAX)).count();
-        match author.runs.get(&run_id) {
-            Some(run) => Some(run.next),
-            None => (run_id.run >= author.floor && names() < BROADCAST_NAMES_MAX).then_some(0),
+        if let Some(run) = author.runs.get(&run_id) {
+            return Some(run.next);
         }
+        if run_id.run < author.floor {
+            return None;
+        }
+
+        let with_name = |byte| RunId { name: [byte; 8], ..run_id };
+        let names = author.runs.range(with_name(0)..=with_name(u8::MAX)).count();
+        (names < BROADCAST_NAMES_MAX).then_some(0)
     }
 
     /// Returns a run's range of stored sequence numbers and its tip.
@@ -136,12 +155,13 @@ impl MessageStore {
         (run.first()..run.next, tip)
     }
 
-    /// Returns the first stored broadcast that may have been sent at or after `since`, and whether all
-    /// earlier ones are older.
+    /// Returns the first stored broadcast that may have been sent at or after `since`, and whether
+    /// all earlier ones are older.
     pub(super) fn first_since(&self, run_id: RunId, since: Stamp) -> (u64, bool) {
         let Some(run) = self.run(run_id) else { return (0, false) };
         let older = run.stored.partition_point(|(sent, _)| *sent < since);
-        (run.first() + older as u64, older > 0 || run.dropped.is_some_and(|sent| sent < since))
+        let is_start = older > 0 || run.dropped.is_some_and(|sent| sent < since);
+        (run.first() + older as u64, is_start)
     }
 
     pub(super) fn get(&self, run_id: RunId, sequence: u64) -> Option<&BroadcastMessage> {
@@ -150,13 +170,13 @@ impl MessageStore {
 
     pub(super) fn entry(&self, run_id: RunId, sequence: u64) -> Option<&(Stamp, BroadcastMessage)> {
         let run = self.run(run_id)?;
-        let at = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
-        run.stored.get(at)
+        let index = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
+        run.stored.get(index)
     }
 
     /// Returns the run of the stored message with the given tip.
-    pub(super) fn run_of(&self, message: &Tip) -> Option<RunId> {
-        self.tips.get(message).copied()
+    pub(super) fn run_of(&self, tip: &Tip) -> Option<RunId> {
+        self.tips.get(tip).copied()
     }
 
     /// Returns all runs that have stored messages.
@@ -172,17 +192,20 @@ impl MessageStore {
         &mut self.author(now, author).quota
     }
 
-    /// Starts tracking a run whose first message has been verified. If the author has then restarted too
-    /// often, ends its oldest run, and returns the next sequence number of each of its names.
+    /// Starts tracking a run whose first message has been verified. If the author has then
+    /// restarted too often, ends its oldest run, and returns the next sequence number of each of
+    /// its names.
     pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Vec<(RunId, u64)> {
         let author = self.author(now, run_id.author);
         let Entry::Vacant(entry) = author.runs.entry(run_id) else { return Vec::new() };
         entry.insert(Run::default());
+
         let numbers = BTreeSet::from_iter(author.runs.keys().map(|known| known.run));
         let Some(oldest) = numbers.into_iter().nth_back(BROADCAST_RUNS_MAX) else {
             return Vec::new();
         };
         author.floor = oldest + 1;
+
         let ended = author.runs.iter().take_while(|(known, _)| known.run <= oldest);
         let ended: Vec<_> = ended.map(|(known, run)| (*known, run.next)).collect();
         for (known, _) in &ended {
@@ -192,39 +215,49 @@ impl MessageStore {
         ended
     }
 
-    /// Appends the next message of a run, which was sent by `sent`.
+    /// Appends the next message of a run, which was sent no later than `sent`.
     pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
-        let (run_id, size, tip) = (message.run_id(), size(&message), tip(&message));
+        let run_id = message.run_id();
+        let size = size(&message);
+        let tip = tip(&message);
+
         let author = self.author(now, run_id.author);
         author.last_seen = now;
         let run = author.runs.entry(run_id).or_default();
         debug_assert_eq!(run.next, message.sequence(), "messages must be appended in order");
+
+        // Keep the times sorted, because `first_since` bisects them.
         let previous = run.stored.back().map_or(Stamp::MIN, |(sent, _)| *sent);
         run.stored.push_back((sent.max(previous), message));
         run.next += 1;
         run.bytes += size;
+
         self.tips.insert(tip, run_id);
         self.resize(run_id.author, size as isize);
         self.evict(run_id);
     }
 
-    /// Skips ahead to `next`, giving up on earlier sequence numbers, which were sent by `sent`. Drops the
-    /// run's stored messages, because the stored range must be contiguous.
+    /// Skips ahead to `next`, giving up on earlier broadcasts, which were sent no later than
+    /// `sent`. Drops the run's stored messages, because the stored range must be contiguous.
     pub(super) fn skip(&mut self, now: Mono, run_id: RunId, next: u64, sent: Stamp) {
         while self.drop_first(run_id) {}
         let run = self.author(now, run_id.author).runs.entry(run_id).or_default();
-        (run.next, run.dropped) = (next, Some(sent));
+        run.next = next;
+        run.dropped = Some(sent);
     }
 
-    /// Returns each run with its author's floor and its next sequence number.
-    pub(super) fn positions(&self) -> impl Iterator<Item = (RunId, u64, u64)> {
-        let authors = self.authors.values();
-        authors.flat_map(|author| {
-            author.runs.iter().map(|(run_id, run)| (*run_id, author.floor, run.next))
+    /// Returns the position of each run.
+    pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
+        self.authors.values().flat_map(|author| {
+            author.runs.iter().map(|(run_id, run)| Position {
+                run_id: *run_id,
+                floor: author.floor,
+                next: run.next,
+            })
         })
     }
 
-    pub(super) fn restore(&mut self, now: Mono, (run_id, floor, next): (RunId, u64, u64)) {
+    pub(super) fn restore(&mut self, now: Mono, Position { run_id, floor, next }: Position) {
         self.skip(now, run_id, next, Stamp::at(now));
         self.author(now, run_id.author).floor = floor;
     }
@@ -235,9 +268,10 @@ impl MessageStore {
 
     /// Records an equivocation in the run. Returns `true` if it is the first.
     pub(super) fn mark_equivocated(&mut self, run_id: RunId) -> bool {
-        let run =
-            self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id));
-        run.is_some_and(|run| !std::mem::replace(&mut run.equivocated, true))
+        let Some(run) = self.run_mut(run_id) else { return false };
+        let is_first = !run.equivocated;
+        run.equivocated = true;
+        is_first
     }
 
     /// Drops expired messages, and unknown authors that have been silent for `author_ttl`. If such
@@ -247,16 +281,18 @@ impl MessageStore {
             Duration::from_millis(sent.age(now)) >= BROADCAST_RETENTION
                 || validator.is_untimely(message)
         };
-        let old = |run: &Run| {
+        let count_old = |run: &Run| {
             run.stored.iter().take_while(|(sent, message)| is_old(*sent, message)).count()
         };
+
         let runs: Vec<_> = self.runs().collect();
         for run_id in runs {
-            let count = self.run(run_id).map_or(0, old);
+            let count = self.run(run_id).map_or(0, count_old);
             for _ in 0..count {
                 self.drop_first(run_id);
             }
         }
+
         let is_recent = |author: &Author| now.since(author.last_seen) < author_ttl;
         self.authors
             .retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
@@ -274,7 +310,8 @@ impl MessageStore {
         }
     }
 
-    /// Drops the oldest message of the author's largest run, so that one name cannot displace another.
+    /// Drops the oldest message of the author's largest run, so that one name cannot displace
+    /// another.
     fn drop_oldest_of(&mut self, author: MemberId) {
         let largest = self.authors[&author].runs.iter().max_by_key(|(_, run)| run.bytes);
         if let Some((run_id, _)) = largest {
@@ -282,11 +319,11 @@ impl MessageStore {
         }
     }
 
+    /// Drops the oldest stored message of a run. Returns `false` if there is none.
     fn drop_first(&mut self, run_id: RunId) -> bool {
-        let run =
-            self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id));
-        let Some(run) = run else { return false };
+        let Some(run) = self.run_mut(run_id) else { return false };
         let Some((sent, message)) = run.stored.pop_front() else { return false };
+
         run.dropped = Some(sent);
         run.bytes -= size(&message);
         self.tips.remove(&tip(&message));

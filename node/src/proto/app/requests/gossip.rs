@@ -54,11 +54,13 @@ impl Gossip {
         if self.due > io.now.mono {
             return;
         }
+
         for neighbour in io.view.ring_neighbours(self.ring) {
             if io.transport.is_up(&neighbour) {
                 outgoing.gossip(neighbour, content.clone(), self.timeout, io);
             }
         }
+
         self.due = io.now.mono + self.period;
         self.ring = (self.ring + 1) % self.rings;
     }

@@ -110,24 +110,27 @@ impl IncomingRequests {
 
     fn remove(&mut self, token: RequestToken) -> Option<IncomingRequest> {
         let request = self.requests.remove(&token)?;
-        self.bytes -= request.bytes;
         let from = request.from;
+
+        self.bytes -= request.bytes;
         match &request.state {
             State::Receiving(_) => self.receiving.set(from, token, request.bytes, 0),
             State::Queued { rest, .. } => self.queued.set(from, token, 1 + rest.len(), 0),
             State::Responding { rest, .. } => self.responses.set(from, token, 1 + rest.len(), 0),
             State::Deferred(_) | State::Handling => {}
         }
+
         if let Some(usage) = self.usage.get_mut(&from) {
             if !usage.queued.is_empty() {
                 self.unblocked.insert(from);
             }
             usage.deferred.remove(&token);
             usage.queued.remove(&token);
+
             usage.bytes -= request.bytes;
             usage.requests -= 1;
             if usage.requests == 0 {
-                self.usage.remove(&request.from);
+                self.usage.remove(&from);
             }
         }
         Some(request)
@@ -147,9 +150,11 @@ impl IncomingRequests {
             io.counters.requests_refused += 1;
             return None;
         }
+
         let token = RequestToken(self.next);
         self.next += 1;
         self.usage.entry(from).or_default().requests += 1;
+
         let request = IncomingRequest {
             from,
             purpose,
@@ -172,12 +177,14 @@ impl IncomingRequests {
     ) -> usize {
         let Some(from) = self.requests.get(&token).map(|request| request.from) else { return 0 };
         self.evict_to_fit(&from, budget, io);
-        // Read one byte past the limit to detect an oversized body.
+
         let capacity = self.capacity(&from);
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
         let max = request.purpose.max();
         ifrit_core::planted!(OversizedRequest => let max = usize::MAX);
         let State::Receiving(body) = &mut request.state else { return 0 };
+
+        // Read one byte past the limit to detect an oversized body.
         match io.transport.stream(stream).read(budget.min(capacity + 1), body) {
             Read::Bytes(read) if body.len() <= max && read <= capacity => {
                 io.counters.request_bytes_in += read as u64;
@@ -188,9 +195,13 @@ impl IncomingRequests {
                 let body = Bytes::from(std::mem::take(body));
                 request.state = State::Deferred(body);
                 self.mark_received(token);
-                match self.usage.get_mut(&from).filter(|usage| !usage.queued.is_empty()) {
-                    Some(usage) => _ = usage.deferred.insert(token),
-                    None => self.dispatch(token, io),
+
+                if let Some(usage) = self.usage.get_mut(&from)
+                    && !usage.queued.is_empty()
+                {
+                    usage.deferred.insert(token);
+                } else {
+                    self.dispatch(token, io);
                 }
             }
             Read::Bytes(_) | Read::Finished => self.refuse(token, io),
@@ -206,14 +217,21 @@ impl IncomingRequests {
         let State::Deferred(body) = std::mem::replace(&mut request.state, State::Handling) else {
             return;
         };
-        let (from, purpose, name) =
-            (request.from, request.purpose, std::mem::take(&mut request.name));
+
+        let from = request.from;
+        let purpose = request.purpose;
+        let name = std::mem::take(&mut request.name);
         tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
-        io.events.push_back(match purpose {
+
+        let event = match purpose {
             Purpose::Request => NodeEvent::Request { token, from, name, body },
             Purpose::Gossip => NodeEvent::Gossip { token, from, content: body },
-            Purpose::Echo => return self.respond(token, Ok(body), io),
-        });
+            Purpose::Echo => {
+                self.respond(token, Ok(body), io);
+                return;
+            }
+        };
+        io.events.push_back(event);
         io.counters.requests_in += 1;
     }
 
@@ -225,9 +243,13 @@ impl IncomingRequests {
         response: Result<Bytes, Failure>,
         io: &mut Io<'_>,
     ) {
-        let is_handling = |request: &&mut IncomingRequest| matches!(request.state, State::Handling);
-        let Some(request) = self.requests.get_mut(&token).filter(is_handling) else { return };
-        let (from, (status, rest)) = (request.from, encode(response));
+        let Some(request) = self.requests.get_mut(&token) else { return };
+        if !matches!(request.state, State::Handling) {
+            return;
+        }
+
+        let from = request.from;
+        let (status, rest) = encode(response);
         let bytes = 1 + rest.len();
         let is_next = self.usage.get(&from).is_none_or(|usage| usage.queued.is_empty());
         if is_next && self.responses.usage(&from) + bytes <= RESPONSE_BYTES_PER_PEER {
@@ -237,6 +259,8 @@ impl IncomingRequests {
             self.queued.set(from, token, 0, bytes);
             self.usage.entry(from).or_default().queued.insert(token);
         }
+
+        // Over the global limit, drop queued responses before those that are being sent.
         while self.queued.total() + self.responses.total() > RESPONSE_QUEUE_BYTES
             && let Some((_, largest)) = self.queued.largest().or_else(|| self.responses.largest())
         {
@@ -247,13 +271,17 @@ impl IncomingRequests {
     /// Starts sending a response, and charges the peer for it instead of the request.
     fn transmit(&mut self, token: RequestToken, status: u8, rest: Bytes, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
-        let (from, bytes) = (request.from, 1 + rest.len());
+        let from = request.from;
+        let bytes = 1 + rest.len();
+
         let released = std::mem::take(&mut request.bytes);
         request.state = State::Responding { rest, written: 0 };
         io.transport.stream(request.stream).set_header(vec![status]);
+
         self.usage.entry(from).or_default().bytes -= released;
         self.bytes -= released;
         self.responses.set(from, token, 0, bytes);
+
         self.flush(token, io);
     }
 
@@ -267,6 +295,7 @@ impl IncomingRequests {
                     self.dispatch(token, io);
                     continue;
                 };
+
                 let Some(State::Queued { status, rest }) =
                     self.requests.get(&token).map(|request| &request.state)
                 else {
@@ -275,6 +304,7 @@ impl IncomingRequests {
                 if self.responses.usage(&peer) + 1 + rest.len() > RESPONSE_BYTES_PER_PEER {
                     break;
                 }
+
                 usage.queued.remove(&token);
                 self.queued.set(peer, token, 1 + rest.len(), 0);
                 self.transmit(token, *status, rest.clone(), io);
@@ -347,13 +377,18 @@ impl IncomingRequests {
             }
             return;
         };
+
         match io.transport.stream(stream).write_part(rest, *written..rest.len()) {
             Ok(len) => {
                 *written += len;
                 io.counters.request_bytes_out += len as u64;
             }
-            Err(_) => return self.abandon(token, Reset::Dropped, io),
+            Err(_) => {
+                self.abandon(token, Reset::Dropped, io);
+                return;
+            }
         }
+
         if *written == rest.len() && io.transport.stream(stream).is_header_sent() {
             io.transport.stream(stream).finish();
             self.unacknowledged.insert(stream);
@@ -365,9 +400,11 @@ impl IncomingRequests {
     fn refuse(&mut self, token: RequestToken, io: &mut Io<'_>) {
         tracing::debug!(?token, "refusing request: quota exceeded or requester not live");
         io.counters.requests_refused += 1;
+
         let state = self.requests.get(&token).map(|request| &request.state);
         let has_run = !matches!(state, Some(State::Receiving(_) | State::Deferred(_)));
-        self.abandon(token, if has_run { Reset::Dropped } else { Reset::Refused }, io);
+        let reason = if has_run { Reset::Dropped } else { Reset::Refused };
+        self.abandon(token, reason, io);
     }
 
     fn abandon(&mut self, token: RequestToken, reason: Reset, io: &mut Io<'_>) {

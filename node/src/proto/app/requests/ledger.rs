@@ -40,6 +40,7 @@ impl<K: Ord + Copy> Ledger<K> {
         if old == new {
             return;
         }
+
         let account = self
             .accounts
             .entry(member)
@@ -49,8 +50,10 @@ impl<K: Ord + Copy> Ledger<K> {
         if new > 0 {
             account.entries.insert((new, key));
         }
+
         account.bytes = account.bytes - old + new;
         self.total = self.total - old + new;
+
         if account.entries.is_empty() {
             self.accounts.remove(&member);
         } else {

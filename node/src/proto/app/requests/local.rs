@@ -48,15 +48,13 @@ impl LocalRequests {
         if self.requests.len() >= REQUESTS_OUT_MAX {
             return Err(RequestError::Busy);
         }
+
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         self.requests.insert(id, deadline);
         self.deadlines.insert((deadline, id));
-        io.events.push_back(NodeEvent::Request {
-            token: RequestToken(id.0 | LOCAL),
-            from,
-            name,
-            body,
-        });
+
+        let token = RequestToken(id.0 | LOCAL);
+        io.events.push_back(NodeEvent::Request { token, from, name, body });
         Ok(())
     }
 
@@ -68,7 +66,8 @@ impl LocalRequests {
     ) {
         // Use the wire encoding, so that the same limits apply as between members.
         let (status, rest) = encode(response);
-        self.end(id, parse([&[status], &rest[..]].concat().into()), io);
+        let result = parse([&[status], &rest[..]].concat().into());
+        self.end(id, result, io);
     }
 
     /// Fails a request and cancels its handler. Does nothing if there is no such request.
@@ -78,6 +77,7 @@ impl LocalRequests {
         }
     }
 
+    /// Completes a request and reports the result. Returns `false` if there is no such request.
     fn end(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) -> bool {
         let Some(deadline) = self.requests.remove(&id) else { return false };
         self.deadlines.remove(&(deadline, id));

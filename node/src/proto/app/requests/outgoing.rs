@@ -92,6 +92,7 @@ impl Requests<'_> {
         let purpose = if matches!(to, Target::Echo(_)) { Purpose::Echo } else { Purpose::Request };
         let id = parts.outgoing.next_id();
         tracing::trace!(?id, ?to, len = body.len(), "sending request");
+
         let queued = if parts.is_closed {
             Err(RequestError::Cancelled)
         } else if body.len() > purpose.max() {
@@ -104,6 +105,7 @@ impl Requests<'_> {
         if let Err(error) = queued {
             io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
         }
+
         // Calls `OutgoingRequests::open` as soon as there is a link with stream credit.
         self.0.open_ready();
         id
@@ -209,6 +211,7 @@ impl OutgoingRequests {
         if self.requests.len() >= self.capacity || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
             return Err(RequestError::Busy);
         }
+
         match to {
             // A ping is still sent, because it serves to check the membership verdict.
             Target::Member(member) if io.view.is_gone(&member) => {
@@ -216,19 +219,16 @@ impl OutgoingRequests {
             }
             Target::Member(member) | Target::Echo(member) => {
                 let addrs =
-                    io.dials.admit(io.now, member, io.transport, io.view).map_err(|error| {
-                        match error {
-                            AddressError::Unknown => RequestError::UnknownMember,
-                            AddressError::Unreachable => RequestError::Unreachable,
-                        }
-                    })?;
+                    io.dials.admit(io.now, member, io.transport, io.view).map_err(request_error)?;
                 io.dials.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
             }
             Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
         }
+
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         self.bytes += body.len();
         self.deadlines.insert((deadline, id));
+
         let request = OutgoingRequest {
             to,
             deadline,
@@ -256,14 +256,9 @@ impl OutgoingRequests {
         io: &mut Io<'_>,
     ) {
         let id = self.next_id();
-        if let Err(error) = self.enqueue(
-            id,
-            Target::Member(to),
-            (Purpose::Gossip, Name::default()),
-            content,
-            timeout,
-            io,
-        ) {
+        let kind = (Purpose::Gossip, Name::default());
+        let queued = self.enqueue(id, Target::Member(to), kind, content, timeout, io);
+        if let Err(error) = queued {
             tracing::debug!(%to, %error, "skipping gossip");
         }
     }
@@ -272,8 +267,10 @@ impl OutgoingRequests {
     /// and connected.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
         if io.view.is_revoked(&to) {
-            return self.end(id, Err(RequestError::UnknownMember), io);
+            self.end(id, Err(RequestError::UnknownMember), io);
+            return;
         }
+
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
         }
@@ -281,24 +278,25 @@ impl OutgoingRequests {
     }
 
     fn next_id(&mut self) -> RequestId {
+        let id = RequestId(self.next);
         self.next += 1;
-        RequestId(self.next - 1)
+        id
     }
 
     /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let Some(request) = self.requests.get(&id) else { return false };
-        let (purpose, name) = (request.purpose, &request.name);
-        let header = stream_type::header(purpose.stream_type(), name);
-        let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else {
-            return false;
-        };
+        let purpose = request.purpose;
+        let header = stream_type::header(purpose.stream_type(), &request.name);
+        let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else { return false };
+
         io.dials.remove_waiter(&to, Waiter::Request(id));
         io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
             request.stream = Some(stream);
         }
         io.counters.requests_out += u64::from(purpose != Purpose::Echo);
+
         self.write(id, io);
         true
     }
@@ -310,15 +308,21 @@ impl OutgoingRequests {
         if request.finished {
             // Only the response is outstanding. If the peer refuses the stream, the next read
             // reports it.
-            return io.streams.mark_readable(stream);
+            io.streams.mark_readable(stream);
+            return;
         }
+
         match io.transport.stream(stream).write_part(&request.body, request.remaining()) {
             Ok(written) => {
                 request.written += written;
                 io.counters.request_bytes_out += written as u64;
             }
-            Err(_) => return self.end(id, Err(RequestError::Refused), io),
+            Err(_) => {
+                self.end(id, Err(RequestError::Refused), io);
+                return;
+            }
         }
+
         request.finished =
             request.written == request.body.len() && io.transport.stream(stream).is_header_sent();
         if request.finished {
@@ -375,6 +379,7 @@ impl OutgoingRequests {
         let Some(from) = request.to.member() else { return };
         let before = std::mem::replace(&mut request.charged, request.response.len());
         self.responses.set(from, id, before, request.charged);
+
         if self.responses.usage(&from) > RESPONSE_BYTES_FROM_PEER {
             self.end(id, Err(RequestError::Lost), io);
         }
@@ -408,11 +413,13 @@ impl OutgoingRequests {
         let Some(request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
         self.bytes -= request.body.len();
+
         let from = request.to.member();
         tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
         if let Some(from) = from {
             self.responses.set(from, id, request.charged, 0);
         }
+
         match (request.stream, request.to) {
             (Some(stream), _) => {
                 io.streams.remove(stream);
@@ -428,6 +435,7 @@ impl OutgoingRequests {
             }
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
+
         match (request.purpose, from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
                 io.events.push_back(NodeEvent::Reply { id, from, result });
@@ -437,9 +445,19 @@ impl OutgoingRequests {
             }
             (Purpose::Gossip, ..) => {}
         }
+
+        // A waiting request may now fit within the per-peer limit.
         if let Some(to) = from {
             io.dials.set_ready(to);
         }
+    }
+}
+
+/// Returns the error for a request whose recipient cannot be dialled.
+fn request_error(error: AddressError) -> RequestError {
+    match error {
+        AddressError::Unknown => RequestError::UnknownMember,
+        AddressError::Unreachable => RequestError::Unreachable,
     }
 }
 

@@ -32,6 +32,14 @@ pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
     [stream, granted].map(u64::to_be_bytes).concat()
 }
 
+/// Decodes a grant of [`GRANT_LEN`] bytes into the arguments of [`encode`].
+fn decode(grant: &[u8]) -> (u64, u64) {
+    let word = |at: usize| {
+        u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"))
+    };
+    (word(0), word(8))
+}
+
 /// Flow control state of one stream, for both directions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
@@ -129,14 +137,17 @@ impl Credit {
         if window.granted.saturating_sub(window.read) > window.size / 2 {
             return;
         }
+
         let growth = self.max_growth(key.link, window.size);
         window.size += growth;
         window.granted = window.read + window.size;
+
         // The stream's link is still open, so this never recreates the entry of a closed link.
         let share = self.links.entry(key.link).or_default();
         share.extra += growth;
         self.extra += growth;
         share.pending.insert(key, window.granted);
+
         io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
         self.send(to, key.link, io);
     }
@@ -144,11 +155,12 @@ impl Credit {
     /// Releases the credit of a closed stream for use by other streams.
     pub(crate) fn release(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&key.link) else { return };
-        let (extra, is_granted) = window.usage();
+        let (extra, is_extended) = window.usage();
         share.pending.remove(&key);
         share.extra -= extra;
         self.extra -= extra;
-        share.extended_streams -= u64::from(is_granted);
+        share.extended_streams -= u64::from(is_extended);
+
         io.transport.flow_control(key.link).scale_send_window(share.extended_streams);
         io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
     }
@@ -162,15 +174,24 @@ impl Credit {
                 let Some((key, granted)) = share.pending.pop_first() else { return };
                 share.send_buf = encode(key.number(), granted);
             }
+
             if share.send_stream.is_none() {
                 share.send_stream = io.transport.open_stream_on(link, vec![stream_type::CREDIT]);
-                share.send_stream.inspect(|key| io.streams.insert(*key, Owner::Credit(to)));
+                if let Some(key) = share.send_stream {
+                    io.streams.insert(key, Owner::Credit(to));
+                }
             }
             let Some(send_stream) = share.send_stream else { return };
+
             match io.transport.stream(send_stream).write(&share.send_buf) {
                 Ok(0) => return,
-                Ok(written) => drop(share.send_buf.drain(..written)),
-                Err(_) => return share.pending.clear(),
+                Ok(written) => {
+                    share.send_buf.drain(..written);
+                }
+                Err(_) => {
+                    share.pending.clear();
+                    return;
+                }
             }
         }
     }
@@ -198,6 +219,7 @@ impl Credit {
         if share.recv_stream != Some(key) {
             return none;
         }
+
         let read = match io.transport.stream(key).read(budget, &mut share.recv_buf) {
             Read::Bytes(read) => read,
             Read::Blocked => return none,
@@ -207,17 +229,16 @@ impl Credit {
                 return none;
             }
         };
+
         let complete_len = share.recv_buf.len() / GRANT_LEN * GRANT_LEN;
+        let complete: Vec<_> = share.recv_buf.drain(..complete_len).collect();
+
         let mut grants = Vec::new();
-        for grant in
-            share.recv_buf.drain(..complete_len).collect::<Vec<_>>().chunks_exact(GRANT_LEN)
-        {
-            let word = |at: usize| {
-                u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"))
-            };
-            let stream = key.on_same_link(word(0)).and_then(|stream| io.streams.owner(stream));
-            if let Some(Owner::Messages(id)) = stream {
-                grants.push((id, word(8)));
+        for grant in complete.chunks_exact(GRANT_LEN) {
+            let (stream, granted) = decode(grant);
+            let owner = key.on_same_link(stream).and_then(|stream| io.streams.owner(stream));
+            if let Some(Owner::Messages(id)) = owner {
+                grants.push((id, granted));
             }
         }
         (read, grants)
@@ -235,6 +256,7 @@ impl Credit {
         if limit <= window.limit {
             return false;
         }
+
         let is_first = window.limit == STREAM_INITIAL_WINDOW;
         window.limit = limit;
         if is_first && let Some(share) = self.links.get_mut(&link) {

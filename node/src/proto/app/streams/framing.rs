@@ -126,6 +126,7 @@ impl Framing {
             // Nothing is pending, or the message was dropped together with its stream.
             return streams.check_sending(id, io).map(|()| Sent::Complete);
         };
+
         let result = loop {
             let (part, from) = match message.written.checked_sub(PREFIX) {
                 Some(written) => (&message.body, written),
@@ -135,6 +136,7 @@ impl Framing {
                 Ok(written) => written,
                 Err(error) => break Err(error),
             };
+
             message.written += written;
             if from + written < part.len() {
                 return Ok(Sent::Pending);
@@ -143,6 +145,7 @@ impl Framing {
                 break Ok(Sent::Complete);
             }
         };
+
         self.drop_outgoing(id);
         result
     }
@@ -175,12 +178,14 @@ impl Framing {
                 buf: Vec::new(),
                 state: ReadState::Prefix,
             });
+
             let missing = match (message.state, message.buf.first_chunk()) {
                 (ReadState::Body(len), _) if message.buf.len() == len => {
                     return Ok(Received::Message(std::mem::take(&mut message.buf).into()));
                 }
                 (ReadState::Body(len), _) => len - message.buf.len(),
                 (ReadState::Prefix, None) => PREFIX - message.buf.len(),
+                // The prefix is complete, but the body has no memory yet.
                 (_, prefix) => {
                     let len = prefix.map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize);
                     if len > STREAM_MESSAGE_MAX {
@@ -193,6 +198,7 @@ impl Framing {
                     return Ok(Received::Blocked);
                 }
             };
+
             let is_between_messages = message.state == ReadState::Prefix && message.buf.is_empty();
             match streams.read(id, budget, missing, &mut message.buf, io)? {
                 StreamRead::Bytes(_) => {}
@@ -214,29 +220,31 @@ impl Framing {
         io: &mut Io<'_>,
     ) -> bool {
         let fits = self.reserved.get(&peer).copied().unwrap_or(0) + len <= STREAM_BYTES_PER_PEER;
-        while fits && self.reserved_total + len > STREAM_BYTES_TOTAL && self.evict(streams, io) {}
-        let Some(message) = self.incoming.get_mut(&id) else { return false };
-        match (fits, message.state) {
-            (true, state) => {
-                message.state = ReadState::Body(len);
-                message.buf = Vec::with_capacity(len);
-                *self.reserved.entry(peer).or_default() += len;
-                self.reserved_total += len;
-                if state == ReadState::Waiting {
-                    self.dequeue(peer, id);
-                }
+        while fits && self.reserved_total + len > STREAM_BYTES_TOTAL {
+            if !self.evict(streams, io) {
+                break;
             }
-            (false, ReadState::Waiting) => {}
-            (false, _) => {
-                message.state = ReadState::Waiting;
-                let queue = self.waiting.entry(peer).or_default();
-                if self.woken == Some(id) {
-                    // The stream keeps its place, and later streams wait behind it.
-                    queue.push_front(id);
-                    self.released.remove(&peer);
-                } else {
-                    queue.push_back(id);
-                }
+        }
+
+        let Some(message) = self.incoming.get_mut(&id) else { return false };
+        let was_waiting = message.state == ReadState::Waiting;
+        if fits {
+            message.state = ReadState::Body(len);
+            message.buf = Vec::with_capacity(len);
+            *self.reserved.entry(peer).or_default() += len;
+            self.reserved_total += len;
+            if was_waiting {
+                self.dequeue(peer, id);
+            }
+        } else if !was_waiting {
+            message.state = ReadState::Waiting;
+            let queue = self.waiting.entry(peer).or_default();
+            if self.woken == Some(id) {
+                // The stream keeps its place, and later streams wait behind it.
+                queue.push_front(id);
+                self.released.remove(&peer);
+            } else {
+                queue.push_back(id);
             }
         }
         fits
@@ -253,6 +261,7 @@ impl Framing {
         let Some((&id, _)) = peer_messages.max_by_key(|(_, message)| message.reserved()) else {
             return false;
         };
+
         tracing::debug!(?id, %peer, "evicting a partial message");
         self.drop_incoming(id);
         streams.stop(id, CODE_BUSY, io);
@@ -295,10 +304,12 @@ impl Framing {
     /// Drops the state of a stream's current message, and releases its memory.
     pub(crate) fn drop_incoming(&mut self, id: StreamId) {
         let Some(message) = self.incoming.remove(&id) else { return };
-        let (peer, bytes) = (message.peer, message.reserved());
+        let peer = message.peer;
         if message.state == ReadState::Waiting {
             self.dequeue(peer, id);
         }
+
+        let bytes = message.reserved();
         if let Entry::Occupied(mut reserved) = self.reserved.entry(peer) {
             *reserved.get_mut() -= bytes;
             self.reserved_total -= bytes;
@@ -306,6 +317,7 @@ impl Framing {
                 reserved.remove();
             }
         }
+
         if message.state != ReadState::Prefix && self.waiting.contains_key(&peer) {
             self.released.insert(peer);
         }

@@ -56,16 +56,17 @@ impl LocalStreams {
     pub(crate) fn open(&mut self, me: MemberId, name: Name, events: &mut Events) -> StreamId {
         let id = StreamId(LOCAL | self.next);
         self.next += 2;
-        let result =
-            if self.pipes.len() / 2 < STREAMS_PER_PEER { Ok(()) } else { Err(StreamError::Busy) };
+
+        let has_capacity = self.pipes.len() / 2 < STREAMS_PER_PEER;
+        let result = if has_capacity { Ok(()) } else { Err(StreamError::Busy) };
         events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result }));
-        if result.is_ok() {
-            self.pipes.extend([id, other_end(id)].map(|id| (id, Pipe::default())));
-            events.push_back(NodeEvent::Stream(StreamEvent::Incoming {
-                id: other_end(id),
-                from: me,
-                name,
-            }));
+
+        if has_capacity {
+            let accepted = other_end(id);
+            self.pipes.insert(id, Pipe::default());
+            self.pipes.insert(accepted, Pipe::default());
+            let incoming = StreamEvent::Incoming { id: accepted, from: me, name };
+            events.push_back(NodeEvent::Stream(incoming));
         }
         id
     }
@@ -94,6 +95,7 @@ impl LocalStreams {
         if pipe.is_full() {
             return Err(StreamError::Busy);
         }
+
         if pipe.messages.is_empty() {
             events.push_back(NodeEvent::Stream(StreamEvent::Readable { id: other_end(id) }));
         }
@@ -117,12 +119,14 @@ impl LocalStreams {
             .get_mut(&sender)
             .filter(|pipe| pipe.stopped.is_none())
             .ok_or(StreamError::Closed)?;
+
         let was_full = pipe.is_full();
         let Some(message) = pipe.messages.pop_front() else {
             let Some(end) = pipe.end else { return Ok(Received::Blocked) };
             self.pipes.remove(&sender);
             return end.map(|()| Received::Finished);
         };
+
         pipe.bytes -= MESSAGE_OVERHEAD + message.len();
         if was_full && !pipe.is_full() {
             events.push_back(NodeEvent::Stream(StreamEvent::Writable { id: sender }));
@@ -147,7 +151,9 @@ impl LocalStreams {
     pub(super) fn stop(&mut self, id: StreamId, code: u32, events: &mut Events) {
         let sender = other_end(id);
         match self.pipes.get_mut(&sender) {
-            Some(pipe) if pipe.end.is_some() => _ = self.pipes.remove(&sender),
+            Some(pipe) if pipe.end.is_some() => {
+                self.pipes.remove(&sender);
+            }
             Some(pipe) if pipe.stopped.is_none() => {
                 if pipe.is_full() {
                     events.push_back(NodeEvent::Stream(StreamEvent::Writable { id: sender }));
@@ -160,15 +166,15 @@ impl LocalStreams {
 
     /// Ends all streams when the node shuts down.
     pub(crate) fn end_all(&mut self, events: &mut Events) {
+        let ended = |id| NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Stopped });
+
         let pipes = std::mem::take(&mut self.pipes);
         for &id in pipes.keys() {
-            let unlisted = Some(other_end(id)).filter(|other| !pipes.contains_key(other));
-            for id in unlisted.into_iter().chain([id]) {
-                events.push_back(NodeEvent::Stream(StreamEvent::Ended {
-                    id,
-                    reason: StreamError::Stopped,
-                }));
+            // If the other end's own pipe is gone, this loop does not visit that end.
+            if !pipes.contains_key(&other_end(id)) {
+                events.push_back(ended(other_end(id)));
             }
+            events.push_back(ended(id));
         }
     }
 }

@@ -69,6 +69,21 @@ struct AppStream {
     window: Window,
 }
 
+impl AppStream {
+    fn is_closed(&self) -> bool {
+        self.sending == HalfState::Closed && self.receiving == HalfState::Closed
+    }
+
+    /// Returns `true` if the stream counts towards [`Messages::unfinished`].
+    fn is_unfinished(&self) -> bool {
+        match self.sending {
+            HalfState::Open => self.initiator == LinkUse::RemoteStream || self.is_finish_pending,
+            HalfState::Finishing => true,
+            HalfState::Closed => false,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     next: u64,
@@ -98,7 +113,7 @@ impl Messages {
     }
 
     fn is_full(&self, peer: &MemberId, initiator: LinkUse) -> bool {
-        let side = usize::from(initiator == LinkUse::RemoteStream);
+        let side = side_index(initiator);
         let count = self.per_peer.get(peer).map_or(0, |counts| counts[side]);
         let left = STREAMS_TOTAL - self.total[side];
         match initiator {
@@ -108,11 +123,11 @@ impl Messages {
     }
 
     fn add(&mut self, peer: MemberId, initiator: LinkUse, key: Option<StreamKey>) -> StreamId {
-        let side = usize::from(initiator == LinkUse::RemoteStream);
+        let side = side_index(initiator);
         self.per_peer.entry(peer).or_default()[side] += 1;
         self.total[side] += 1;
-        let id = StreamId(self.next);
-        self.next += 1;
+
+        let id = self.next_id();
         let stream = AppStream {
             peer,
             name: Name::default(),
@@ -130,13 +145,20 @@ impl Messages {
         id
     }
 
+    fn next_id(&mut self) -> StreamId {
+        let id = StreamId(self.next);
+        self.next += 1;
+        id
+    }
+
     fn remove(&mut self, id: StreamId) -> Option<AppStream> {
         let stream = self.streams.remove(&id)?;
         self.deferred.remove(&id);
         if let Some(at) = stream.deadline {
             self.deadlines.remove(&(at, id));
         }
-        let side = usize::from(stream.initiator == LinkUse::RemoteStream);
+
+        let side = side_index(stream.initiator);
         self.total[side] -= 1;
         if let Some(counts) = self.per_peer.get_mut(&stream.peer) {
             counts[side] -= 1;
@@ -166,28 +188,26 @@ impl Messages {
             Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
             Err(AddressError::Unreachable) => Err(StreamError::Unreachable),
         };
-        match admitted {
-            Ok(addrs) => {
-                let id = self.add(to, LinkUse::LocalStream, None);
-                let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
-                self.deadlines.insert((deadline, id));
-                self.streams.entry(id).and_modify(|stream| {
-                    stream.deadline = Some(deadline);
-                    stream.name = name;
-                });
-                io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
-                id
-            }
+        let addrs = match admitted {
+            Ok(addrs) => addrs,
             Err(error) => {
-                let id = StreamId(self.next);
-                self.next += 1;
-                io.events.push_back(NodeEvent::Stream(StreamEvent::Connected {
-                    id,
-                    result: Err(error),
-                }));
-                id
+                let id = self.next_id();
+                let failed = StreamEvent::Connected { id, result: Err(error) };
+                io.events.push_back(NodeEvent::Stream(failed));
+                return id;
             }
+        };
+
+        let id = self.add(to, LinkUse::LocalStream, None);
+        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        self.deadlines.insert((deadline, id));
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.deadline = Some(deadline);
+            stream.name = name;
         }
+
+        io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
+        id
     }
 
     /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if
@@ -196,6 +216,7 @@ impl Messages {
         let Some(stream) = self.streams.get(&id) else { return false };
         let header = stream_type::header(stream_type::MESSAGES, &stream.name);
         let Some(key) = io.open_stream(to, header, Owner::Messages(id)) else { return false };
+
         io.dials.remove_waiter(&to, Waiter::Stream(id));
         io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
         if let Some(stream) = self.streams.get_mut(&id) {
@@ -204,6 +225,7 @@ impl Messages {
                 self.deadlines.remove(&(at, id));
             }
         }
+
         tracing::trace!(?id, %to, "opened stream");
         io.counters.streams_out += 1;
         io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Ok(()) }));
@@ -214,8 +236,8 @@ impl Messages {
     pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
         if let Some(stream) = self.remove(id) {
             io.dials.remove_waiter(&stream.peer, Waiter::Stream(id));
-            io.events
-                .push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
+            let failed = StreamEvent::Connected { id, result: Err(error) };
+            io.events.push_back(NodeEvent::Stream(failed));
         }
     }
 
@@ -230,8 +252,10 @@ impl Messages {
         if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
             return None;
         }
+
         let id = self.add(from, LinkUse::RemoteStream, Some(key));
         io.uses.begin(io.now, key.link, LinkUse::RemoteStream, io.transport);
+
         tracing::trace!(?id, %from, "accepted stream");
         io.counters.streams_in += 1;
         io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, name }));
@@ -256,6 +280,7 @@ impl Messages {
             self.deferred.insert(id);
             return Ok(StreamRead::Blocked);
         }
+
         let (read, outcome) = match stream.receiving {
             // The end of the stream arrived with the previous read.
             HalfState::Finishing => (0, Read::Finished),
@@ -263,6 +288,7 @@ impl Messages {
         };
         *budget -= read;
         io.counters.stream_bytes_in += read as u64;
+
         if read > 0 {
             if outcome == Read::Finished {
                 stream.receiving = HalfState::Finishing;
@@ -271,6 +297,7 @@ impl Messages {
             }
             return Ok(StreamRead::Bytes(read));
         }
+
         match outcome {
             Read::Finished => {
                 stream.receiving = HalfState::Closed;
@@ -296,9 +323,9 @@ impl Messages {
 
     /// Reports streams that ran out of budget in the previous turn as readable.
     pub(crate) fn resume_deferred(&mut self, events: &mut VecDeque<NodeEvent>) {
-        let deferred = std::mem::take(&mut self.deferred);
-        events
-            .extend(deferred.into_iter().map(|id| NodeEvent::Stream(StreamEvent::Readable { id })));
+        for id in std::mem::take(&mut self.deferred) {
+            events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
+        }
     }
 
     /// Writes as much of `message` as flow control allows, starting at offset `from`.
@@ -314,6 +341,7 @@ impl Messages {
         if stream.sending != HalfState::Open || stream.is_finish_pending {
             return Err(StreamError::Closed);
         }
+
         let left = message.len().saturating_sub(from);
         let begin = message.len() - left;
         let part = begin..begin + stream.window.send_capacity(left);
@@ -353,6 +381,7 @@ impl Messages {
             self.on_stopped(id, io);
             return Err(cause.into());
         }
+
         // The peer cannot dispatch the stream without its type byte, so send that byte before
         // finishing.
         stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
@@ -365,7 +394,11 @@ impl Messages {
 
     pub(crate) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
+        let Some(key) = stream.key else {
+            self.fail(id, StreamError::Closed, io);
+            return;
+        };
+
         if stream.sending != HalfState::Closed {
             stream.sending = HalfState::Closed;
             io.transport.stream(key).reset(Reset::Code(code));
@@ -375,7 +408,11 @@ impl Messages {
 
     pub(crate) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
+        let Some(key) = stream.key else {
+            self.fail(id, StreamError::Closed, io);
+            return;
+        };
+
         if stream.receiving != HalfState::Closed {
             stream.receiving = HalfState::Closed;
             io.transport.stream(key).stop(Reset::Code(code));
@@ -386,8 +423,9 @@ impl Messages {
     pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.receiving != HalfState::Closed
-            && !std::mem::replace(&mut stream.is_readable_reported, true)
+            && !stream.is_readable_reported
         {
+            stream.is_readable_reported = true;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
         }
     }
@@ -399,25 +437,28 @@ impl Messages {
         if stream.sending == HalfState::Closed {
             return;
         }
+
         if let Some(cause) = io.transport.stream(key).stopped() {
             if stream.sending == HalfState::Finishing || stream.is_finish_pending {
-                io.events.push_back(NodeEvent::Stream(StreamEvent::Delivered {
-                    id,
-                    result: Err(cause.into()),
-                }));
+                let failed = StreamEvent::Delivered { id, result: Err(cause.into()) };
+                io.events.push_back(NodeEvent::Stream(failed));
                 self.on_stopped(id, io);
-            } else if std::mem::take(&mut stream.blocked) {
+            } else if stream.blocked {
+                stream.blocked = false;
                 // The next write returns the error.
                 io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
             return;
         }
+
+        // An empty write sends what remains of the header.
         let _ = io.transport.stream(key).write(&[]);
         if stream.is_finish_pending && io.transport.stream(key).is_header_sent() {
             stream.is_finish_pending = false;
             stream.sending = HalfState::Finishing;
             io.transport.stream(key).finish();
-        } else if std::mem::take(&mut stream.blocked) {
+        } else if stream.blocked {
+            stream.blocked = false;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
         }
     }
@@ -437,9 +478,9 @@ impl Messages {
         let (read, grants) = self.credit.read(key, budget, io);
         for (id, limit) in grants {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
-            if self.credit.extend(key.link, &mut stream.window, limit, io)
-                && std::mem::take(&mut stream.blocked)
-            {
+            let is_extended = self.credit.extend(key.link, &mut stream.window, limit, io);
+            if is_extended && stream.blocked {
+                stream.blocked = false;
                 io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
         }
@@ -447,12 +488,10 @@ impl Messages {
     }
 
     fn remove_if_closed(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let is_closed = |stream: &AppStream| {
-            (stream.sending, stream.receiving) == (HalfState::Closed, HalfState::Closed)
-        };
-        if !self.streams.get(&id).is_some_and(is_closed) {
+        if !self.streams.get(&id).is_some_and(AppStream::is_closed) {
             return;
         }
+
         let Some(stream) = self.remove(id) else { return };
         if let Some(key) = stream.key {
             io.streams.remove(key);
@@ -475,24 +514,19 @@ impl Messages {
         if let Some(key) = stream.key {
             io.transport.stream(key).abandon(Reset::Dropped);
         }
+
         stream.sending = HalfState::Closed;
         stream.receiving = HalfState::Closed;
         self.remove_if_closed(id, io);
-        io.events
-            .push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Lost }));
+
+        let ended = StreamEvent::Ended { id, reason: StreamError::Lost };
+        io.events.push_back(NodeEvent::Stream(ended));
     }
 
     /// Returns the number of incoming streams whose sending half is open, and of finished streams
     /// whose data has not been acknowledged.
     pub(crate) fn unfinished(&self) -> usize {
-        let is_unfinished = |stream: &&AppStream| match stream.sending {
-            HalfState::Open => {
-                stream.initiator == LinkUse::RemoteStream || stream.is_finish_pending
-            }
-            HalfState::Finishing => true,
-            HalfState::Closed => false,
-        };
-        self.streams.values().filter(is_unfinished).count()
+        self.streams.values().filter(|stream| stream.is_unfinished()).count()
     }
 
     /// Fails all streams that could not be opened before their deadline.
@@ -528,10 +562,15 @@ impl Messages {
     }
 }
 
+/// Returns the index of the side that opened a stream in the stream counts of [`Messages`].
+fn side_index(initiator: LinkUse) -> usize {
+    usize::from(initiator == LinkUse::RemoteStream)
+}
+
 /// Returns the error for a stream that no longer exists. The cause may be in an event that the
 /// application has not polled yet.
 fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
-    let end = |event: &NodeEvent| match event {
+    let reason = |event: &NodeEvent| match event {
         NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: cause }) if *ended == id => {
             Some(*cause)
         }
@@ -540,7 +579,7 @@ fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
         }
         _ => None,
     };
-    io.events.iter().find_map(end).unwrap_or(StreamError::Closed)
+    io.events.iter().find_map(reason).unwrap_or(StreamError::Closed)
 }
 
 impl From<Reset> for StreamError {

@@ -47,6 +47,7 @@ impl Stream<'_> {
         if LocalStreams::owns(self.id) {
             return self.session.parts.local_streams.send(self.id, message, self.session.io.events);
         }
+
         self.session.parts.framing.enqueue(self.id, message)?;
         self.flush()
     }
@@ -73,8 +74,7 @@ impl Stream<'_> {
         parts.framing.flush(self.id, &mut parts.messages, io)
     }
 
-    /// Receives the next message. Reads no more than the remaining
-    /// 256 KiB budget of this turn.
+    /// Receives the next message. Reads no more than the remaining 256 KiB budget of this turn.
     ///
     /// # Errors
     /// Fails if the peer has reset the stream, finished it in the middle of a message or exceeded
@@ -98,6 +98,7 @@ impl Stream<'_> {
         if LocalStreams::owns(self.id) {
             return parts.local_streams.finish(self.id, io.events);
         }
+
         if parts.framing.is_sending(self.id) {
             return Err(StreamError::Busy);
         }
@@ -109,8 +110,10 @@ impl Stream<'_> {
     pub fn reset(&mut self, code: u32) {
         let Session { parts, io } = &mut self.session;
         if LocalStreams::owns(self.id) {
-            return parts.local_streams.reset(self.id, code, io.events);
+            parts.local_streams.reset(self.id, code, io.events);
+            return;
         }
+
         parts.framing.drop_outgoing(self.id);
         parts.messages.reset(self.id, code, io);
     }
@@ -119,8 +122,10 @@ impl Stream<'_> {
     pub fn stop(&mut self, code: u32) {
         let Session { parts, io } = &mut self.session;
         if LocalStreams::owns(self.id) {
-            return parts.local_streams.stop(self.id, code, io.events);
+            parts.local_streams.stop(self.id, code, io.events);
+            return;
         }
+
         parts.framing.drop_incoming(self.id);
         parts.messages.stop(self.id, code, io);
     }

@@ -113,6 +113,7 @@ fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
 fn r14_failed_renewal_is_retried_with_backoff() {
     let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY);
     let waits: Vec<_> = attempts.windows(2).map(|pair| pair[1] - pair[0]).collect();
+
     assert!((8..40).contains(&attempts.len()), "{waits:?}");
     assert!(waits[0] <= RETRY_MIN * 3 / 2, "{waits:?}");
     assert!(waits.iter().all(|wait| *wait <= RETRY_MAX * 3 / 2), "{waits:?}");
@@ -124,6 +125,7 @@ fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
     let overlap = DAY * 7;
     let due: Vec<_> =
         (0..20).map(|seed| rotated(overlap, seed).renewal().since(ISSUED + ROTATED)).collect();
+
     assert!(due.iter().all(|due| *due <= overlap / 2), "{due:?}");
     assert!(spread(&due) > overlap / 4, "{due:?}");
 }
@@ -132,6 +134,7 @@ fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
 fn r14_retries_are_frequent_during_a_short_rotation_and_rare_afterwards() {
     let overlap = Duration::from_secs(60);
     let attempts = failed_renewals(rotated(overlap, 1), ROTATED, ROTATED + overlap + HOUR * 12);
+
     let within = attempts.iter().filter(|at| **at < ROTATED + overlap).count();
     assert!((8..100).contains(&within), "{attempts:?}");
     assert!(attempts.len() - within < 40, "{attempts:?}");
@@ -143,6 +146,7 @@ fn r14_only_a_newer_certificate_is_installed() {
     let same = schedule.identity.certificate.clone();
     let mut later = identity(&authority(), DAY).certificate;
     later.not_before = later.not_before + HOUR;
+
     assert!(schedule.on_renewed(at(HOUR), &later));
     assert!(!schedule.on_renewed(at(HOUR), &same));
     assert!(schedule.retry.is_some());
