@@ -108,11 +108,9 @@ impl Runtime for Tokio {
         Some(Isolation {
             spawn: Box::new(move |task| drop(application.spawn(task))),
             block_on: |task| {
-                runtime::Builder::new_current_thread()
-                    .enable_io()
-                    .enable_time()
-                    .build()?
-                    .block_on(task);
+                let executor =
+                    runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
+                executor.block_on(task);
                 Ok(())
             },
         })

@@ -63,18 +63,19 @@ impl Clock {
     #[cfg(feature = "driver")]
     pub(crate) fn instant(&self, at: Mono) -> Option<Instant> {
         let (.., suspended) = (self.read)();
-        self.origin.checked_add((at - self.since_origin(suspended)).since(Mono(0)))
+        let awake = (at - self.suspended_since_origin(suspended)).since(Mono(0));
+        self.origin.checked_add(awake)
     }
 
     fn read(&self) -> (Instant, SystemTime) {
         let (now, wall, suspended) = (self.read)();
-        (now + self.since_origin(suspended), wall)
+        (now + self.suspended_since_origin(suspended), wall)
     }
 
-    fn since_origin(&self, suspended: Duration) -> Duration {
-        Some(suspended.saturating_sub(self.suspended))
-            .filter(|time| *time >= SUSPEND_MIN)
-            .unwrap_or_default()
+    /// Returns the part of the machine's `total` time in suspend that falls after the origin.
+    fn suspended_since_origin(&self, total: Duration) -> Duration {
+        let time = total.saturating_sub(self.suspended);
+        if time >= SUSPEND_MIN { time } else { Duration::ZERO }
     }
 }
 
@@ -86,9 +87,13 @@ pub(crate) fn suspended() -> Duration {
 
     // Preemption between the two readings understates the difference, so keep the maximum.
     static HIGHEST: AtomicI64 = AtomicI64::new(0);
-    let (boot, awake) = (clock_gettime(ClockId::Boottime), clock_gettime(ClockId::Monotonic));
+
+    let boot = clock_gettime(ClockId::Boottime);
+    let awake = clock_gettime(ClockId::Monotonic);
     let micros = (boot.tv_sec - awake.tv_sec) * 1_000_000 + (boot.tv_nsec - awake.tv_nsec) / 1_000;
-    Duration::from_micros(HIGHEST.fetch_max(micros, Ordering::Relaxed).max(micros).unsigned_abs())
+
+    let previous = HIGHEST.fetch_max(micros, Ordering::Relaxed);
+    Duration::from_micros(previous.max(micros).unsigned_abs())
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android")))]

@@ -6,7 +6,7 @@
 
 mod choice;
 
-use super::WeakClient;
+use super::{Stopped, WeakClient};
 use crate::{
     driver::{Runtime, tasks::in_span},
     store,
@@ -56,8 +56,14 @@ struct Targets {
     /// Most recently detected address.
     detected: Option<IpAddr>,
     choice: Choice,
-    /// The data directory, and the proven addresses that are saved in it.
-    saved: Option<(PathBuf, Vec<IpAddr>)>,
+    saved: Option<Saved>,
+}
+
+/// The data directory, and the proven addresses that are saved in it.
+#[derive(Clone, Debug)]
+struct Saved {
+    dir: PathBuf,
+    proven: Vec<IpAddr>,
 }
 
 impl AutoAddress {
@@ -67,14 +73,14 @@ impl AutoAddress {
         host: Option<String>,
         seeds: Vec<String>,
     ) -> Self {
-        let (is_ipv6, is_unspecified) = (listen.is_ipv6(), listen.ip().is_unspecified());
+        let is_unspecified = listen.ip().is_unspecified();
         Self(Arc::new(Mutex::new(Targets {
             is_automatic: is_unspecified && configured.is_empty() && host.is_none(),
             is_unresolved: false,
             is_unspecified,
             configured,
             host,
-            is_ipv6,
+            is_ipv6: listen.is_ipv6(),
             ca: None,
             seeds,
             detected: None,
@@ -86,22 +92,24 @@ impl AutoAddress {
     /// Starts from the addresses that earlier runs have proven. Blocks on disk I/O.
     pub(super) fn resume(&self, dir: PathBuf) {
         let proven = store::proven_addresses(&dir);
+
         let mut targets = self.targets();
         for ip in &proven {
             if ip.is_ipv4() || targets.is_ipv6 {
                 targets.choice.on_evidence(*ip, true);
             }
         }
-        targets.saved = Some((dir, proven));
+        targets.saved = Some(Saved { dir, proven });
     }
 
     /// Saves the proven addresses if they have changed. The next check repeats a failed attempt.
     async fn save<R: Runtime>(&self, runtime: &R) {
         let Targets { choice, saved, .. } = self.targets().clone();
         let proven = choice.proven().to_vec();
-        let Some((dir, _)) = saved.filter(|(_, saved)| *saved != proven) else { return };
+        let Some(Saved { dir, .. }) = saved.filter(|saved| saved.proven != proven) else { return };
 
-        let save = move || store::save_proven_addresses(&dir, &proven).map(|()| (dir, proven));
+        let save =
+            move || store::save_proven_addresses(&dir, &proven).map(|()| Saved { dir, proven });
         match runtime.spawn_blocking(save).await {
             Some(Ok(saved)) => self.targets().saved = Some(saved),
             Some(Err(error)) => tracing::debug!(%error, "failed to save the proven addresses"),
@@ -153,6 +161,7 @@ impl AutoAddress {
         if ip.is_none() {
             tracing::warn!("host has no externally reachable address yet; retrying every second");
         }
+
         self.targets().detected = ip;
         SocketAddr::new(ip.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), 0)
     }
@@ -160,9 +169,10 @@ impl AutoAddress {
     /// Logs when the advertised host name ceases to resolve, and when it does again.
     fn log_resolution(&self, is_resolved: bool) {
         let mut targets = self.targets();
-        let was_resolved = !std::mem::replace(&mut targets.is_unresolved, !is_resolved);
-        let host = targets.host.as_deref();
+        let was_resolved = !targets.is_unresolved;
+        targets.is_unresolved = !is_resolved;
 
+        let host = targets.host.as_deref();
         match (was_resolved, is_resolved) {
             (true, false) => tracing::warn!(
                 host,
@@ -175,8 +185,8 @@ impl AutoAddress {
 
     /// Returns the most recently detected address, or detects it now. Never blocks on DNS.
     pub(super) fn cached_or_detect(&self) -> SocketAddr {
-        let found = self.targets().detected;
-        found.map_or_else(|| self.detect(true), |ip| SocketAddr::new(ip, 0))
+        let detected = self.targets().detected;
+        detected.map_or_else(|| self.detect(true), |ip| SocketAddr::new(ip, 0))
     }
 }
 
@@ -185,12 +195,14 @@ impl Targets {
     /// no name or it does not resolve. Blocks on DNS.
     fn resolve_host(&self) -> Option<Vec<SocketAddr>> {
         let host = self.host.as_deref()?;
+        // The name may lack a port. Port 0 is later replaced with the listening port.
         let found = host.to_socket_addrs().or_else(|_| (host, 0).to_socket_addrs());
         let mut addrs: Vec<_> =
             found.into_iter().flatten().filter(|addr| addr.is_ipv4() || self.is_ipv6).collect();
         if addrs.is_empty() {
             return None;
         }
+
         // Name servers rotate their records, which must not count as a change.
         addrs.sort_unstable();
         addrs.dedup();
@@ -200,25 +212,29 @@ impl Targets {
 
     /// Resolves the targets to socket addresses. Blocks on DNS lookups.
     fn resolve(&self, skip_dns: bool) -> Resolved {
-        let mut resolved = Resolved { addrs: Vec::new(), is_blind: false };
+        let mut addrs = Vec::new();
         for name in self.ca.iter().chain(&self.seeds) {
-            let mut addrs = Vec::new();
-            if !skip_dns || name.parse::<SocketAddr>().is_ok() {
-                addrs.extend(name.to_socket_addrs().into_iter().flatten());
+            if skip_dns && name.parse::<SocketAddr>().is_err() {
+                continue;
             }
-            addrs.sort_by_key(SocketAddr::is_ipv4);
-            resolved.addrs.extend(addrs);
+
+            let mut found: Vec<_> = name.to_socket_addrs().into_iter().flatten().collect();
+            found.sort_by_key(SocketAddr::is_ipv4); // IPv6 first
+            addrs.extend(found);
         }
 
-        resolved.is_blind =
-            resolved.addrs.is_empty() && (self.ca.is_some() || !self.seeds.is_empty());
-        resolved.addrs.extend(REMOTE_ADDRS);
-        resolved.addrs.retain(|target| target.is_ipv4() || self.is_ipv6);
-        resolved
+        let has_names = self.ca.is_some() || !self.seeds.is_empty();
+        let is_blind = has_names && addrs.is_empty();
+
+        addrs.extend(REMOTE_ADDRS);
+        addrs.retain(|target| target.is_ipv4() || self.is_ipv6);
+        Resolved { addrs, is_blind }
     }
 
+    /// Returns the address to advertise, given the routes towards `targets`.
     fn choose(&self, targets: &[SocketAddr]) -> Option<IpAddr> {
-        // The kernel selects a local address as its own source. Binding may be allowed for any address.
+        // The host has an address if the kernel selects it as the source towards itself. Binding
+        // would be no test, because that may be allowed for any address.
         let host_has = |ip| local_ip_towards(SocketAddr::new(ip, 9)) == Some(ip);
         self.choice.choose(local_ips(targets).first().copied(), host_has)
     }
@@ -247,7 +263,7 @@ async fn check<R: Runtime>(
     address: &AutoAddress,
     runtime: &R,
     resolved: &mut Option<Resolved>,
-) -> Result<Duration, super::Stopped> {
+) -> Result<Duration, Stopped> {
     if address.targets().host.is_some() {
         return check_host(client, address, runtime).await;
     }
@@ -258,7 +274,9 @@ async fn check<R: Runtime>(
     let current = client.query(|node| own_addrs(&node.view()).first().map(SocketAddr::ip)).await?;
     // One peer may reach a blind guess although the others cannot, so that proves nothing.
     let is_blind = resolved.as_ref().is_none_or(|resolved| resolved.is_blind);
-    if let Some(ip) = current.filter(|ip| !ip.is_loopback() && !is_blind)
+    if !is_blind
+        && let Some(ip) = current
+        && !ip.is_loopback()
         && let Some(is_reachable) = client.query(move |node| node.is_reachable_at(ip)).await?
     {
         address.targets().choice.on_evidence(ip, is_reachable);
@@ -269,18 +287,26 @@ async fn check<R: Runtime>(
         *resolved = runtime.spawn_lookup(move || targets.resolve(false)).await;
     }
 
-    // An address may have been set explicitly during the lookup, which can take a minute. A host without any
-    // address keeps advertising the previous one, since it may return.
+    // An address may have been set explicitly during the lookup, which can take a minute.
     let targets = address.targets().clone();
-    let chosen =
-        resolved.as_ref().filter(|_| targets.is_automatic).and_then(|it| targets.choose(&it.addrs));
-    if let Some(ip) = chosen.filter(|ip| Some(*ip) != current && !ip.is_loopback()) {
+    let chosen = match resolved.as_ref() {
+        Some(resolved) if targets.is_automatic => targets.choose(&resolved.addrs),
+        _ => None,
+    };
+
+    // A host without any address keeps advertising the previous one, since it may return.
+    if let Some(ip) = chosen
+        && chosen != current
+        && !ip.is_loopback()
+    {
         tracing::info!("host address changed; now advertising {ip}");
         address.targets().detected = Some(ip);
-        if let Err(error) = client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await
-        {
+
+        let addrs = vec![SocketAddr::new(ip, 0)];
+        if let Err(error) = client.upgrade()?.on_address_changed(addrs).await {
             tracing::warn!(%error, "failed to advertise the new host address");
         }
+
         // Names may resolve differently on the new network.
         *resolved = None;
     }
@@ -294,7 +320,7 @@ async fn check_host<R: Runtime>(
     client: &WeakClient,
     address: &AutoAddress,
     runtime: &R,
-) -> Result<Duration, super::Stopped> {
+) -> Result<Duration, Stopped> {
     let targets = address.targets().clone();
     let found = runtime.spawn_lookup(in_span(move || targets.resolve_host())).await.flatten();
     address.log_resolution(found.is_some());
@@ -303,15 +329,19 @@ async fn check_host<R: Runtime>(
     let current = client.member(client.id()).await?.map(|own| own.addrs);
     let delay = if found.is_some() { LOOKUP_INTERVAL } else { CHECK_INTERVAL };
     let found = found.map(|addrs| client.with_port(addrs));
+
     // The application may have set the addresses during the lookup.
-    if let Some(addrs) =
-        found.filter(|addrs| Some(addrs) != current.as_ref() && address.targets().host.is_some())
+    let has_host = address.targets().host.is_some();
+    if has_host
+        && found != current
+        && let Some(addrs) = found
     {
         tracing::info!("the host name resolves to new addresses; now advertising {addrs:?}");
         if let Err(error) = client.publish_addrs(addrs).await {
             tracing::warn!(%error, "failed to advertise the new addresses");
         }
     }
+
     Ok(delay)
 }
 
@@ -326,11 +356,13 @@ fn local_ips(targets: &[SocketAddr]) -> Vec<IpAddr> {
 /// Looks up the local address for `target` in the routing table. Connecting a UDP socket sends
 /// nothing and does not block.
 fn local_ip_towards(target: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr =
+    let unspecified: IpAddr =
         if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
+    let socket = UdpSocket::bind((unspecified, 0)).ok()?;
     socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
+
+    let ip = socket.local_addr().ok()?.ip();
+    (!ip.is_unspecified()).then_some(ip)
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ use std::{
 
 /// A member is cut off if it has lost at least this many peers for each one that it still sees.
 const CUT_OFF_RATIO: usize = 4;
-/// Minimum number of lost or expired peers that point to a wider fault. A single one is most likely its own.
+/// Minimum number of lost or expired peers that point to a wider fault. A single loss is most
+/// likely that peer's own fault.
 const CUT_OFF_MIN: usize = 2;
 /// Time after which a lost peer is taken to be dead, provided that some other peer is live. It ends
 /// the condition in a network that has really shrunk.
@@ -64,6 +65,7 @@ pub struct Catalog {
     local_ip: Option<IpAddr>,
 }
 
+/// The instances of one service.
 #[derive(Debug)]
 struct Entry {
     version: u64,
@@ -104,14 +106,19 @@ impl Catalog {
         name: &str,
         filter: F,
     ) -> impl Iterator<Item = &Instance> + use<'_, F> {
-        let entry = self.services.get(name).into_iter();
-        let instances = entry.clone().flat_map(|entry| &entry.instances).map(Arc::as_ref);
-        let stale = entry.map(|entry| &entry.stale).find(|stale| {
-            !stale.is_empty() && !instances.clone().any(|it| it.is_passing() && filter(it))
-        });
+        let entry = self.services.get(name);
+        let instances = entry.into_iter().flat_map(|entry| &entry.instances).map(Arc::as_ref);
+
+        let has_passing_match =
+            || instances.clone().any(|instance| instance.is_passing() && filter(instance));
+        let fallback = entry
+            .map(|entry| &entry.stale)
+            .filter(|stale| !stale.is_empty() && !has_passing_match());
 
         let matching = instances.filter(move |instance| filter(instance));
-        matching.map(move |it| stale.and_then(|stale| stale.get(&it.member)).unwrap_or(it))
+        matching.map(move |instance| {
+            fallback.and_then(|stale| stale.get(&instance.member)).unwrap_or(instance)
+        })
     }
 
     /// Returns the instances of a service that should receive traffic.
@@ -186,24 +193,39 @@ pub(super) struct Indexer {
     down: BTreeMap<MemberId, Option<Mono>>,
 }
 
+/// A peer that was live and went silent.
 #[derive(Debug)]
 struct Lost {
     since: Mono,
     is_ephemeral: bool,
 }
 
-/// The peers that have expired while they were live. Members that leave or crash, as in a scale-in, do not count.
+/// The peers by how they respond, from which a member infers that it is cut off.
+struct PeerCounts {
+    /// Live peers that owe no overdue rebuttal.
+    healthy: usize,
+    /// Accused peers whose rebuttal is overdue.
+    silent: usize,
+    /// Lost peers. Ephemeral ones count only if no peer is healthy.
+    lost: usize,
+}
+
+/// The peers that have expired while they were live. Members that leave or crash, as in a scale-in,
+/// do not count.
 #[derive(Debug)]
 struct Expiries {
-    /// The peers that were live at the first expiry. Only they count, so a minority cannot add up identities.
+    /// The peers that were live at the first expiry. Only they count, so a minority cannot inflate
+    /// its share by expiring under many identities.
     cohort: BTreeSet<MemberId>,
     expired: BTreeSet<MemberId>,
     until: Mono,
 }
 
 impl Expiries {
+    /// Returns `true` if most of the cohort has expired, and fewer than half as many are live.
     fn is_majority(&self, live: usize) -> bool {
-        let (cohort, expired) = (self.cohort.len(), self.expired.len());
+        let cohort = self.cohort.len();
+        let expired = self.expired.len();
         expired >= CUT_OFF_MIN && 2 * expired > cohort && 2 * live < cohort
     }
 }
@@ -268,16 +290,22 @@ impl Indexer {
         if id != self.me {
             self.set_presence(id, presence, now);
         }
-        match self.hide_after.filter(|_| !instances.is_empty() && !self.live.contains(&id)) {
-            Some(time) => _ = self.down.entry(id).or_insert(Some(now + time)),
-            None => _ = self.down.remove(&id),
+        let is_live_peer = self.live.contains(&id);
+
+        let is_down_provider = !is_live_peer && !instances.is_empty();
+        if is_down_provider && let Some(delay) = self.hide_after {
+            self.down.entry(id).or_insert(Some(now + delay));
+        } else {
+            self.down.remove(&id);
         }
+
         // Most events of a live member, such as an accusation, change none of its instances.
-        let known = self.offered.get(&id).into_iter().flatten();
-        let known = known.filter_map(|name| self.claims.get(name)?.get(&id)).map(Arc::as_ref);
-        if was_live && self.live.contains(&id) && known.eq(&instances) {
+        let names = self.offered.get(&id).into_iter().flatten();
+        let known = names.filter_map(|name| self.claims.get(name)?.get(&id)).map(Arc::as_ref);
+        if was_live && is_live_peer && known.eq(&instances) {
             return;
         }
+
         for name in self.offered.remove(&id).unwrap_or_default() {
             self.claims.entry(name.clone()).or_default().remove(&id);
             self.changed.insert(name);
@@ -305,7 +333,8 @@ impl Indexer {
     }
 
     fn count_expiry(&mut self, id: MemberId, now: Mono) {
-        // The peers have changed since an earlier expiry, so that one was not part of this event.
+        // If the peer is not in the cohort of an earlier expiry, the peers have changed since, so
+        // that expiry was a separate event.
         let is_mass_expiry = self.catalog.is_mass_expiry;
         self.expiries.take_if(|expiries| !is_mass_expiry && !expiries.cohort.contains(&id));
 
@@ -329,17 +358,23 @@ impl Indexer {
         self.accused.remove(&id);
         match presence {
             Presence::Silent { is_ephemeral } if was_live => {
-                _ = self.lost.insert(id, Lost { since: now, is_ephemeral })
+                self.lost.insert(id, Lost { since: now, is_ephemeral });
+            }
+            Presence::Accused { overdue_at } => {
+                self.accused.insert(id, overdue_at);
+            }
+            Presence::Absent => {
+                self.lost.remove(&id);
             }
             Presence::Live | Presence::Silent { .. } | Presence::Expired => {}
-            Presence::Accused { overdue_at } => _ = self.accused.insert(id, overdue_at),
-            Presence::Absent => _ = self.lost.remove(&id),
         }
+
         if matches!(presence, Presence::Live | Presence::Accused { .. }) {
             self.lost.remove(&id);
             if let Some(expiries) = &mut self.expiries {
                 expiries.expired.remove(&id);
             }
+
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
                 self.lost.values_mut().for_each(|lost| lost.since = now);
@@ -351,100 +386,187 @@ impl Indexer {
     /// Updates the catalog. Returns the time at which it must be updated again, if it can change
     /// without an event.
     pub(super) fn commit(&mut self, local: Local, now: Now) -> Option<Mono> {
-        let retention = match self.is_cut_off {
-            true if self.live.is_empty() => Duration::MAX,
-            true => LOST_RETENTION,
-            false => local.outage_window,
-        };
-        let before = (self.is_cut_off, self.lost.len());
-        self.lost.retain(|_, lost| now.mono.since(lost.since) < retention);
-        // Peers go down one by one. Counting the accused keeps the first one's services from being empty.
-        // An accusation alone proves nothing, because an attacker can repeat it after each rebuttal.
-        let silent = self.accused.values().filter(|overdue_at| **overdue_at <= now.mono).count();
-        let healthy = self.live.len() - silent;
-        let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
-        let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
-        self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
-        if before.0 != self.is_cut_off || self.is_cut_off && before.1 != self.lost.len() {
-            self.changed.extend(self.claims.keys().cloned());
-        }
-        for (id, hide_at) in &mut self.down {
-            if hide_at.take_if(|at| *at <= now.mono).is_some() {
-                self.changed.extend(self.offered.get(id).into_iter().flatten().cloned());
-            }
-        }
+        self.update_cut_off(local, now.mono);
+        self.hide_down_providers(now.mono);
+
         let version = (self.catalog.version + 1).max(now.wall.0);
         for name in std::mem::take(&mut self.changed) {
             self.rebuild(name, version);
         }
         self.catalog.local_ip = local.ip;
 
+        self.update_mass_expiry(now.mono);
+        self.catalog.completeness = if !local.has_complete_view || self.catalog.is_mass_expiry {
+            Completeness::Incomplete
+        } else if self.is_cut_off {
+            Completeness::CutOff
+        } else {
+            Completeness::Complete
+        };
+
+        self.next_change(now.mono)
+    }
+
+    /// Forgets old losses, and decides whether this member is [cut off](Completeness::CutOff).
+    fn update_cut_off(&mut self, local: Local, now: Mono) {
+        let was_cut_off = self.is_cut_off;
+        let lost_before = self.lost.len();
+
+        let retention = if !was_cut_off {
+            local.outage_window
+        } else if self.live.is_empty() {
+            Duration::MAX
+        } else {
+            LOST_RETENTION
+        };
+        self.lost.retain(|_, lost| now.since(lost.since) < retention);
+
+        // Peers go down one by one, so the silent ones count too. Otherwise the services of the
+        // first would be empty until the rest follow. Accusations alone prove nothing, however,
+        // because an attacker can repeat them after each rebuttal.
+        let PeerCounts { healthy, silent, lost } = self.count_peers(now);
+        let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
+        self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
+
+        // Which instances are stale depends on both the verdict and the lost peers.
+        let has_forgotten_peers = self.lost.len() != lost_before;
+        if self.is_cut_off != was_cut_off || (self.is_cut_off && has_forgotten_peers) {
+            self.changed.extend(self.claims.keys().cloned());
+        }
+    }
+
+    fn count_peers(&self, now: Mono) -> PeerCounts {
+        let silent = self.accused.values().filter(|overdue_at| **overdue_at <= now).count();
+        let healthy = self.live.len() - silent;
+        let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
+        PeerCounts { healthy, silent, lost }
+    }
+
+    /// Hides the providers that have been down for `hide_after`.
+    fn hide_down_providers(&mut self, now: Mono) {
+        for (id, hide_at) in &mut self.down {
+            if hide_at.is_some_and(|at| at <= now) {
+                *hide_at = None;
+                self.changed.extend(self.offered.get(id).into_iter().flatten().cloned());
+            }
+        }
+    }
+
+    /// Decides whether most peers have [expired together](Catalog::is_mass_expiry).
+    fn update_mass_expiry(&mut self, now: Mono) {
+        let was_mass_expiry = self.catalog.is_mass_expiry;
+        let live = self.live.len();
+
         // An event that has ended is forgotten, or a later scale-in would revive it.
-        let (was_mass_expiry, live) = (self.catalog.is_mass_expiry, self.live.len());
         self.expiries.take_if(|expiries| {
             let has_recovered = was_mass_expiry && !expiries.is_majority(live);
-            has_recovered || expiries.until <= now.mono || expiries.expired.is_empty()
+            has_recovered || expiries.until <= now || expiries.expired.is_empty()
         });
-        let mass_expiry = self.expiries.as_ref().filter(|it| it.is_majority(self.live.len()));
-        self.catalog.is_mass_expiry = mass_expiry.is_some();
+        self.catalog.is_mass_expiry =
+            self.expiries.as_ref().is_some_and(|expiries| expiries.is_majority(live));
+    }
 
-        let is_complete = local.has_complete_view && mass_expiry.is_none();
-        self.catalog.completeness = match (is_complete, self.is_cut_off) {
-            (false, _) => Completeness::Incomplete,
-            (true, true) => Completeness::CutOff,
-            (true, false) => Completeness::Complete,
+    /// Returns the earliest time at which the catalog can change without an event.
+    fn next_change(&self, now: Mono) -> Option<Mono> {
+        let provider_hidden = self.down.values().flatten().copied().min();
+
+        let has_lost_peers = self.count_peers(now).lost > 0;
+        let rebuttal_overdue =
+            self.accused.values().copied().filter(|at| has_lost_peers && *at > now).min();
+
+        let loss_forgotten = if self.is_cut_off && !self.live.is_empty() {
+            self.lost.values().map(|lost| lost.since + LOST_RETENTION).min()
+        } else {
+            None
         };
-        let expiry = self.lost.values().map(|lost| lost.since + LOST_RETENTION).min();
-        let expiry = expiry.filter(|_| self.is_cut_off && !self.live.is_empty());
-        let overdue = self.accused.values().filter(|at| lost > 0 && **at > now.mono);
-        let ends = expiry.into_iter().chain(mass_expiry.map(|expiries| expiries.until));
-        self.down.values().flatten().chain(overdue).copied().chain(ends).min()
+
+        let mass_expiry = self.expiries.as_ref().filter(|_| self.catalog.is_mass_expiry);
+        let mass_expiry_ended = mass_expiry.map(|expiries| expiries.until);
+
+        [provider_hidden, rebuttal_overdue, loss_forgotten, mass_expiry_ended]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Replaces the entry of one service, if it has changed.
+    fn rebuild(&mut self, name: String, version: u64) {
+        let entry = self.build_entry(&name, version);
+        if self.claims.get(&name).is_some_and(BTreeMap::is_empty) {
+            self.claims.remove(&name);
+        }
+
+        let catalog = &mut self.catalog;
+        let is_unchanged = match catalog.services.get(&name) {
+            Some(old) => old.instances == entry.instances && old.stale == entry.stale,
+            None => entry.instances.is_empty(),
+        };
+        if is_unchanged {
+            return;
+        }
+
+        catalog.version = version;
+        let services = Arc::make_mut(&mut catalog.services);
+        if entry.instances.is_empty() {
+            services.remove(&name);
+            catalog.removed = version;
+        } else {
+            services.insert(name, Arc::new(entry));
+        }
     }
 
     /// Derives what a lookup of one service returns.
-    fn rebuild(&mut self, name: String, version: u64) {
-        let claims = self.claims.get(&name).into_iter().flat_map(BTreeMap::values);
-        let is_live = |it: &Arc<Instance>| it.member == self.me || self.live.contains(&it.member);
-        let (mut instances, mut down): (Vec<_>, Vec<_>) = claims.cloned().partition(is_live);
+    fn build_entry(&self, name: &str, version: u64) -> Entry {
+        let claims = self.claims.get(name).into_iter().flat_map(BTreeMap::values);
+        let (mut instances, mut down): (Vec<_>, Vec<_>) =
+            claims.cloned().partition(|instance| self.is_live(instance.member));
 
+        // The signed health holds only for a live member whose values are current.
         let mut stale = BTreeMap::new();
         for instance in instances.iter_mut().chain(&mut down) {
             let id = instance.member;
-            let (health, is_in_doubt) = match is_live(instance) {
-                true if self.overdue.contains(&id) => (Health::Unknown, true),
-                true => continue,
-                false => (Health::Down, self.lost.contains_key(&id)),
+            let (health, is_in_doubt) = if !self.is_live(id) {
+                (Health::Down, self.lost.contains_key(&id))
+            } else if self.overdue.contains(&id) {
+                (Health::Unknown, true)
+            } else {
+                continue;
             };
+
             if self.is_cut_off && is_in_doubt && instance.is_passing() {
                 stale.insert(id, Instance { health: Health::Stale, ..Instance::clone(instance) });
             }
             Arc::make_mut(instance).health = health;
         }
 
-        down.retain(|it| {
-            stale.contains_key(&it.member) || self.down.get(&it.member) != Some(&None)
+        down.retain(|instance| {
+            stale.contains_key(&instance.member) || !self.is_hidden(instance.member)
         });
-        down.sort_by_key(|it| !stale.contains_key(&it.member));
-        let mut taken: BTreeSet<_> = instances.iter().flat_map(|it| &it.addrs).copied().collect();
-        instances.extend(down.into_iter().filter(|it| taken.insert(it.addr())));
-        instances.sort_by_key(|it| it.member);
 
-        let catalog = &mut self.catalog;
-        if self.claims.get(&name).is_some_and(BTreeMap::is_empty) {
-            self.claims.remove(&name);
+        // An instance that is down is omitted if another has its address. Live ones take
+        // precedence, and then stale ones.
+        down.sort_by_key(|instance| !stale.contains_key(&instance.member));
+        let mut taken_addrs: BTreeSet<_> =
+            instances.iter().flat_map(|instance| &instance.addrs).copied().collect();
+        for instance in down {
+            let is_addr_free = taken_addrs.insert(instance.addr());
+            if is_addr_free {
+                instances.push(instance);
+            }
         }
-        let is_same = |entry: &Arc<Entry>| entry.instances == instances && entry.stale == stale;
-        if catalog.services.get(&name).map_or(instances.is_empty(), is_same) {
-            return;
-        }
-        catalog.version = version;
-        let services = Arc::make_mut(&mut catalog.services);
-        if instances.is_empty() {
-            services.remove(&name);
-            catalog.removed = version;
-        } else {
-            services.insert(name, Arc::new(Entry { version, instances, stale }));
-        }
+
+        instances.sort_by_key(|instance| instance.member);
+        Entry { version, instances, stale }
+    }
+
+    /// Returns `true` for a live peer, and for the local member.
+    fn is_live(&self, id: MemberId) -> bool {
+        id == self.me || self.live.contains(&id)
+    }
+
+    /// Returns `true` if a provider has been down for so long that it is omitted.
+    fn is_hidden(&self, id: MemberId) -> bool {
+        self.down.get(&id) == Some(&None)
     }
 }
 

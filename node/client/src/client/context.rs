@@ -24,8 +24,8 @@ impl WeakClient {
     /// # Errors
     /// Fails if the member has stopped, or is stopping because the last client was dropped.
     pub fn upgrade(&self) -> Result<Client, Stopped> {
-        let (shared, calls) =
-            (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
+        let shared = self.shared.upgrade().ok_or(Stopped)?;
+        let calls = self.calls.upgrade().ok_or(Stopped)?;
         Ok(Client { shared, calls })
     }
 
@@ -37,9 +37,12 @@ impl WeakClient {
         let (reply, result) = oneshot::channel();
         let mut once = Some((f, reply));
         let query = move |node: &mut Node, _| {
-            _ = once.take().map(|(f, reply)| reply.send(f(node)));
+            if let Some((f, reply)) = once.take() {
+                _ = reply.send(f(node));
+            }
             true
         };
+
         self.upgrade()?.call(Call::Apply(Box::new(query))).await?;
         result.await.map_err(|_| Stopped)
     }
@@ -92,8 +95,10 @@ impl Context {
     /// # Errors
     /// Returns a [`Failure`] with [`CODE_FORBIDDEN`] if the sender lacks the role.
     pub fn require_role(&self, role: &str) -> Result<(), Failure> {
-        let forbidden = || Failure::new(CODE_FORBIDDEN, format!("the role {role} is required"));
-        self.grant.has_role(role).then_some(()).ok_or_else(forbidden)
+        if !self.grant.has_role(role) {
+            return Err(Failure::new(CODE_FORBIDDEN, format!("the role {role} is required")));
+        }
+        Ok(())
     }
 
     /// Returns a client for the local member, for sending requests or inspecting the view.
@@ -119,10 +124,11 @@ impl ClientSlot {
         self.0.get_or_init(|| client.downgrade());
     }
 
+    /// Returns the client, or one that cannot be upgraded if the slot is empty.
     pub(super) fn client(&self) -> WeakClient {
-        let none =
+        let dangling =
             || WeakClient { shared: Weak::new(), calls: async_channel::bounded(1).0.downgrade() };
-        self.0.get().cloned().unwrap_or_else(none)
+        self.0.get().cloned().unwrap_or_else(dangling)
     }
 
     pub(super) fn context(&self, from: Peer) -> Context {

@@ -89,12 +89,9 @@ impl Handlers {
         Fut: Future<Output = ()> + Send + 'static,
     {
         let client = self.client.clone();
-        self.list.push(Registration::Stream(
-            self.name(),
-            Arc::new(move |(from, halves)| {
-                handler(client.context(from), MessageStream::new(halves)).boxed()
-            }),
-        ));
+        let handler =
+            move |(from, halves)| handler(client.context(from), MessageStream::new(halves)).boxed();
+        self.list.push(Registration::Stream(self.name(), Arc::new(handler)));
         self
     }
 
@@ -165,6 +162,7 @@ impl Handlers {
         self.name.clone().unwrap_or_default()
     }
 
+    /// Adapts a handler that returns a reply to the form that the event loop calls.
     fn responding<F, Fut, Reply>(&self, handler: F) -> AsyncFn<Message, HandlerResult>
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -182,17 +180,21 @@ impl Handlers {
     /// Validates the group. Returns its handlers, and the slot to fill before any of them is
     /// called.
     pub(super) fn into_parts(self) -> Result<(Vec<Registration>, ClientSlot), HandlerError> {
-        let unnamed = self.list.iter().find_map(|handler| match handler {
+        let unnamed_kind = self.list.iter().find_map(|handler| match handler {
             Registration::Message(_) => Some("message"),
             Registration::Gossip(_) | Registration::GossipReply(_) => Some("gossip"),
             Registration::Request(..) | Registration::Stream(..) | Registration::Broadcast(..) => {
                 None
             }
         });
-        match (self.name?.is_default(), unnamed) {
-            (false, Some(kind)) => Err(HandlerError::CannotBeNamed(kind)),
-            _ => Ok((self.list, self.client)),
+
+        let name = self.name?;
+        if !name.is_default()
+            && let Some(kind) = unnamed_kind
+        {
+            return Err(HandlerError::CannotBeNamed(kind));
         }
+        Ok((self.list, self.client))
     }
 }
 
@@ -229,6 +231,7 @@ impl Client {
     pub async fn register(&self, handlers: Handlers) -> Result<(), HandlerError> {
         let (list, slot) = handlers.into_parts()?;
         slot.set(self);
+
         let (done, result) = oneshot::channel();
         self.call(Call::Register(list, done)).await.map_err(|_| HandlerError::Stopped)?;
         result.await.unwrap_or(Err(HandlerError::Stopped))

@@ -54,8 +54,10 @@ impl Client {
     pub async fn metrics(&self) -> Result<Box<dyn Collector>, Stopped> {
         let latest = Latest { sample: Arc::new(self.sample().await?), is_scraped: true };
         let latest = Arc::new(Mutex::new(latest));
+
         let (call, sampling) = take_samples(&latest);
         self.call(call).await?;
+
         Ok(Box::new(MemberCollector {
             client: self.downgrade(),
             latest,
@@ -93,8 +95,9 @@ struct MemberCollector {
 /// Returns a call that makes the event loop take samples until there has been no scrape for
 /// [`IDLE_TIMEOUT`].
 fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
-    let (done, sampling) = oneshot::channel();
-    let (latest, mut schedule) = (latest.clone(), Schedule::default());
+    let latest = latest.clone();
+    let mut schedule = Schedule::default();
+
     let condition = move |now, node: &Node| {
         let step = schedule.poll(now, || std::mem::take(&mut lock(&latest).is_scraped));
         if step == Step::Sample {
@@ -103,13 +106,17 @@ fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
         }
         step == Step::End
     };
+
+    let (done, sampling) = oneshot::channel();
     (Call::WaitFor(Box::new(condition), SAMPLE_INTERVAL, done), sampling)
 }
 
 /// The sampling schedule of the event loop.
 #[derive(Debug, Default)]
 struct Schedule {
+    /// The earliest time for the next sample.
     due: Mono,
+    /// The time at which sampling ends, unless there is another scrape.
     until: Mono,
 }
 
@@ -126,6 +133,7 @@ impl Schedule {
         if now < self.due {
             return Step::Wait;
         }
+
         self.due = now + SAMPLE_INTERVAL / 2;
         if is_scraped() {
             self.until = now + IDLE_TIMEOUT;
@@ -141,17 +149,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Collector for MemberCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(client) = self.client.upgrade().ok().filter(|client| !client.calls.is_closed())
-        else {
+        let Ok(client) = self.client.upgrade() else { return Ok(()) };
+        if client.calls.is_closed() {
             return Ok(());
-        };
+        }
+
         let sample = {
             let mut latest = lock(&self.latest);
             latest.is_scraped = true;
             latest.sample.clone()
         };
+
         let mut sampling = lock(&self.sampling);
-        if sampling.try_recv() != Ok(None) {
+        let is_sampling = sampling.try_recv() == Ok(None);
+        if !is_sampling {
             let (call, restarted) = take_samples(&self.latest);
             // If the queue is full, the next scrape tries again.
             if client.calls.try_send(call).is_ok() {
@@ -159,6 +170,7 @@ impl Collector for MemberCollector {
             }
         }
         drop(sampling);
+
         sample.encode(encoder)
     }
 }

@@ -166,17 +166,23 @@ pub struct PastEvent {
 }
 
 /// Returns the event history, oldest first, optionally restricted to events concerning one member.
-fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
-    let subject = |notice: &Notification| match notice {
+fn past_events(node: &Node, member: Option<MemberId>) -> Vec<PastEvent> {
+    node.history()
+        .iter()
+        .filter(|entry| member.is_none() || subject_of(&entry.notice) == member)
+        .filter_map(|entry| {
+            let event = Event::at_epoch(&entry.notice, &node.view(), entry.epoch)?;
+            Some(PastEvent { at: entry.at, wall: entry.wall, event })
+        })
+        .collect()
+}
+
+/// Returns the member in whose history a notification belongs.
+fn subject_of(notification: &Notification) -> Option<MemberId> {
+    match notification {
         Notification::AccusedMyself { accusation } => Some(accusation.accused),
-        notice => notice.subject(),
-    };
-    let all = node.history().iter().filter(|seen| of.is_none() || subject(&seen.notice) == of);
-    all.filter_map(|seen| {
-        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
-        Some(PastEvent { at: seen.at, wall: seen.wall, event })
-    })
-    .collect()
+        other => other.subject(),
+    }
 }
 
 impl Client {
@@ -233,14 +239,17 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn joined(&self) -> Result<(), JoinError> {
-        let mut until = None; // on the event loop's clock, which may be virtual
-        self.wait(move |now, node| {
-            matches!(
-                node.view().readiness(),
-                Readiness::Ready | Readiness::Revoked | Readiness::Left
-            ) || now >= *until.get_or_insert(now + JOIN_TIMEOUT)
-        })
-        .await?;
+        // The deadline is set on the event loop, whose clock may be virtual.
+        let mut deadline = None;
+        let has_outcome = move |now: Mono, node: &Node| match node.view().readiness() {
+            Readiness::Ready | Readiness::Revoked | Readiness::Left => true,
+            Readiness::Joining | Readiness::Expired => {
+                let deadline = *deadline.get_or_insert(now + JOIN_TIMEOUT);
+                now >= deadline
+            }
+        };
+        self.wait(has_outcome).await?;
+
         match self.readiness().await? {
             Readiness::Ready => Ok(()),
             Readiness::Joining if self.query(Node::is_identity_in_use).await? => {
@@ -320,8 +329,10 @@ impl Client {
             summary: node.summary(id),
             history: past_events(node, Some(id)),
         };
-        let explained = self.query(inspect).await?;
-        Ok(Some(explained).filter(|known| known.now.is_some() || !known.history.is_empty()))
+        let report = self.query(inspect).await?;
+
+        let is_known = report.now.is_some() || !report.history.is_empty();
+        Ok(is_known.then_some(report))
     }
 
     /// Returns the faults that this member has diagnosed, and that have not ended. Each was reported as an
@@ -520,9 +531,12 @@ impl Client {
         self.call(Call::Request { ticket, to, name, body, timeout, reply })
             .await
             .map_err(|_| RequestError::Cancelled)?;
+
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
         let result = response.await.unwrap_or(Err(RequestError::Cancelled));
+
+        // The request has completed, so disarm the guard.
         cancel.calls = None;
         result
     }
@@ -555,6 +569,7 @@ impl Client {
         if message.len() > MESSAGE_MAX {
             return Err(MessageError::TooLarge { limit: MESSAGE_MAX });
         }
+
         let (reply, sent) = oneshot::channel();
         self.call(Call::Send(to, message, reply)).await?;
         Ok(sent.await.map_err(|_| Stopped)??)
@@ -645,6 +660,7 @@ impl Client {
         let until = self.now().mono + timeout;
         let is_known = move |node: &Node| id == node.view().me() || node.view().key(&id).is_some();
         self.wait(move |now, node| now >= until || is_known(node)).await?;
+
         self.verify(id, bytes, signature).await
     }
 
@@ -735,14 +751,19 @@ impl Client {
     ) -> Result<T, ClientError> {
         let (reply, result) = oneshot::channel();
         let mut reply = Some(reply);
-        self.call(Call::Apply(Box::new(move |node, now| match operation(node, now) {
-            Err(ClientError::Refused(Refused::Backpressure)) => false,
-            result => {
-                _ = reply.take().map(|reply| reply.send(result));
-                true
+        let attempt = move |node: &mut Node, now: Now| {
+            let outcome = operation(node, now);
+            if matches!(outcome, Err(ClientError::Refused(Refused::Backpressure))) {
+                return false;
             }
-        })))
-        .await?;
+
+            if let Some(reply) = reply.take() {
+                _ = reply.send(outcome);
+            }
+            true
+        };
+
+        self.call(Call::Apply(Box::new(attempt))).await?;
         result.await.map_err(|_| Stopped)?
     }
 
@@ -775,6 +796,7 @@ impl fmt::Debug for Client {
 /// that makes the event loop scan for cancelled requests.
 struct CancelOnDrop<'a> {
     ticket: Ticket,
+    /// `None` once the request has completed.
     calls: Option<&'a Sender<Call>>,
     has_cancelled_calls: &'a AtomicBool,
 }

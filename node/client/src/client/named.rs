@@ -63,11 +63,10 @@ impl Named {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        Ok(self
-            .client
-            .send_request(Target::Member(to), self.name.clone(), body.into(), timeout)
-            .await?
-            .1)
+        let target = Target::Member(to);
+        let (_, response) =
+            self.client.send_request(target, self.name.clone(), body.into(), timeout).await?;
+        Ok(response)
     }
 
     /// See [`Client::request_each`].
@@ -76,9 +75,13 @@ impl Named {
         members: impl IntoIterator<Item = MemberId>,
         body: impl Into<Bytes>,
     ) -> Responses {
-        let (named, body, members) = (self.clone(), body.into(), Vec::from_iter(members));
+        let named = self.clone();
+        let body = body.into();
+        let members = Vec::from_iter(members);
+
         let send = move |member| {
-            let (named, body) = (named.clone(), body.clone());
+            let named = named.clone();
+            let body = body.clone();
             async move { (member, named.request(member, body).await) }
         };
         futures_util::stream::iter(members)
@@ -120,6 +123,7 @@ impl Named {
         if body.len() > BROADCAST_MAX {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
+
         let (done, sent) = oneshot::channel();
         let call = Call::Broadcast(self.name.clone(), body, done);
         self.client.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;

@@ -44,7 +44,8 @@ impl Client {
         key: impl Into<String>,
         value: impl Into<String>,
     ) -> Result<(), ClientError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.update_tags(move |tags| _ = tags.tags.insert(key.clone(), value.clone())).await
     }
 
@@ -60,6 +61,7 @@ impl Client {
         self.update_tags(move |tags| _ = tags.tags.remove(&key)).await
     }
 
+    /// Reads, changes and publishes the tags in one step on the event loop.
     async fn update_tags(
         &self,
         change: impl Fn(&mut Tags) + Send + 'static,
@@ -68,7 +70,9 @@ impl Client {
             let own = node.view().member(&node.view().me());
             let mut tags = own.and_then(|own| Tags::decode(&own.tags)).unwrap_or_default();
             change(&mut tags);
-            Ok(node.handle(now, Input::Command(CoreCommand::SetTags(tags.encode()?)))?)
+
+            let command = CoreCommand::SetTags(tags.encode()?);
+            Ok(node.handle(now, Input::Command(command))?)
         })
         .await
     }
@@ -81,13 +85,16 @@ impl Client {
     /// If cancelled, the change is made either completely or not at all. It is safe to repeat.
     pub async fn set_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         let is_automatic = addrs.is_empty() && self.local_addr().ip().is_unspecified();
-        let address = &self.shared.member.address;
-        let addrs = match addrs.is_empty() {
-            true if is_automatic => vec![address.cached_or_detect()],
-            true => vec![self.local_addr()],
-            false => addrs,
+        let address = self.shared.member.address.clone();
+        let addrs = if is_automatic {
+            vec![address.cached_or_detect()]
+        } else if addrs.is_empty() {
+            vec![self.local_addr()]
+        } else {
+            addrs
         };
-        let (address, command) = (address.clone(), CoreCommand::SetAddrs(self.with_port(addrs)));
+
+        let command = CoreCommand::SetAddrs(self.with_port(addrs));
         self.retry(move |node, now| {
             node.handle(now, Input::Command(command.clone()))?;
             address.set_automatic(is_automatic);

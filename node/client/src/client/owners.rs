@@ -122,7 +122,9 @@ impl Among {
         key: impl AsRef<[u8]>,
         count: usize,
     ) -> Result<Vec<Member>, Stopped> {
-        let (key, filter) = (hash(key.as_ref()), self.filter.clone());
+        let key = hash(key.as_ref());
+        let filter = self.filter.clone();
+
         let owners = move |node: &Node| {
             // A member that is not ready may see only itself, and would therefore own every key.
             let view = node.view();
@@ -175,9 +177,11 @@ impl Live {
         count: usize,
         filter: impl Fn(&Member) -> bool,
     ) -> Vec<&Member> {
-        let live = self.members.values().chain(Some(&self.me).filter(|me| me.state.is_live()));
-        let live = live.filter(|member| self.is_ready && filter(member));
-        let ranked = rank(hash(key.as_ref()), live.map(|member| member.id)).take(count);
+        let me_if_live = self.me.state.is_live().then_some(&self.me);
+        let live = self.members.values().chain(me_if_live);
+        let candidates = live.filter(|member| self.is_ready && filter(member));
+
+        let ranked = rank(hash(key.as_ref()), candidates.map(|member| member.id)).take(count);
         ranked.map(|id| self.members.get(&id).unwrap_or(&self.me)).collect()
     }
 }
@@ -186,15 +190,17 @@ fn hash(key: &[u8]) -> u64 {
     prefix_u64(&Sha256::digest(key))
 }
 
+/// Reads the first 8 bytes as a big-endian number.
 fn prefix_u64(bytes: &[u8]) -> u64 {
-    bytes.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    bytes.iter().take(8).fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
 }
 
+/// Returns a member's weight for a hashed key, as defined in the module documentation.
 fn weight(key: u64, id: &MemberId) -> u64 {
     let mut mixed = key ^ prefix_u64(&id.0);
-    mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ mixed >> 31
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
 /// Orders members by descending weight. Takes O(N) time, plus O(log N) per member taken.

@@ -8,7 +8,7 @@ use crate::{clock::Clock, driver::events::Subscription};
 use futures_util::future::{Either, pending, select};
 use ifrit_core::{
     Command, MemberId, Mono, SetValue,
-    view::{State, View},
+    view::{MemberView, State, View},
 };
 use ifrit_node::{
     Event, Health, Input, Instance, Member, Node, RESERVED_KEY_PREFIX, RegistrationError,
@@ -49,8 +49,9 @@ impl Client {
 /// that has the role can still lie about its own health and address.
 ///
 /// Services travel as [values](super::Values) with keys under `ifrit/`, and likewise do not survive
-/// a restart, unless the new run [offers](super::Builder::offer) them from its start. They share the values' budget, except that leaving [`Health::Passing`] is published
-/// at once. The application checks its own health.
+/// a restart, unless the new run [offers](super::Builder::offer) them from its start. They share
+/// the values' budget, except that leaving [`Health::Passing`] is published at once. The
+/// application checks its own health.
 #[derive(Clone, Copy, Debug)]
 pub struct Services<'a>(&'a Client);
 
@@ -101,6 +102,7 @@ impl Services<'_> {
         self.update(move |_| Ok(ServiceDefinition::unpublish(&name, port))).await
     }
 
+    /// Changes this member's values. `changes` runs on the event loop, once per attempt.
     async fn update(
         self,
         changes: impl Fn(&View<'_>) -> Result<Vec<SetValue>, RegistrationError> + Send + 'static,
@@ -126,16 +128,21 @@ impl Services<'_> {
     /// This method is cancel safe: it changes nothing.
     pub async fn lookup(self, name: &str) -> Result<Vec<Instance>, LookupError> {
         let clock = self.0.shared.member.clock.clone();
-        let copy = move |node: &Node| {
-            Claims::copy(&node.view(), node.view().live_members(), clock.now().mono)
+        let read_live_members = move |node: &Node| {
+            let view = node.view();
+            Claims::read(&view, view.live_members(), clock.now().mono)
         };
-        let claims = self.0.query(copy).await?;
+        let claims = self.0.query(read_live_members).await?;
         if !claims.local.has_complete_view {
             return Err(LookupError::Incomplete);
         }
-        let current = claims.parse().filter(|(peer, _)| !peer.is_overdue);
-        let instances = current.flat_map(|(_, instances)| instances);
-        Ok(instances.filter(|instance| instance.service == name && instance.is_passing()).collect())
+
+        Ok(claims
+            .parse()
+            .filter(|(peer, _)| !peer.is_overdue)
+            .flat_map(|(_, instances)| instances)
+            .filter(|instance| instance.service == name && instance.is_passing())
+            .collect())
     }
 
     /// Watches all services.
@@ -187,18 +194,23 @@ struct Claims {
 struct Peer {
     id: MemberId,
     presence: Presence,
+    /// Whether it is live, but its latest values are overdue (R33).
     is_overdue: bool,
     /// If its records are from its previous run, the time at which they expire.
     restarting_until: Option<Mono>,
 }
 
 /// A member and its values under the reserved prefix.
-type Records = (Member, Vec<(String, Vec<u8>)>);
+struct Records {
+    member: Member,
+    pairs: Vec<(String, Vec<u8>)>,
+}
 
 impl Claims {
-    fn copy(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>, now: Mono) -> Self {
+    /// Reads the records of the members `ids`, and the state of the local member.
+    fn read(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>, now: Mono) -> Self {
         Self {
-            members: ids.into_iter().map(|id| copy_member(view, id, now)).collect(),
+            members: ids.into_iter().map(|id| read_member(view, id, now)).collect(),
             reader: ServiceReader::new(view),
             local: Local {
                 has_complete_view: has_complete_view(view),
@@ -209,45 +221,77 @@ impl Claims {
         }
     }
 
+    /// Returns each member with the instances that it offers.
     fn parse(self) -> impl Iterator<Item = (Peer, Vec<Instance>)> {
-        let list = move |(member, pairs): Records| {
-            let pairs = pairs.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
-            Instance::list(&member, pairs, self.reader)
-        };
-        self.members
-            .into_iter()
-            .map(move |(peer, claims)| (peer, claims.map(list).unwrap_or_default()))
+        let reader = self.reader;
+        self.members.into_iter().map(move |(peer, records)| {
+            let instances = records.map(|records| records.parse(reader)).unwrap_or_default();
+            (peer, instances)
+        })
     }
 }
 
-fn copy_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Records>) {
-    let mut peer =
-        Peer { id, presence: Presence::Expired, is_overdue: false, restarting_until: None };
-    let Some(mut member) = view.member(&id) else { return (peer, None) };
+impl Records {
+    /// Copies the service records among `values`. Returns `None` if there are none.
+    fn extract<'a>(
+        mut member: MemberView,
+        values: impl Iterator<Item = (&'a str, &'a [u8])>,
+    ) -> Option<Self> {
+        let pairs: Vec<_> = values
+            .filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX))
+            .map(|(key, value)| (key.to_owned(), value.to_vec()))
+            .collect();
+        if pairs.is_empty() {
+            return None;
+        }
 
-    peer.presence = match member.state {
+        // The indexer needs the health that the member last signed, so parse the records as if it
+        // were live. This includes a remembered member, which goes down without an event.
+        if matches!(member.state, State::Down | State::Remembered) {
+            member.state = State::Live;
+        }
+        Some(Self { member: Member::new(member), pairs })
+    }
+
+    fn parse(&self, reader: ServiceReader) -> Vec<Instance> {
+        let pairs = self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
+        Instance::list(&self.member, pairs, reader)
+    }
+}
+
+/// Reads the state of one member, and its service records if it has any.
+fn read_member(view: &View<'_>, id: MemberId, now: Mono) -> (Peer, Option<Records>) {
+    let Some(member) = view.member(&id) else {
+        let unknown =
+            Peer { id, presence: Presence::Expired, is_overdue: false, restarting_until: None };
+        return (unknown, None);
+    };
+
+    // After a restart, the previous run's values stand in for a limited time (R24).
+    let carried_over = view.carried_over_values(&id).filter(|(until, _)| now < *until);
+    let (restarting_until, previous_values) = carried_over.unzip();
+    let values = view.values(&id).chain(previous_values.into_iter().flatten());
+
+    let peer = Peer {
+        id,
+        presence: presence_of(view, &member),
+        is_overdue: member.state.is_live() && view.has_overdue_values(&id),
+        restarting_until,
+    };
+    (peer, Records::extract(member, values))
+}
+
+/// Reduces a member's state to the cases that the catalog distinguishes.
+fn presence_of(view: &View<'_>, member: &MemberView) -> Presence {
+    match member.state {
+        State::Live => Presence::Live,
         State::Accused => Presence::Accused { overdue_at: member.since + view.params().delta },
-        state if state.is_live() => Presence::Live,
         State::Down if member.cause.is_none() => {
             Presence::Silent { is_ephemeral: member.grant.ephemeral }
         }
         State::Expired => Presence::Expired,
         _ => Presence::Absent,
-    };
-    peer.is_overdue = member.state.is_live() && view.has_overdue_values(&id);
-
-    // The indexer needs the health that the member last signed. A remembered member goes down without an event.
-    if matches!(member.state, State::Down | State::Remembered) {
-        member.state = State::Live;
     }
-
-    let (until, previous) = view.carried_over_values(&id).filter(|(until, _)| now < *until).unzip();
-    peer.restarting_until = until;
-
-    let records = view.values(&id).chain(previous.into_iter().flatten());
-    let records = records.filter(|(key, _)| key.starts_with(RESERVED_KEY_PREFIX));
-    let pairs: Vec<_> = records.map(|(key, value)| (key.into(), value.into())).collect();
-    (peer, (!pairs.is_empty()).then(|| (Member::new(member), pairs)))
 }
 
 /// Yields a [`Catalog`] after every change, created by [`Services::watch`].
@@ -264,6 +308,7 @@ pub struct ServiceWatch {
     stale: Option<Stale>,
     /// The state of the local member at the last read.
     local: Option<Local>,
+    /// The next time at which the catalog may change without an event.
     reassess_at: Option<Mono>,
     /// The members to read again when the records of their previous run expire.
     restarting: BTreeMap<MemberId, Mono>,
@@ -271,6 +316,7 @@ pub struct ServiceWatch {
     reported: Option<(u64, Completeness)>,
 }
 
+/// The members whose records must be read again.
 #[derive(Clone)]
 enum Stale {
     Members(BTreeSet<MemberId>),
@@ -294,38 +340,44 @@ impl ServiceWatch {
                 self.wait().await?;
             }
             while let Some(event) = self.events.try_next() {
-                self.mark(Some(&event));
+                self.mark_stale(Some(&event));
             }
             self.refresh().await.ok()?;
+
             let catalog = self.indexer.catalog();
             let current = Some((catalog.version(), catalog.completeness()));
-            if std::mem::replace(&mut self.reported, current) != current {
+            if self.reported != current {
+                self.reported = current;
                 return Some(catalog.clone());
             }
         }
     }
 
-    /// Waits for an event, or for a change that comes without one.
+    /// Waits for an event, or for a change that comes without one. Returns `None` once the member
+    /// has stopped.
     async fn wait(&mut self) -> Option<()> {
-        let is_incomplete = !self.had_complete_view();
+        let was_incomplete = !self.had_complete_view();
+        // Gaining or losing the last link matters only while some peer's state is in doubt.
         let had_link = self.local.filter(|_| self.indexer.has_doubts()).map(|local| local.has_link);
-        let (client, reassess_at) = (self.client.clone(), self.reassess_at);
-        let condition = async move {
-            if !is_incomplete && reassess_at.is_none() && had_link.is_none() {
-                return pending().await;
-            }
-            let is_due = move |now, node: &Node| {
-                (is_incomplete && has_complete_view(&node.view()))
-                    || had_link.is_some_and(|had| had != has_link(&node.view()))
-                    || reassess_at.is_some_and(|at| now >= at)
-            };
-            client.wait(is_due).await
+        let reassess_at = self.reassess_at;
+        let has_changed = move |now: Mono, node: &Node| {
+            (was_incomplete && has_complete_view(&node.view()))
+                || had_link.is_some_and(|had_link| had_link != has_link(&node.view()))
+                || reassess_at.is_some_and(|at| now >= at)
         };
-        let event = match select(pin!(self.events.next()), pin!(condition)).await {
-            Either::Left((event, _)) => Some(event?),
-            Either::Right((met, _)) => met.ok().map(|()| None)?,
+
+        let can_change = was_incomplete || had_link.is_some() || reassess_at.is_some();
+        let client = self.client.clone();
+        let silent_change = async move {
+            if can_change { client.wait(has_changed).await } else { pending().await }
         };
-        self.mark(event.as_ref());
+
+        let event = match select(pin!(self.events.next()), pin!(silent_change)).await {
+            Either::Left((Some(event), _)) => Some(event),
+            Either::Right((Ok(()), _)) => None,
+            Either::Left((None, _)) | Either::Right((Err(Stopped), _)) => return None,
+        };
+        self.mark_stale(event.as_ref());
         Some(())
     }
 
@@ -333,7 +385,8 @@ impl ServiceWatch {
         self.local.is_some_and(|local| local.has_complete_view)
     }
 
-    fn mark(&mut self, event: Option<&Event>) {
+    /// Schedules a refresh, which includes the members that `event` may have affected.
+    fn mark_stale(&mut self, event: Option<&Event>) {
         let stale = self.stale.get_or_insert_with(|| Stale::Members(BTreeSet::new()));
         match (event, stale) {
             (Some(Event::Lagged { .. } | Event::Joined { .. }), stale) => *stale = Stale::All,
@@ -348,37 +401,48 @@ impl ServiceWatch {
         }
     }
 
+    /// Reads the stale members again, and updates the catalog.
     async fn refresh(&mut self) -> Result<(), Stopped> {
-        let was_incomplete = !self.had_complete_view();
-        let (mut ids, is_all) = match self.stale.clone() {
-            Some(Stale::Members(ids)) => (ids, false),
-            _ => (self.indexer.members().collect(), true),
-        };
-        let (now, clock) = (self.clock.now(), self.clock.clone());
-        ids.extend(
-            self.restarting.iter().filter(|(_, until)| **until <= now.mono).map(|(id, _)| id),
-        );
-        let copy = move |node: &Node| {
-            let view = node.view();
-            // The events for the last missing values may still be queued.
-            if is_all || was_incomplete && has_complete_view(&view) {
-                ids.extend(view.members().map(|member| member.id));
-            }
-            Claims::copy(&view, ids, clock.now().mono)
-        };
-        let claims = self.client.query(copy).await?;
+        let now = self.clock.now();
+        let claims = self.read_stale(now.mono).await?;
+
         let local = claims.local;
-        self.restarting.retain(|_, until| *until > now.mono);
         self.local = Some(local);
+        self.restarting.retain(|_, until| *until > now.mono);
         for (peer, instances) in claims.parse() {
-            self.restarting.extend(peer.restarting_until.map(|until| (peer.id, until)));
+            if let Some(until) = peer.restarting_until {
+                self.restarting.insert(peer.id, until);
+            }
             self.indexer.set(peer.id, peer.presence, instances, now.mono);
             self.indexer.set_overdue(peer.id, peer.is_overdue);
         }
-        self.reassess_at =
-            self.restarting.values().copied().chain(self.indexer.commit(local, now)).min();
+
+        let next_commit = self.indexer.commit(local, now);
+        self.reassess_at = self.restarting.values().copied().chain(next_commit).min();
         self.stale = None;
         Ok(())
+    }
+
+    /// Reads the members that are stale, or whose records from a previous run have expired.
+    async fn read_stale(&self, now: Mono) -> Result<Claims, Stopped> {
+        let (mut ids, is_all_stale) = match self.stale.clone() {
+            Some(Stale::Members(ids)) => (ids, false),
+            Some(Stale::All) | None => (self.indexer.members().collect(), true),
+        };
+        let expired = self.restarting.iter().filter(|(_, until)| **until <= now);
+        ids.extend(expired.map(|(id, _)| *id));
+
+        let was_incomplete = !self.had_complete_view();
+        let clock = self.clock.clone();
+        let read_members = move |node: &Node| {
+            let view = node.view();
+            // When the view becomes complete, the events for the last values may still be queued.
+            if is_all_stale || (was_incomplete && has_complete_view(&view)) {
+                ids.extend(view.members().map(|member| member.id));
+            }
+            Claims::read(&view, ids, clock.now().mono)
+        };
+        self.client.query(read_members).await
     }
 }
 

@@ -38,7 +38,7 @@ impl Client {
             return Err(ShutdownError::NotLeft);
         }
 
-        completed(outcome.cut_off)?;
+        check_finished(outcome.cut_off)?;
         if outcome.is_unheard { Err(ShutdownError::Unheard) } else { Ok(()) }
     }
 
@@ -72,7 +72,7 @@ impl Client {
     /// If cancelled, the member may still shut down, but the outcome is not reported.
     pub async fn stop_with(&self, drain_timeout: Duration) -> Result<(), ShutdownError> {
         let outcome = self.shutdown(Shutdown::Stop, drain_timeout).await?;
-        outcome.map_or(Ok(()), |outcome| completed(outcome.cut_off))
+        outcome.map_or(Ok(()), |outcome| check_finished(outcome.cut_off))
     }
 
     /// Stops the member immediately, as if the process had been killed: nothing more is sent and
@@ -85,7 +85,8 @@ impl Client {
         self.shutdown(Shutdown::Abort, Duration::ZERO).await.map(drop)
     }
 
-    /// Returns `None` if the outcome would depend on the caller.
+    /// Begins the shutdown and waits for its outcome. Returns `None` at once in one of the member's
+    /// handlers, because draining waits for that handler.
     async fn shutdown(
         &self,
         mode: Shutdown,
@@ -93,6 +94,7 @@ impl Client {
     ) -> Result<Option<ShutdownOutcome>, Stopped> {
         let (done, ended) = oneshot::channel();
         self.call(Call::Shutdown { mode, timeout, done }).await?;
+
         if mode != Shutdown::Abort && is_handler_of(self.id()) {
             return Ok(None);
         }
@@ -100,6 +102,7 @@ impl Client {
     }
 }
 
-fn completed(cut_off: Unfinished) -> Result<(), ShutdownError> {
+/// Fails if any work was cut off.
+fn check_finished(cut_off: Unfinished) -> Result<(), ShutdownError> {
     if cut_off.is_empty() { Ok(()) } else { Err(ShutdownError::Unfinished(cut_off)) }
 }

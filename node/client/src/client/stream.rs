@@ -72,7 +72,9 @@ pub struct StreamReceiver {
     half: StreamHalf,
     /// Pending reply to the last call to the event loop.
     pending: Option<oneshot::Receiver<Batch>>,
+    /// Messages that have been received, but not read yet.
     ready: VecDeque<Bytes>,
+    /// How the stream has ended, which is reported after the messages in `ready`.
     end: Option<Result<(), StreamError>>,
     /// Whether the [`Stream`] implementation has already yielded the error.
     has_failed: bool,
@@ -80,10 +82,15 @@ pub struct StreamReceiver {
 
 impl MessageStream {
     pub(super) fn new((sending, receiving): StreamHalves) -> Self {
-        let (ready, end, has_failed) = (VecDeque::new(), None, false);
         Self {
             sender: StreamSender { half: sending, pending: None, failed: None },
-            receiver: StreamReceiver { half: receiving, pending: None, ready, end, has_failed },
+            receiver: StreamReceiver {
+                half: receiving,
+                pending: None,
+                ready: VecDeque::new(),
+                end: None,
+                has_failed: false,
+            },
         }
     }
 
@@ -193,15 +200,17 @@ impl StreamSender {
         self.call(|done| StreamCall::Send(message, done))
     }
 
+    /// Sends a call to the event loop. `poll_pending` yields its result.
     fn call(
         &mut self,
-        call: impl FnOnce(StreamReply<()>) -> StreamCall,
+        make_call: impl FnOnce(StreamReply<()>) -> StreamCall,
     ) -> Result<(), StreamError> {
         if !self.half.is_open() {
             return Err(StreamError::Closed);
         }
+
         let (done, pending) = oneshot::channel();
-        let is_running = self.half.call(call(done));
+        let is_running = self.half.call(make_call(done));
         self.pending = Some(pending);
         if is_running { Ok(()) } else { Err(StreamError::Stopped) }
     }
@@ -211,6 +220,7 @@ impl StreamSender {
         let Some(pending) = &mut self.pending else { return Poll::Ready(Ok(())) };
         let result = ready!(pending.poll_unpin(cx)).unwrap_or(Err(StreamError::Stopped));
         self.pending = None;
+
         if let Err(error) = result {
             self.half.close();
             self.failed = Some(error);
@@ -225,6 +235,7 @@ impl StreamSender {
         if let Some(error) = self.failed {
             return Poll::Ready(Err(error));
         }
+
         if self.half.is_open() {
             self.call(StreamCall::Finish)?;
             self.half.close();
@@ -270,6 +281,7 @@ impl StreamReceiver {
             if let Some(end) = self.end {
                 return Poll::Ready(end);
             }
+
             let half = &self.half;
             let pending = self.pending.get_or_insert_with(|| {
                 let (reply, pending) = oneshot::channel();
@@ -278,6 +290,7 @@ impl StreamReceiver {
             });
             let stopped = || Batch { end: Some(Err(StreamError::Stopped)), ..Batch::default() };
             let batch = ready!(pending.poll_unpin(cx)).unwrap_or_else(|_| stopped());
+
             self.pending = None;
             self.ready = batch.messages;
             self.end = batch.end;
@@ -318,6 +331,7 @@ impl Stream for StreamReceiver {
         if self.has_failed {
             return Poll::Ready(None);
         }
+
         let next = ready!(self.poll_recv(cx));
         self.has_failed = next.is_err();
         Poll::Ready(next.transpose())

@@ -175,6 +175,7 @@ impl Values<'_> {
     ) -> Result<Scheduled, ClientError> {
         let mut update = ValueUpdate::default();
         change(&mut update);
+
         let publish = move |node: &mut Node, now| {
             node.handle(now, Input::Command(Command::SetValues(update.0.clone())))?;
             Ok(Scheduled { delay: node.view().values_delay() })
@@ -189,15 +190,14 @@ impl Values<'_> {
     /// This method is cancel safe: it changes nothing.
     pub async fn find(self, prefix: impl Into<String>) -> Result<Vec<Value>, Stopped> {
         let prefix = prefix.into();
-        let found = self
-            .0
-            .query(move |node| collect_values(node, node.view().live_members(), &prefix))
-            .await?;
-        let value = |member, (key, value)| Value { member, key, value };
-        Ok(found
-            .into_iter()
-            .flat_map(|(id, pairs)| pairs.into_iter().map(move |pair| value(id, pair)))
-            .collect())
+        let collect = move |node: &Node| collect_values(node, node.view().live_members(), &prefix);
+        let by_member = self.0.query(collect).await?;
+
+        let mut values = Vec::new();
+        for (member, pairs) in by_member {
+            values.extend(pairs.into_iter().map(|(key, value)| Value { member, key, value }));
+        }
+        Ok(values)
     }
 
     /// Returns the last known values of `member`, whether or not it is live.
@@ -205,7 +205,7 @@ impl Values<'_> {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn of(self, member: MemberId) -> Result<BTreeMap<String, Bytes>, Stopped> {
-        self.0.query(move |node| pairs(node, &member, "")).await
+        self.0.query(move |node| pairs_of(node, &member, "")).await
     }
 
     /// Waits until this member has the values that the live members had published when it joined, but
@@ -241,9 +241,10 @@ impl Values<'_> {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn watch(self, prefix: impl Into<String>) -> Result<ValueWatch, Stopped> {
-        let (prefix, state) = (prefix.into(), Arc::<Mutex<Watched>>::default());
-        let feed = Feed { state: Arc::downgrade(&state), prefix };
+        let state = Arc::<Mutex<Watched>>::default();
+        let feed = Feed { state: Arc::downgrade(&state), prefix: prefix.into() };
         self.0.call(Call::Observe(Box::new(move |node, event| feed.update(node, event)))).await?;
+
         // Calls are handled in order, so the existing values are queued once this one returns.
         self.0.query(|_| ()).await?;
         Ok(ValueWatch { state, changes: VecDeque::new() })
@@ -254,7 +255,8 @@ impl Values<'_> {
 type MemberValues = Vec<(MemberId, Pairs)>;
 type Pairs = BTreeMap<String, Bytes>;
 
-fn pairs(node: &Node, member: &MemberId, prefix: &str) -> BTreeMap<String, Bytes> {
+/// Returns the values of `member` whose keys start with `prefix`.
+fn pairs_of(node: &Node, member: &MemberId, prefix: &str) -> Pairs {
     let view = node.view();
     let found = view.values(member).filter(|(key, _)| key.starts_with(prefix));
     found.map(|(key, value)| (key.to_owned(), Bytes::copy_from_slice(value))).collect()
@@ -269,8 +271,9 @@ fn collect_values(
 ) -> MemberValues {
     let view = node.view();
     let is_live = |id: &MemberId| view.state_of(id).is_some_and(State::is_live);
-    let found = |id| (id, if is_live(&id) { pairs(node, &id, prefix) } else { BTreeMap::new() });
-    members.into_iter().map(found).collect()
+    let live_pairs =
+        |id: MemberId| if is_live(&id) { pairs_of(node, &id, prefix) } else { Pairs::new() };
+    members.into_iter().map(|id| (id, live_pairs(id))).collect()
 }
 
 /// A change reported by a [`ValueWatch`].
@@ -330,14 +333,18 @@ impl Feed {
             }
             None => collect_values(node, node.view().live_members(), &self.prefix),
         };
+
         let mut state = lock(&state);
         for (member, pairs) in current {
-            if state.known.get(&member).map_or(pairs.is_empty(), |known| *known == pairs) {
+            let is_reported =
+                state.known.get(&member).map_or(pairs.is_empty(), |known| *known == pairs);
+            if is_reported {
                 state.changed.remove(&member);
             } else {
                 state.changed.insert(member, pairs);
             }
         }
+
         let reader = if state.changed.is_empty() { None } else { state.reader.take() };
         drop(state);
         if let Some(reader) = reader {
@@ -349,11 +356,13 @@ impl Feed {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        let reader = self.state.upgrade().and_then(|state| {
-            let mut state = lock(&state);
-            state.has_ended = true;
-            state.reader.take()
-        });
+        let Some(shared) = self.state.upgrade() else { return };
+
+        let mut state = lock(&shared);
+        state.has_ended = true;
+        let reader = state.reader.take();
+        drop(state);
+
         if let Some(reader) = reader {
             reader.wake();
         }
@@ -376,22 +385,37 @@ impl ValueWatch {
                 state.reader = Some(cx.waker().clone());
                 return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
             };
+
             let known = state.known.remove(&member).unwrap_or_default();
-            let gone = known.keys().filter(|key| !pairs.contains_key(*key)).cloned();
-            self.changes.extend(gone.map(|key| ValueChange::Removed { member, key }));
-            let new = pairs.iter().filter(|(key, value)| known.get(*key) != Some(*value));
-            let set = |(key, value): (&String, &Bytes)| Value {
-                member,
-                key: key.clone(),
-                value: value.clone(),
-            };
-            self.changes.extend(new.map(set).map(ValueChange::Set));
+            self.changes.extend(diff(member, &known, &pairs));
             if !pairs.is_empty() {
                 state.known.insert(member, pairs);
             }
         }
+
         Poll::Ready(self.changes.pop_front())
     }
+}
+
+/// Returns the changes that turn a member's `old` values into its `new` ones, removals first.
+fn diff(member: MemberId, old: &Pairs, new: &Pairs) -> Vec<ValueChange> {
+    let mut changes = Vec::new();
+    for key in old.keys() {
+        if !new.contains_key(key) {
+            changes.push(ValueChange::Removed { member, key: key.clone() });
+        }
+    }
+
+    for (key, value) in new {
+        if old.get(key) != Some(value) {
+            changes.push(ValueChange::Set(Value {
+                member,
+                key: key.clone(),
+                value: value.clone(),
+            }));
+        }
+    }
+    changes
 }
 
 impl Stream for ValueWatch {

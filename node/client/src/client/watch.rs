@@ -8,7 +8,7 @@ use futures_util::{
     stream::Stream,
 };
 use ifrit_core::{MemberId, view::State};
-use ifrit_node::{Event, Member};
+use ifrit_node::{Event, Member, Node};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -89,37 +89,46 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it changes nothing.
     pub async fn watch(&self) -> Result<Watch, Stopped> {
-        let events = self.shared.member.events.clone();
+        let publisher = self.shared.member.events.clone();
         // Subscribe inside the event loop, so that no event is lost between subscribing and taking
         // the snapshot.
-        let snapshot = move |node: &ifrit_node::Node| {
+        let snapshot = move |node: &Node| {
             let view = node.view();
             let me = Member::in_view(view.me(), &view, State::Expired);
-            (events.subscribe(), live_members(node), me, view.is_ready())
+            (publisher.subscribe(), live_members(node), me, view.is_ready())
         };
         let (events, members, me, is_ready) = self.query(snapshot).await?;
+
         let members: BTreeMap<_, _> =
             members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
-        let (client, members) = (self.downgrade(), Arc::new(members));
-        Ok(Watch { me, is_ready, client, events, members, changes, refresh: None, is_due: true })
+        Ok(Watch {
+            me,
+            is_ready,
+            client: self.downgrade(),
+            events,
+            members: Arc::new(members),
+            changes,
+            refresh: None,
+            is_due: true,
+        })
     }
 }
 
 /// Returns the live members other than the local member, sorted by id.
-pub(super) fn live_members(node: &ifrit_node::Node) -> Vec<Member> {
-    let (view, me) = (node.view(), node.view().me());
+pub(super) fn live_members(node: &Node) -> Vec<Member> {
+    let view = node.view();
+    let me = view.me();
     let others = view.live_members().filter(|id| *id != me);
     others.filter_map(|id| view.member(&id)).map(Member::new).collect()
 }
 
-/// All known members, and whether the local member is ready.
-type Reloaded = (Vec<Member>, bool);
-
-/// Returns all members, regardless of state, sorted by id, and whether the local member is ready.
-fn all_members(node: &ifrit_node::Node) -> Reloaded {
-    let view = node.view();
-    (view.members().map(Member::new).collect(), view.is_ready())
+/// The state from which a watch starts afresh.
+struct Reloaded {
+    /// All known members, regardless of state, sorted by id.
+    members: Vec<Member>,
+    /// Whether the local member is ready.
+    is_ready: bool,
 }
 
 impl Watch {
@@ -134,25 +143,18 @@ impl Watch {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Live>> {
         loop {
             if let Some(refresh) = &mut self.refresh {
-                let members = ready!(refresh.poll_unpin(cx));
+                let result = ready!(refresh.poll_unpin(cx));
                 self.refresh = None;
-                match members {
-                    Ok((members, is_ready)) => {
-                        self.replace(members);
-                        self.is_due |= is_ready != std::mem::replace(&mut self.is_ready, is_ready);
-                    }
-                    Err(Stopped) => return Poll::Ready(None),
-                }
+                let Ok(Reloaded { members, is_ready }) = result else { return Poll::Ready(None) };
+
+                self.replace(members);
+                self.is_due |= is_ready != self.is_ready;
+                self.is_ready = is_ready;
             }
+
             match self.events.poll(cx) {
                 Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => {
-                    // The queued events are older than the reload, and must not undo it.
-                    let (client, events) = (self.client.clone(), self.events.clone());
-                    let reload = move |node: &ifrit_node::Node| {
-                        while events.try_next().is_some() {}
-                        all_members(node)
-                    };
-                    self.refresh = Some(async move { client.query(reload).await }.boxed());
+                    self.start_reload()
                 }
                 Poll::Ready(Some(event)) => {
                     if let Some(member) = event.member() {
@@ -162,16 +164,38 @@ impl Watch {
                 Poll::Ready(None) if self.changes.is_empty() => return Poll::Ready(None),
                 Poll::Pending if self.changes.is_empty() && !self.is_due => return Poll::Pending,
                 Poll::Ready(None) | Poll::Pending => {
-                    self.is_due = false;
-                    let changes = std::mem::take(&mut self.changes);
-                    return Poll::Ready(Some(Live {
-                        members: self.members.clone(),
-                        me: self.me.clone(),
-                        is_ready: self.is_ready,
-                        changes,
-                    }));
+                    return Poll::Ready(Some(self.take_snapshot()));
                 }
             }
+        }
+    }
+
+    /// Starts reading all members again.
+    fn start_reload(&mut self) {
+        let events = self.events.clone();
+        let reload = move |node: &Node| {
+            // The queued events are older than the reload, and must not undo it.
+            while events.try_next().is_some() {}
+
+            let view = node.view();
+            Reloaded {
+                members: view.members().map(Member::new).collect(),
+                is_ready: view.is_ready(),
+            }
+        };
+
+        let client = self.client.clone();
+        self.refresh = Some(async move { client.query(reload).await }.boxed());
+    }
+
+    /// Returns the current state, with the changes since the previous snapshot.
+    fn take_snapshot(&mut self) -> Live {
+        self.is_due = false;
+        Live {
+            members: self.members.clone(),
+            me: self.me.clone(),
+            is_ready: self.is_ready,
+            changes: std::mem::take(&mut self.changes),
         }
     }
 
@@ -180,9 +204,11 @@ impl Watch {
     fn apply(&mut self, member: &Member) {
         if member.id == self.me.id {
             self.is_ready &= !member.state.is_gone();
-            self.is_due |= *member != std::mem::replace(&mut self.me, member.clone());
+            self.is_due |= *member != self.me;
+            self.me = member.clone();
             return;
         }
+
         let known = self.members.get(&member.id);
         let change = match (known, member.state.is_live()) {
             (None, false) => return,
@@ -192,6 +218,7 @@ impl Watch {
             (Some(_), true) => Change::Updated(member.clone()),
             (Some(_), false) => Change::Removed(member.clone()),
         };
+
         let members = Arc::make_mut(&mut self.members);
         match &change {
             Change::Added(member) | Change::Updated(member) | Change::Restarted(member) => {
@@ -204,6 +231,7 @@ impl Watch {
         self.changes.push(change);
     }
 
+    /// Applies a full list of members, which must be sorted by id.
     fn replace(&mut self, members: Vec<Member>) {
         let is_gone =
             |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
@@ -212,6 +240,7 @@ impl Watch {
             member.state = State::Expired; // removed from the view
             self.apply(&member);
         }
+
         for member in &members {
             self.apply(member);
         }

@@ -31,9 +31,11 @@ pub struct ReadBuffer {
     buffer: Box<[u8]>,
     /// Metadata for each part.
     meta: [RecvMeta; READS_PER_SYSCALL],
-    /// Number of filled parts. `part` and `consumed` form the read cursor.
+    /// Number of filled parts.
     filled: usize,
+    /// Index of the part that is being read.
     part: usize,
+    /// Number of bytes already read from that part.
     consumed: usize,
 }
 
@@ -56,13 +58,15 @@ impl ReadBuffer {
     /// # Panics
     /// Panics if the buffer is full.
     pub fn push(&mut self, from: SocketAddr, local: Option<IpAddr>, datagram: &[u8]) -> bool {
-        let (part, meta) =
-            (&mut self.buffer[self.filled * COALESCED_BYTES_MAX..], &mut self.meta[self.filled]);
+        let part = &mut self.buffer[self.filled * COALESCED_BYTES_MAX..];
+        let meta = &mut self.meta[self.filled];
+
         part[..datagram.len()].copy_from_slice(datagram);
         meta.addr = from;
         meta.dst_ip = local;
         meta.len = datagram.len();
         meta.stride = datagram.len();
+
         self.filled += 1;
         self.filled < READS_PER_SYSCALL
     }
@@ -77,6 +81,7 @@ impl ReadBuffer {
         let mut parts = self.buffer.chunks_mut(COALESCED_BYTES_MAX);
         let mut slices: [IoSliceMut<'_>; READS_PER_SYSCALL] =
             std::array::from_fn(|_| IoSliceMut::new(parts.next().unwrap_or_default()));
+
         self.filled = read(&mut slices, &mut self.meta)?;
         if self.filled < READS_PER_SYSCALL { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
     }
@@ -96,15 +101,18 @@ impl ReadBuffer {
         if self.is_empty() {
             return None;
         }
+
         let meta = self.meta[self.part];
         let start = self.part * COALESCED_BYTES_MAX + self.consumed;
         let remaining = meta.len - self.consumed;
         let len = if meta.stride == 0 { remaining } else { remaining.min(meta.stride) };
+
         self.consumed += len;
         if self.consumed == meta.len {
             self.part += 1;
             self.consumed = 0;
         }
+
         let from = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
         let local = meta.dst_ip.map(|ip| ip.to_canonical());
         Some((from, local, &self.buffer[start..start + len]))

@@ -75,6 +75,7 @@ impl Publish for Broadcast {
 #[derive(Debug, Default)]
 struct Shares {
     by_author: BTreeMap<Option<MemberId>, usize>,
+    /// The same shares, smallest first.
     by_size: BTreeSet<(usize, Option<MemberId>)>,
 }
 
@@ -83,18 +84,20 @@ impl Shares {
         let author = author(source);
         let old = self.by_author.remove(&author).unwrap_or(0);
         self.by_size.remove(&(old, author));
-        if let new @ 1.. = change(old) {
+
+        let new = change(old);
+        if new > 0 {
             self.by_author.insert(author, new);
             self.by_size.insert((new, author));
         }
     }
 }
 
-/// Size added to each item's share, so that either default limit is reached at about the same share.
+/// Size added to each item's share, so that both default limits are reached at about the same size.
 const ITEM_COST: usize = EVENT_BYTES_MAX / EVENTS_MAX;
 
-/// Serves its sources round-robin. When it is full, drops the oldest item of the largest name of the
-/// largest author.
+/// A subscriber's queue, which serves its sources round-robin. When it is full, it drops the oldest
+/// item of the [largest source](Self::largest_source).
 #[derive(Debug)]
 struct EventQueue<T> {
     name: Name,
@@ -111,6 +114,7 @@ struct EventQueue<T> {
 
 #[derive(Debug)]
 struct SourceQueue<T> {
+    /// Number of dropped items that have not been reported yet.
     missed: u64,
     items: VecDeque<T>,
     bytes: usize,
@@ -140,13 +144,16 @@ impl<T: Publish> EventQueue<T> {
     }
 
     fn next(&mut self) -> Option<T> {
+        // Continue after the source that was served last, wrapping around.
         let later = self.sources.range((Bound::Excluded(&self.served), Bound::Unbounded));
-        self.served = later.chain(&self.sources).next()?.0.clone();
-        let source = self.served.clone();
-        let item = match std::mem::take(&mut self.sources.get_mut(&source)?.missed) {
-            0 => self.pop(&source),
-            missed => Some(T::lagged(missed, &source)),
-        };
+        let (source, _) = later.chain(&self.sources).next()?;
+        let source = source.clone();
+        self.served = source.clone();
+
+        // Dropped items are older than the queued ones, so they are reported first.
+        let missed = std::mem::take(&mut self.sources.get_mut(&source)?.missed);
+        let item = if missed > 0 { Some(T::lagged(missed, &source)) } else { self.pop(&source) };
+
         if self.sources[&source].items.is_empty() {
             self.sources.remove(&source);
         }
@@ -156,6 +163,7 @@ impl<T: Publish> EventQueue<T> {
     fn pop(&mut self, source: &Source) -> Option<T> {
         let queue = self.sources.get_mut(source)?;
         let item = queue.items.pop_front()?;
+
         queue.bytes -= item.bytes();
         self.bytes -= item.bytes();
         self.len -= 1;
@@ -163,26 +171,43 @@ impl<T: Publish> EventQueue<T> {
         Some(item)
     }
 
-    fn push(&mut self, event: T) {
+    fn push(&mut self, item: T) {
         self.len += 1;
-        self.shares.update(&event.source(), |share| share + event.bytes() + ITEM_COST);
-        self.bytes += event.bytes();
-        let queue = self.source(event.source());
-        queue.bytes += event.bytes();
-        queue.items.push_back(event);
+        self.shares.update(&item.source(), |share| share + item.bytes() + ITEM_COST);
+        self.bytes += item.bytes();
+
+        let queue = self.source(item.source());
+        queue.bytes += item.bytes();
+        queue.items.push_back(item);
+
         while self.len > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
-            let Some(&(_, largest)) = self.shares.by_size.last() else { return };
-            let names = self.sources.range(largest.map(|author| (author, Name::default()))..);
-            let names = names.take_while(|(source, _)| author(source) == largest);
-            let largest = names.max_by_key(|(_, it)| it.bytes + it.items.len() * ITEM_COST);
-            let Some(mut source) = largest.map(|(source, _)| source.clone()) else { return };
-            self.pop(&source);
-            let mut missed = 1;
-            // Counts take memory too, so beyond a limit they lose their source.
-            if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
-                missed += self.sources.remove(&source.take()).map_or(0, |queue| queue.missed);
-            }
-            self.source(source).missed += missed;
+            let Some(source) = self.largest_source() else { return };
+            self.drop_oldest(source);
+        }
+    }
+
+    /// Returns the largest source of the author that has the largest share.
+    fn largest_source(&self) -> Option<Source> {
+        let &(_, largest_author) = self.shares.by_size.last()?;
+        let first_source = largest_author.map(|author| (author, Name::default()));
+
+        self.sources
+            .range(first_source..)
+            .take_while(|(source, _)| author(source) == largest_author)
+            .max_by_key(|(_, queue)| queue.bytes + queue.items.len() * ITEM_COST)
+            .map(|(source, _)| source.clone())
+    }
+
+    /// Drops the oldest item of `source`, and counts it as missed.
+    fn drop_oldest(&mut self, source: Source) {
+        self.pop(&source);
+
+        // Counts take memory too, so beyond a limit they lose their source.
+        if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
+            let missed = self.sources.remove(&source).map_or(0, |queue| queue.missed);
+            self.source(None).missed += missed + 1;
+        } else {
+            self.source(source).missed += 1;
         }
     }
 }
@@ -201,6 +226,8 @@ impl<T: Publish> Subscription<T> {
         lock(&self.0).next()
     }
 
+    /// Returns a lower bound on the number of items to read, which is zero only if there are none.
+    /// A source without items still yields a lag report.
     pub(super) fn len(&self) -> usize {
         let queue = lock(&self.0);
         queue.len.max(queue.sources.len())
@@ -208,12 +235,13 @@ impl<T: Publish> Subscription<T> {
 
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Option<T>> {
         let mut queue = lock(&self.0);
-        if let Some(event) = queue.next() {
-            return Poll::Ready(Some(event));
+        if let Some(item) = queue.next() {
+            return Poll::Ready(Some(item));
         }
         if queue.ended {
             return Poll::Ready(None);
         }
+
         queue.reader = Some(cx.waker().clone());
         Poll::Pending
     }
@@ -268,29 +296,33 @@ impl<T: Publish> Publisher<T> {
     pub(crate) fn subscribe_with_backlog(&self, name: Name) -> Subscription<T> {
         let mut subscribers = lock(&self.subscribers);
         let subscription = subscribers.add(name.clone());
-        if let Some(Backlog { queue: backlog, claimed }) = &mut subscribers.backlog
-            && claimed.insert(name.clone())
-        {
+
+        let Some(backlog) = &mut subscribers.backlog else { return subscription };
+        let is_first = backlog.claimed.insert(name.clone());
+        if is_first {
             let mut queue = lock(&subscription.0);
-            for (source, stored) in
-                backlog.sources.iter().filter(|(source, _)| is_for(source, &name))
-            {
+            let sources = backlog.queue.sources.iter().filter(|(source, _)| is_for(source, &name));
+            for (source, stored) in sources {
                 queue.source(source.clone()).missed = stored.missed;
-                stored.items.iter().for_each(|item| queue.push(item.clone()));
+                for item in &stored.items {
+                    queue.push(item.clone());
+                }
             }
         }
+
         subscription
     }
 
-    pub(super) fn publish(&self, event: &T) {
+    pub(super) fn publish(&self, item: &T) {
         let mut subscribers = lock(&self.subscribers);
         if let Some(backlog) = &mut subscribers.backlog {
-            backlog.queue.push(event.clone());
+            backlog.queue.push(item.clone());
         }
-        let source = event.source();
+
+        let source = item.source();
         subscribers.for_each_queue(|queue| {
             if is_for(&source, &queue.name) {
-                queue.push(event.clone());
+                queue.push(item.clone());
             }
         });
     }
@@ -311,9 +343,11 @@ impl<T: Publish> Subscribers<T> {
         Subscription(queue)
     }
 
+    /// Applies `change` to each queue and wakes its reader. Removes dropped subscriptions.
     fn for_each_queue(&mut self, mut change: impl FnMut(&mut EventQueue<T>)) {
         self.queues.retain(|queue| {
             let Some(queue) = queue.upgrade() else { return false };
+
             let waker = {
                 let mut queue = lock(&queue);
                 change(&mut queue);

@@ -19,12 +19,25 @@ pub(super) struct Job {
     pub(super) message: Message,
 }
 
+impl Job {
+    fn sender(&self) -> MemberId {
+        let (peer, _) = &self.message;
+        peer.id
+    }
+}
+
 pub(super) struct HandlerPool {
     limits: Limits,
-    /// The sender of each job, and a handle whose drop cancels it if it is running.
-    jobs: BTreeMap<JobId, (MemberId, Option<oneshot::Sender<()>>)>,
+    jobs: BTreeMap<JobId, JobEntry>,
     members: BTreeMap<MemberId, Usage>,
     running: usize,
+}
+
+/// A job that is running or waiting.
+struct JobEntry {
+    from: MemberId,
+    /// Cancels the job when it is used or dropped. `None` if the job is waiting or was cancelled.
+    cancel: Option<oneshot::Sender<()>>,
 }
 
 /// One member's jobs. A cancelled job keeps its slot until its task has ended; otherwise a peer
@@ -49,36 +62,45 @@ impl HandlerPool {
 
     /// Starts a job, or fails if a concurrency limit is reached.
     pub(super) fn start<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) -> Result<(), Failure> {
-        let from = job.message.0.id;
+        let from = job.sender();
         let available = self.limits.handlers.saturating_sub(self.running);
         let running = self.members.get(&from).map_or(0, |usage| usage.running);
         if running < fair_share(self.limits.handlers_per_member, available, 2) {
             self.spawn(tasks, job);
             return Ok(());
         }
-        let usage =
-            self.members.get_mut(&from).filter(|usage| usage.waiting.len() < usage.cancelled);
-        let busy = || Failure::new(CODE_BUSY, "too many concurrent requests: try again later");
-        let waiting = &mut usage.ok_or_else(busy)?.waiting;
-        self.jobs.insert(job.id, (from, None));
-        waiting.insert(job.id, job);
-        Ok(())
+
+        // A job may wait only for the slot of a cancelled one.
+        match self.members.get_mut(&from) {
+            Some(usage) if usage.waiting.len() < usage.cancelled => {
+                self.jobs.insert(job.id, JobEntry { from, cancel: None });
+                usage.waiting.insert(job.id, job);
+                Ok(())
+            }
+            _ => Err(Failure::new(CODE_BUSY, "too many concurrent requests: try again later")),
+        }
     }
 
-    fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, Job { id, handler, message }: Job) {
+    fn spawn<R: Runtime>(&mut self, tasks: &Tasks<R>, job: Job) {
+        let from = job.sender();
+        let Job { id, handler, message } = job;
+
         let (cancel, mut cancelled) = oneshot::channel();
-        self.jobs.insert(id, (message.0.id, Some(cancel)));
-        self.members.entry(message.0.id).or_default().running += 1;
+        self.jobs.insert(id, JobEntry { from, cancel: Some(cancel) });
+        self.members.entry(from).or_default().running += 1;
         self.running += 1;
-        let (runtime, limit) = (tasks.runtime.clone(), self.limits.handler_timeout);
+
+        let runtime = tasks.runtime.clone();
+        let limit = self.limits.handler_timeout;
         // The panic message is not sent, because the caller is remote.
         let panicked = || Err(Failure::new(CODE_PANIC, "the handler panicked"));
         // The handler's future may also panic when it is dropped.
         let report = Report::new(tasks, TaskResult::Responded { id, response: Some(panicked()) });
+
         tasks.spawn_handler(async move {
             let response = {
-                let timeout = runtime.sleep(limit);
-                let (handling, timeout) = (call_caught(&handler, message).fuse(), timeout.fuse());
+                let timeout = runtime.sleep(limit).fuse();
+                let handling = call_caught(&handler, message).fuse();
                 pin_mut!(handling, timeout);
                 select_biased! {
                     _ = cancelled => None,
@@ -92,8 +114,9 @@ impl HandlerPool {
 
     /// Drops a handler's future at its next await point, or keeps it from starting.
     pub(super) fn cancel(&mut self, id: JobId) {
-        let Some((from, cancel)) = self.jobs.get_mut(&id) else { return };
+        let Some(JobEntry { from, cancel }) = self.jobs.get_mut(&id) else { return };
         let Some(usage) = self.members.get_mut(from) else { return };
+
         if let Some(cancel) = cancel.take() {
             _ = cancel.send(());
             usage.cancelled += 1;
@@ -104,11 +127,15 @@ impl HandlerPool {
 
     /// Records that a job's task has ended, and gives its slot to a waiting job.
     pub(super) fn on_finished<R: Runtime>(&mut self, tasks: &Tasks<R>, id: JobId) {
-        let Some((from, cancel)) = self.jobs.remove(&id) else { return };
+        let Some(JobEntry { from, cancel }) = self.jobs.remove(&id) else { return };
         let Some(usage) = self.members.get_mut(&from) else { return };
+
         self.running -= 1;
         usage.running -= 1;
-        usage.cancelled -= usize::from(cancel.is_none());
+        if cancel.is_none() {
+            usage.cancelled -= 1;
+        }
+
         match usage.waiting.pop_first() {
             Some((_, job)) => self.spawn(tasks, job),
             None if usage.running == 0 => _ = self.members.remove(&from),

@@ -69,6 +69,7 @@ pub(crate) enum Call {
 
 /// A type-erased async function.
 pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Send + Sync>;
+
 /// The sender of a request, message or stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {

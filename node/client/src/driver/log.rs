@@ -1,8 +1,9 @@
 //! Logs events, so that the last line about anything is its current state.
 //!
 //! The info level covers lasting changes and the end of problems, so a stable network logs nothing.
-//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`Topic`] has a rate
-//! limit. A change of state that exceeds it is logged later, unless a newer change has replaced it.
+//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`Topic`]
+//! has a rate limit. A change of state that exceeds it is logged later, unless a newer change has
+//! replaced it.
 
 use ifrit_core::{
     MemberId, Mono,
@@ -21,8 +22,8 @@ const CHANGES: RateLimit = RateLimit::every(8, LOG_INTERVAL);
 /// The limit for other events.
 const REPEATS: RateLimit = RateLimit::every(1, LOG_INTERVAL);
 
-/// The events that share a rate limit. States have one per member, so that a flapping Byzantine member
-/// cannot mask the events about others.
+/// A group of events that share a rate limit. Each member's state is a separate topic, so that a
+/// flapping Byzantine member cannot mask the events about others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     /// Whether a member is live.
@@ -93,7 +94,7 @@ pub(super) struct EventLog {
     phase: Phase,
 }
 
-/// The members that are live at the join are not news, so they are not logged one by one.
+/// Progress of the join. The members that are already live are logged only at the debug level.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
@@ -106,7 +107,10 @@ impl EventLog {
     pub(super) fn write(&mut self, event: &Event, now: Mono) {
         match (self.phase, event) {
             (Phase::Joining, Event::Joined { .. }) => self.phase = Phase::ListingMembers,
-            (Phase::ListingMembers, Event::Up { .. }) => return debug!(event = "up", "{event}"),
+            (Phase::ListingMembers, Event::Up { .. }) => {
+                debug!(event = "up", "{event}");
+                return;
+            }
             _ => {}
         }
 
@@ -120,6 +124,7 @@ impl EventLog {
         if self.phase == Phase::ListingMembers {
             self.phase = Phase::Joined;
         }
+
         while let Some(line) = self.take_due(now) {
             line.write();
         }
@@ -141,22 +146,32 @@ impl EventLog {
         let Some(topic) = Topic::of(event) else {
             return Some(Line { event: event.clone(), suppressed: None });
         };
+
         let throttle = self.throttles.entry(topic).or_default();
         if throttle.pending.is_none() && throttle.lines.try_take(topic.limit(), now) {
             return Some(throttle.line(event.clone()));
         }
 
-        let is_change = !matches!(topic, Topic::Occurrence(..));
-        if is_change && throttle.pending.replace(Box::new(event.clone())).is_none() {
-            self.due.insert((throttle.lines.ready_at(1, topic.limit()), topic));
-        } else {
+        if matches!(topic, Topic::Occurrence(..)) {
             throttle.suppressed += 1;
+            return None;
+        }
+
+        // Defer the latest change of state, so that the log ends with the current state.
+        let superseded = throttle.pending.replace(Box::new(event.clone()));
+        if superseded.is_some() {
+            throttle.suppressed += 1;
+        } else {
+            self.due.insert((throttle.lines.ready_at(1, topic.limit()), topic));
         }
         None
     }
 
+    /// Takes the next pending change, if it is due.
     fn take_due(&mut self, now: Mono) -> Option<Line> {
-        self.deadline().filter(|at| *at <= now)?;
+        if self.deadline()? > now {
+            return None;
+        }
         let (_, topic) = self.due.pop_first()?;
 
         let throttle = self.throttles.get_mut(&topic)?;
@@ -171,7 +186,8 @@ impl Throttle {
         Line { event, suppressed: NonZeroU64::new(mem::take(&mut self.suppressed)) }
     }
 
-    /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its count.
+    /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its
+    /// count of suppressed events.
     fn is_idle(&self, now: Mono) -> bool {
         self.pending.is_none() && self.lines.is_full(now - LOG_INTERVAL)
     }
@@ -195,7 +211,7 @@ impl Line {
             | Event::Down { .. }
             | Event::Expired { .. }
             | Event::AccusedMyself { .. } => info!(event = kind, suppressed, "{event}"),
-            // It must pass every filter that the warning has passed.
+            // Logged as a warning, so that any filter that showed the problem also shows its end.
             Event::Resolved { problem, .. } => {
                 warn!(event = kind, problem = display(problem.as_str()), suppressed, "{event}");
             }

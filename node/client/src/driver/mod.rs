@@ -42,12 +42,14 @@ pub use self::{
     trace::is_unrelated_file,
     udp::Udp,
 };
-use crate::{driver::inbox::ShutdownOutcome, enrol};
 
 use self::{
     events::Publisher,
     handler::{HandlerPool, Job},
-    inbox::{AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, TaskResult},
+    inbox::{
+        AsyncFn, Call, HandlerResult, JobId, Message, Observer, Peer, Shutdown, ShutdownOutcome,
+        TaskResult,
+    },
     log::EventLog,
     pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
@@ -59,15 +61,15 @@ use self::{
     trace::TraceWriter,
     waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
 };
-use crate::{clock::Clock, store::Store};
+use crate::{clock::Clock, enrol, store::Store};
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{Command, Inbox, MemberId, Mono, Now, Refused};
 use ifrit_node::{
-    Broadcast, CODE_NO_HANDLER, CaResponse, Event, Failure, Input, Limits, Name, Node, NodeEvent,
-    Output, Problem, Unfinished, internals::STARTUP_EVENTS_RETENTION,
+    Broadcast, CODE_NO_HANDLER, CaRequest, CaResponse, Event, Failure, Input, Limits, Name, Node,
+    NodeEvent, Output, Problem, Unfinished, internals::STARTUP_EVENTS_RETENTION,
 };
 use std::{
     pin::Pin,
@@ -202,6 +204,7 @@ impl<R: Runtime> Driver<R> {
         let (tasks, results) = Tasks::new(config.runtime, config.spawner, config.node.view().me());
         let mux = StreamMux::new(tasks.results.clone());
         let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
+
         Self {
             node: config.node,
             udp: config.udp,
@@ -245,33 +248,40 @@ impl<R: Runtime> Driver<R> {
     /// Runs the event loop until a client stops it or the last client is dropped.
     pub(crate) async fn run(mut self) {
         self.run_message_handler(self.now());
+
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
-            reason =
-                if (self.node_state == NodeState::Busy || self.udp.has_more()) && self.is_alive() {
-                    yield_now().await;
-                    WakeReason::Ready
-                } else {
-                    // With multiple requests in flight, let all ready tasks submit their calls
-                    // first, so that a single turn handles them all.
-                    let is_concurrent =
-                        self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
-                    cooperative(self.wait(), is_concurrent).await
-                };
+            let has_work = self.node_state == NodeState::Busy || self.udp.has_more();
+            reason = if has_work && self.is_alive() {
+                yield_now().await;
+                WakeReason::Ready
+            } else {
+                // With multiple requests in flight, let all ready tasks submit their calls first,
+                // so that a single turn handles them all.
+                let is_concurrent =
+                    self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
+                cooperative(self.wait(), is_concurrent).await
+            };
+
             if matches!(reason, WakeReason::SocketError) {
-                self.tasks.runtime.sleep_until(self.tasks.runtime.now() + SOCKET_ERROR_DELAY).await;
+                let retry_at = self.tasks.runtime.now() + SOCKET_ERROR_DELAY;
+                self.tasks.runtime.sleep_until(retry_at).await;
             }
         }
+
         let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
         let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
-        let (runtime, outcome) = (self.tasks.runtime.clone(), self.outcome);
+        let runtime = self.tasks.runtime.clone();
+        let outcome = self.outcome;
         self.tasks.drop_on_application_runtime(std::mem::take(&mut self.registry));
+
         // Release the socket and the directory and finish the trace before reporting that shutdown
         // is complete.
         drop(self);
         if let Some(tail) = trace {
             tail.write(&runtime, STOP_TIMEOUT).await;
         }
+
         for done in shutdown_waiters {
             _ = done.send(outcome);
         }
@@ -288,13 +298,15 @@ impl<R: Runtime> Driver<R> {
         if let Some(delay) = self.run_queue.as_mut().and_then(|queue| queue.poll(now.mono)) {
             self.feed(now, Input::RunQueueDelay(delay));
         }
+
         self.on_wake(now, reason);
         for _ in 0..RESULTS_PER_TURN {
             let Ok(result) = self.results.try_recv() else { break };
             self.on_task_result(now, result);
         }
+
         if self.is_alive() {
-            // R4: process received responses before firing the timers that they cancel.
+            // Process received responses before firing the timers that they cancel (R4).
             now = self.receive(now);
             self.wake(now);
             self.process_calls(now);
@@ -302,23 +314,32 @@ impl<R: Runtime> Driver<R> {
             self.pending_broadcasts.send(now, &mut self.node);
             self.messages.retry(now, &mut self.node);
         }
+
         // A call may have aborted the member.
         if self.is_alive() {
             now = self.drain(now);
         }
         self.write_trace();
+
+        self.handle_timers(now);
+        self.advance(now)
+    }
+
+    /// Handles the driver's own timers, as opposed to the node's.
+    fn handle_timers(&mut self, now: Now) {
         if self.backlog_until.take_if(|until| *until <= now.mono).is_some() {
             self.events.drop_backlog();
             self.broadcasts.drop_backlog();
         }
+
         if self.inbox_warning.take_if(|at| *at <= now.mono).is_some() {
             tracing::warn!(
                 "the message handler has blocked its senders for {INBOX_WARNING_DELAY:?}: if it awaits `send`, spawn a task instead"
             );
         }
+
         self.persister.retry(&self.tasks, now.mono);
         self.conditions.check(now.mono, &self.node);
-        self.advance(now)
     }
 
     fn on_wake(&mut self, now: Now, reason: WakeReason) {
@@ -352,16 +373,18 @@ impl<R: Runtime> Driver<R> {
 
     /// Passes received datagrams to the node. Returns the updated time.
     fn receive(&mut self, mut now: Now) -> Now {
-        // A slow member would otherwise spend its turns on retransmissions whose acknowledgements are
-        // waiting in its socket (R34).
-        for count in 1..=DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize {
+        // The budget grows with the slowdown. A slow member would otherwise spend its turns on
+        // retransmissions whose acknowledgements are waiting in its socket (R34).
+        let budget = DATAGRAMS_PER_TURN * self.node.view().params().slowdown as usize;
+
+        for count in 1..=budget {
             let Some((from, local, bytes)) = self.udp.receive() else { break };
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
                 now = self.clock.now();
             }
-            if let Err(refused) =
-                self.node.handle(now, Input::Datagram { from, local, ecn: None, bytes })
-            {
+
+            let input = Input::Datagram { from, local, ecn: None, bytes };
+            if let Err(refused) = self.node.handle(now, input) {
                 tracing::debug!(%from, %refused, "node rejected a datagram");
             }
         }
@@ -370,10 +393,9 @@ impl<R: Runtime> Driver<R> {
 
     fn process_calls(&mut self, now: Now) {
         for _ in 0..CALLS_PER_TURN {
-            let Some(call) = self.deferred_call.take().or_else(|| self.calls.try_recv().ok())
-            else {
-                return;
-            };
+            let next = self.deferred_call.take().or_else(|| self.calls.try_recv().ok());
+            let Some(call) = next else { return };
+
             self.on_call(now, call);
             if self.deferred_call.is_some() {
                 return;
@@ -403,6 +425,7 @@ impl<R: Runtime> Driver<R> {
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
                 now = self.now();
             }
+
             match self.node.poll(now) {
                 Output::Datagram { to, bytes, .. } if network.is_probe(bytes) => {
                     self.udp.send_probe(to, bytes, now.mono);
@@ -421,16 +444,9 @@ impl<R: Runtime> Driver<R> {
                 Output::Resolve { seed, name } => {
                     self.lookups.resolve(&self.tasks, seed, name.to_owned())
                 }
-                Output::Ca(request) => self.tasks.blocking(
-                    || enrol::perform(request),
-                    |response| {
-                        TaskResult::CaResponded(
-                            response.unwrap_or_else(|| CaResponse::failed("the task panicked")),
-                        )
-                    },
-                ),
-                Output::Persist { seq, what } => {
-                    if let Some(seq) = self.persister.save(&self.tasks, seq, what) {
+                Output::Ca(request) => self.call_ca(request),
+                Output::Persist { seq, what: data } => {
+                    if let Some(seq) = self.persister.save(&self.tasks, seq, data) {
                         self.feed(now, Input::Persisted { seq });
                     }
                 }
@@ -442,8 +458,20 @@ impl<R: Runtime> Driver<R> {
                 }
             }
         }
+
         self.node_state = NodeState::Busy;
         now
+    }
+
+    /// Performs a request to the CA on a blocking thread.
+    fn call_ca(&self, request: CaRequest) {
+        self.tasks.blocking(
+            || enrol::perform(request),
+            |response| {
+                let response = response.unwrap_or_else(|| CaResponse::failed("the task panicked"));
+                TaskResult::CaResponded(response)
+            },
+        );
     }
 
     fn write_trace(&mut self) {
@@ -466,27 +494,18 @@ impl<R: Runtime> Driver<R> {
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, name, body } => {
                 let handler = self.registry.requests.get(&name).cloned();
-                self.start_handler(now, JobId::Request(token), (handler, &name), (from, body));
+                self.start_handler(now, JobId::Request(token), handler, &name, from, body);
             }
             NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
             NodeEvent::Gossip { token, from, content } => {
                 let handler = self.registry.gossip.clone();
-                self.start_handler(
-                    now,
-                    JobId::Request(token),
-                    (handler, &no_name),
-                    (from, content),
-                );
+                self.start_handler(now, JobId::Request(token), handler, &no_name, from, content);
             }
             NodeEvent::GossipReply { from, body } => {
                 self.gossip_replies += 1;
+                let id = JobId::Reply(self.gossip_replies);
                 let handler = self.registry.gossip_reply.clone();
-                self.start_handler(
-                    now,
-                    JobId::Reply(self.gossip_replies),
-                    (handler, &no_name),
-                    (from, body),
-                );
+                self.start_handler(now, id, handler, &no_name, from, body);
             }
             NodeEvent::Message { from, body } => {
                 // Without a handler, the inbox is closed.
@@ -499,7 +518,7 @@ impl<R: Runtime> Driver<R> {
                 self.messages.on_sent(now, &mut self.node, to, token, result)
             }
             NodeEvent::Stream(event) => {
-                self.mux.on_event(now, &mut self.node, (&self.tasks, &self.registry), event)
+                self.mux.on_event(now, &mut self.node, &self.tasks, &self.registry, event)
             }
             NodeEvent::Broadcast(broadcast) => {
                 self.broadcasts.publish(&broadcast);
@@ -515,12 +534,15 @@ impl<R: Runtime> Driver<R> {
         self.events.publish(event);
     }
 
+    /// Starts `handler`, or responds with a failure if it is missing or too many are running.
     fn start_handler(
         &mut self,
         now: Now,
         id: JobId,
-        (handler, name): (Option<AsyncFn<Message, HandlerResult>>, &Name),
-        (from, body): (MemberId, Bytes),
+        handler: Option<AsyncFn<Message, HandlerResult>>,
+        name: &Name,
+        from: MemberId,
+        body: Bytes,
     ) {
         let message = (Peer::new(from, &self.node), body);
         let started = match handler {
@@ -529,6 +551,7 @@ impl<R: Runtime> Driver<R> {
                 Err(Failure::new(CODE_NO_HANDLER, format!("no handler is registered for {name}")))
             }
         };
+
         if let Err(failure) = started {
             self.respond(now, id, Err(failure));
         }
@@ -542,12 +565,17 @@ impl<R: Runtime> Driver<R> {
 
     /// Passes queued messages to their handler, and pauses the inbox while it is behind.
     fn run_message_handler(&mut self, now: Now) {
-        let inbox =
-            self.registry.messages.as_mut().map_or(Inbox::Closed, |worker| worker.run(&self.tasks));
-        if std::mem::replace(&mut self.inbox, inbox) != inbox {
-            self.node.set_inbox(now, inbox);
-            self.inbox_warning = (inbox == Inbox::Paused).then_some(now.mono + INBOX_WARNING_DELAY);
+        let inbox = match &mut self.registry.messages {
+            Some(worker) => worker.run(&self.tasks),
+            None => Inbox::Closed,
+        };
+        if inbox == self.inbox {
+            return;
         }
+
+        self.inbox = inbox;
+        self.node.set_inbox(now, inbox);
+        self.inbox_warning = (inbox == Inbox::Paused).then_some(now.mono + INBOX_WARNING_DELAY);
     }
 
     fn on_task_result(&mut self, now: Now, result: TaskResult) {
@@ -556,6 +584,7 @@ impl<R: Runtime> Driver<R> {
                 for seq in self.persister.on_saved(&self.tasks, now.mono, saved) {
                     self.feed(now, Input::Persisted { seq });
                 }
+
                 match self.persister.failure() {
                     Some(reason) => self.node.report(Event::SaveFailed { reason: reason.into() }),
                     None => self.node.resolve(Problem::SaveFailed),
@@ -563,6 +592,7 @@ impl<R: Runtime> Driver<R> {
             }
             TaskResult::Resolved { seed, mut addrs } => {
                 self.lookups.on_finished(&self.tasks);
+
                 // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
                 // each IPv6 address and wait for it to time out.
                 addrs.retain(|addr| self.udp.can_reach(addr));
@@ -596,7 +626,8 @@ impl<R: Runtime> Driver<R> {
     fn on_call(&mut self, now: Now, call: Call) {
         match call {
             Call::Apply(mut operation) => {
-                if !operation(&mut self.node, now) {
+                let is_done = operation(&mut self.node, now);
+                if !is_done {
                     self.deferred_call = Some(Call::Apply(operation));
                 }
             }
@@ -613,7 +644,7 @@ impl<R: Runtime> Driver<R> {
                 }
             }
             Call::OpenStream { to, name, timeout, reply } => {
-                self.mux.open(now, &mut self.node, (to, name), timeout, reply)
+                self.mux.open(now, &mut self.node, to, name, timeout, reply)
             }
             Call::Send(to, body, reply) => self.messages.send(now, &mut self.node, to, body, reply),
             Call::Broadcast(name, body, done) => {
@@ -621,8 +652,10 @@ impl<R: Runtime> Driver<R> {
                 self.pending_broadcasts.send(now, &mut self.node);
             }
             Call::Register(handlers, done) => {
-                _ = done.send(self.registry.add(&handlers, &self.broadcasts));
+                let result = self.registry.add(&handlers, &self.broadcasts);
+                _ = done.send(result);
                 self.tasks.drop_on_application_runtime(handlers);
+
                 self.registry.run_broadcast_handlers(&self.tasks);
                 self.run_message_handler(now);
             }
@@ -630,7 +663,8 @@ impl<R: Runtime> Driver<R> {
                 self.conditions.add(condition, interval, met)
             }
             Call::Observe(mut observe) => {
-                if observe(&self.node, None) {
+                let keep = observe(&self.node, None);
+                if keep {
                     self.observers.push(observe);
                 }
             }
@@ -663,43 +697,48 @@ impl<R: Runtime> Driver<R> {
                 self.node.drain(now);
                 self.phase = Phase::Draining(deadline, mode);
             }
-            (Shutdown::Stop, Phase::Draining(earlier, _)) => {
-                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            (Shutdown::Stop, Phase::Draining(current_deadline, _)) => {
+                self.phase = Phase::Draining(current_deadline.min(deadline), Shutdown::Stop)
             }
-            (Shutdown::Leave, Phase::Draining(earlier, mode)) => {
-                self.phase = Phase::Draining(earlier.min(deadline), mode)
+            (Shutdown::Leave, Phase::Draining(current_deadline, current_mode)) => {
+                self.phase = Phase::Draining(current_deadline.min(deadline), current_mode)
             }
             (Shutdown::Stop, Phase::Leaving(_)) => self.close(now),
             (Shutdown::Leave | Shutdown::Stop, _) => {}
         }
     }
 
+    /// Returns the work that draining waits for. Values count only if the member is leaving.
     fn unfinished(&self) -> Unfinished {
         let handlers = self.handlers.len() + self.mux.handlers() + self.registry.backlog();
+        let is_leaving = matches!(self.phase, Phase::Draining(_, Shutdown::Leave));
+
         let mut unfinished = self.node.unfinished();
-        let values = unfinished.values && matches!(self.phase, Phase::Draining(_, Shutdown::Leave));
-        (unfinished.handlers, unfinished.values) = (handlers, values);
+        unfinished.handlers = handlers;
+        unfinished.values &= is_leaving;
         unfinished
     }
 
     /// Leaves or stops, once all work is complete or `deadline` has passed.
     fn finish_draining(&mut self, now: Now, deadline: Mono, mode: Shutdown) {
         let unfinished = self.unfinished();
-        if now.mono < deadline && (self.node_state == NodeState::Busy || !unfinished.is_empty()) {
+        let has_work = self.node_state == NodeState::Busy || !unfinished.is_empty();
+        if has_work && now.mono < deadline {
             return;
         }
+
         if mode == Shutdown::Stop {
             self.close(now);
-        } else if self.node.handle(now, Input::Command(Command::Leave))
-            == Err(Refused::Backpressure)
-        {
-            // The next turn takes the node's output, and then tries again.
-            self.node_state = NodeState::Busy;
-            return;
         } else {
-            self.phase = Phase::Leaving(now.mono + self.node.view().params().delta + LEAVE_MARGIN);
+            let result = self.node.handle(now, Input::Command(Command::Leave));
             self.node_state = NodeState::Busy;
+            if result == Err(Refused::Backpressure) {
+                // The next turn takes the node's output, and then tries again.
+                return;
+            }
+            self.phase = Phase::Leaving(now.mono + self.node.view().params().delta + LEAVE_MARGIN);
         }
+
         if !unfinished.is_empty() {
             tracing::warn!("shutting down before all work is complete; {unfinished}");
         }
@@ -721,7 +760,8 @@ impl<R: Runtime> Driver<R> {
                 false
             }
             Phase::Leaving(limit) => {
-                if self.node_state != NodeState::Busy && self.node.has_left() || now.mono >= limit {
+                let has_left = self.node_state != NodeState::Busy && self.node.has_left();
+                if has_left || now.mono >= limit {
                     // At the limit, the note has been sent, but the CA may not have responded.
                     self.outcome.has_left = true;
                     self.outcome.is_unheard = self.node.is_departure_unheard();
@@ -750,7 +790,12 @@ impl<R: Runtime> Driver<R> {
         };
         let retry_at =
             self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
-        let timers = [
+
+        let deadlines = [
+            self.node_deadline(),
+            limit,
+            retry_at,
+            self.backlog_until,
             self.persister.deadline(),
             self.conditions.deadline(),
             self.pending_broadcasts.deadline(),
@@ -758,9 +803,7 @@ impl<R: Runtime> Driver<R> {
             self.inbox_warning,
             self.log.deadline(),
         ];
-        let deadlines =
-            [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
-        deadlines.flatten().min()
+        deadlines.into_iter().flatten().min()
     }
 
     /// Waits for the next input or deadline. All branches are cancel-safe.
@@ -768,16 +811,20 @@ impl<R: Runtime> Driver<R> {
         if let Some(at) = self.deadline().and_then(|at| self.clock.instant(at)) {
             self.alarm.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
         }
-        let alive = self.is_alive();
+
+        let is_alive = self.is_alive();
+        // A closed channel is always ready, so stop polling it once shutdown has begun.
         let calls_closed = self.phase != Phase::Running && self.calls.is_closed();
+        let accepts_calls = is_alive && self.deferred_call.is_none() && !calls_closed;
+
         let socket = self.udp.socket();
-        let readable = when(alive, socket.readable()).fuse();
-        let writable = when(alive && self.udp.is_full(), socket.writable()).fuse();
-        let calls =
-            when(alive && self.deferred_call.is_none() && !calls_closed, self.calls.next()).fuse();
+        let readable = when(is_alive, socket.readable()).fuse();
+        let writable = when(is_alive && self.udp.is_full(), socket.writable()).fuse();
+        let calls = when(accepts_calls, self.calls.next()).fuse();
         let results = self.results.next().fuse();
         let alarm = self.alarm.wait().fuse();
         pin_mut!(readable, writable, calls, results, alarm);
+
         select_biased! {
             result = readable => wake_reason(&result),
             () = alarm => WakeReason::Ready,
@@ -792,12 +839,14 @@ impl<R: Runtime> Driver<R> {
 impl<R: Runtime> Drop for Driver<R> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // Include the event that caused the panic.
+            // Include the input that caused the panic.
             self.write_trace();
             tracing::error!(
                 "member stopped after a panic; please report this unless your query caused it"
             );
         }
+
+        // Queued calls and results own reply channels. Dropping them wakes their callers.
         self.calls.close();
         while let Ok(call) = self.calls.try_recv() {
             drop(call);
@@ -806,6 +855,7 @@ impl<R: Runtime> Drop for Driver<R> {
         while let Ok(result) = self.results.try_recv() {
             drop(result);
         }
+
         self.events.end();
         self.broadcasts.end();
     }

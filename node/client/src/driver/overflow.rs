@@ -13,15 +13,21 @@ use std::{
     time::Duration,
 };
 
-/// Time for which a socket waits for answers after its last probe: longer than any preset's round trip.
+/// Time for which a socket waits for answers after its last probe. Exceeds any preset's round trip.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// The sockets are not registered with the runtime. They are read in every turn, and a test ends
 /// only on a timer, which starts a turn.
 pub(super) struct Overflow {
-    /// Each socket and the time of its last use, oldest first.
-    sockets: VecDeque<(UdpSocket, Udp, Mono)>,
+    /// The open sockets, oldest first.
+    sockets: VecDeque<OverflowSocket>,
     sockets_max: usize,
+}
+
+struct OverflowSocket {
+    socket: UdpSocket,
+    udp: Udp,
+    last_used: Mono,
 }
 
 impl Overflow {
@@ -36,25 +42,27 @@ impl Overflow {
         ip: IpAddr,
         now: Mono,
     ) -> io::Result<()> {
-        if let Some((socket, udp, used)) = self.sockets.back_mut() {
-            *used = now;
+        if let Some(OverflowSocket { socket, udp, last_used }) = self.sockets.back_mut() {
+            *last_used = now;
             match udp.send(&*socket, datagram) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 result => return result,
             }
         }
+
         if self.sockets.len() == self.sockets_max {
             self.sockets.pop_front();
         }
+
         let (socket, mut udp) = Udp::bind(SocketAddr::new(ip, 0))?;
         let result = udp.send(&socket, datagram);
-        self.sockets.push_back((socket, udp, now));
+        self.sockets.push_back(OverflowSocket { socket, udp, last_used: now });
         result
     }
 
     /// Fills the empty buffer from the first socket that has received anything.
     pub(super) fn receive(&self, into: &mut ReadBuffer) {
-        for (socket, udp, _) in &self.sockets {
+        for OverflowSocket { socket, udp, .. } in &self.sockets {
             // Errors concern earlier probes, which count as lost.
             _ = udp.receive(socket, into);
             if !into.is_empty() {
@@ -64,6 +72,6 @@ impl Overflow {
     }
 
     pub(super) fn close_idle(&mut self, now: Mono) {
-        self.sockets.retain(|(.., used)| now.since(*used) < LINGER);
+        self.sockets.retain(|socket| now.since(socket.last_used) < LINGER);
     }
 }

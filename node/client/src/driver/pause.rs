@@ -28,16 +28,16 @@ impl Alarm {
         match &self.sleep {
             Some((current, _)) if *current == at => return,
             Some((current, _)) if *current < at => {
-                if self
-                    .postponed_at
-                    .is_some_and(|postponed_at| now < postponed_at + POSTPONE_INTERVAL)
-                {
+                let was_just_postponed =
+                    self.postponed_at.is_some_and(|last| now < last + POSTPONE_INTERVAL);
+                if was_just_postponed {
                     return;
                 }
                 self.postponed_at = Some(now);
             }
             _ => {}
         }
+
         let runtime = runtime.clone();
         self.sleep = Some((at, async move { runtime.sleep_until(at).await }.boxed()));
     }
@@ -66,8 +66,9 @@ pub(crate) async fn cooperative<T>(future: impl Future<Output = T>, always_yield
         let polled = future.as_mut().poll(cx);
         waited |= polled.is_pending();
         polled
-    });
-    let output = output.await;
+    })
+    .await;
+
     if always_yield || !waited {
         yield_now().await;
     }
@@ -78,9 +79,11 @@ pub(crate) async fn cooperative<T>(future: impl Future<Output = T>, always_yield
 pub(crate) async fn yield_now() {
     let mut yielded = false;
     poll_fn(|cx| {
-        if std::mem::replace(&mut yielded, true) {
+        if yielded {
             return Poll::Ready(());
         }
+
+        yielded = true;
         cx.waker().wake_by_ref();
         Poll::Pending
     })

@@ -17,7 +17,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Number of kinds of [`Save`].
 const KINDS: usize = 6;
+/// The [slot] of a root.
 const ROOT: usize = 1;
+/// The [slot] of a certificate.
 const CERTIFICATE: usize = 2;
 
 /// Queue of pending saves. Without a store, every save is confirmed immediately.
@@ -68,6 +70,7 @@ impl Persister {
                 self.enqueue(SaveRequest { seqs: Vec::from_iter(seq), data })
             }
         }
+
         self.start(tasks);
         None
     }
@@ -85,6 +88,7 @@ impl Persister {
             return Vec::new();
         };
         self.store = StoreState::Idle(store);
+
         if let Err(error) = result {
             self.failure = Some(error.to_string());
             self.failed[slot(&request.data)] = true;
@@ -93,6 +97,7 @@ impl Persister {
             self.start(tasks);
             return Vec::new();
         }
+
         if self.retry_at.is_none() && self.pending.iter().all(Option::is_none) {
             self.failure = None;
         }
@@ -140,22 +145,25 @@ impl Persister {
         }
     }
 
-    /// Starts the most urgent pending save. A certificate is unusable without its root, so it waits
-    /// until that is saved.
+    /// Returns `true` if a save of this kind is pending and may start. A certificate is unusable
+    /// without its root, so it waits until that is saved.
+    fn is_ready(&self, kind: usize) -> bool {
+        let awaits_root = kind == CERTIFICATE && self.failed[ROOT];
+        self.pending[kind].is_some() && !self.failed[kind] && !awaits_root
+    }
+
+    /// Starts the most urgent pending save, unless one is in flight.
     fn start<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         if !matches!(self.store, StoreState::Idle(_)) {
             return;
         }
-        let is_due = |kind: &usize| {
-            self.pending[*kind].is_some()
-                && !self.failed[*kind]
-                && !(*kind == CERTIFICATE && self.failed[ROOT])
-        };
-        let next = (0..KINDS).find(is_due).and_then(|kind| self.pending[kind].take());
-        let Some(request) = next else { return };
+
+        let Some(kind) = (0..KINDS).find(|&kind| self.is_ready(kind)) else { return };
+        let Some(request) = self.pending[kind].take() else { return };
         let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else {
             return;
         };
+
         let save = move || {
             let result = store.save(&request.data);
             FinishedSave { store, request, result }
@@ -177,6 +185,7 @@ fn slot(data: &Save) -> usize {
 }
 
 impl SaveRequest {
+    /// Replaces an older save of the same kind. Only epoch ceilings inherit its sequence numbers.
     fn supersede(&mut self, older: Self) {
         if let Save::EpochCeiling(_) = self.data {
             self.seqs.splice(0..0, older.seqs);
@@ -221,16 +230,19 @@ mod tests {
         let dir = tempfile::tempdir().expect("create temp dir");
         let (tasks, done) = Tasks::immediate();
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
+
         // The first save is in flight, so the next two are queued and then run in priority order.
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         assert_eq!(persister.save(&tasks, Some(2), Save::Certificate(vec![1])), None);
         assert_eq!(persister.save(&tasks, Some(3), Save::Root(vec![2])), None);
+
         let mut order = Vec::new();
         while let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() {
             order.push(saved.request.seqs[0]);
             // The contents are dummies, so force the save to succeed.
             persister.on_saved(&tasks, Mono(0), Some(FinishedSave { result: Ok(()), ..saved }));
         }
+
         assert_eq!(order, [1, 3, 2], "a certificate is unusable without its root");
     }
 

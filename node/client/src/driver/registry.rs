@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(crate) struct Registry {
-    taken: BTreeSet<(&'static str, Name)>,
+    taken: BTreeSet<Key>,
     pub(super) requests: BTreeMap<Name, AsyncFn<Message, HandlerResult>>,
     pub(super) streams: BTreeMap<Name, AsyncFn<(Peer, StreamHalves)>>,
     pub(super) broadcasts: BTreeMap<Name, BroadcastWorker>,
@@ -29,22 +29,21 @@ impl Registry {
         broadcasts: &Publisher<Broadcast>,
     ) -> Result<(), HandlerError> {
         let mut keys = BTreeSet::new();
-        for key in handlers.iter().map(key) {
-            if self.taken.contains(&key) || !keys.insert(key.clone()) {
-                return Err(HandlerError::Duplicate { kind: key.0, name: key.1 });
+        for key in handlers.iter().map(Key::of) {
+            if self.taken.contains(&key) || keys.contains(&key) {
+                return Err(HandlerError::Duplicate { kind: key.kind, name: key.name });
             }
+            keys.insert(key);
         }
         self.taken.append(&mut keys);
+
         for handler in handlers.iter().cloned() {
             match handler {
                 Registration::Request(name, handler) => _ = self.requests.insert(name, handler),
                 Registration::Stream(name, handler) => _ = self.streams.insert(name, handler),
                 Registration::Broadcast(name, handler) => {
-                    let worker = BroadcastWorker::new(
-                        handler,
-                        broadcasts.subscribe_with_backlog(name.clone()),
-                    );
-                    self.broadcasts.insert(name, worker);
+                    let queue = broadcasts.subscribe_with_backlog(name.clone());
+                    self.broadcasts.insert(name, BroadcastWorker::new(handler, queue));
                 }
                 Registration::Message(handler) => self.messages = Some(MessageWorker::new(handler)),
                 Registration::Gossip(handler) => self.gossip = Some(handler),
@@ -68,13 +67,23 @@ impl Registry {
     }
 }
 
-fn key(handler: &Registration) -> (&'static str, Name) {
-    match handler {
-        Registration::Request(name, _) => ("request", name.clone()),
-        Registration::Stream(name, _) => ("stream", name.clone()),
-        Registration::Broadcast(name, _) => ("broadcast", name.clone()),
-        Registration::Message(_) => ("message", Name::default()),
-        Registration::Gossip(_) => ("gossip", Name::default()),
-        Registration::GossipReply(_) => ("gossip reply", Name::default()),
+/// Identifies a handler. At most one can be registered per key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    kind: &'static str,
+    name: Name,
+}
+
+impl Key {
+    fn of(handler: &Registration) -> Self {
+        let (kind, name) = match handler {
+            Registration::Request(name, _) => ("request", name.clone()),
+            Registration::Stream(name, _) => ("stream", name.clone()),
+            Registration::Broadcast(name, _) => ("broadcast", name.clone()),
+            Registration::Message(_) => ("message", Name::default()),
+            Registration::Gossip(_) => ("gossip", Name::default()),
+            Registration::GossipReply(_) => ("gossip reply", Name::default()),
+        };
+        Self { kind, name }
     }
 }

@@ -32,18 +32,23 @@ impl RunQueue {
             return None;
         }
         self.read_at = now;
+
         let mut buffer = [0; 64];
         self.stats.rewind().ok()?;
         let len = self.stats.read(&mut buffer).ok()?;
         let total = parse(&buffer[..len])?;
-        let delay = total.saturating_sub(std::mem::replace(&mut self.total, total));
+
+        let delay = total.saturating_sub(self.total);
+        self.total = total;
         (delay > RESOLUTION).then_some(delay)
     }
 }
 
 /// Parses "time on a CPU, time on a run queue, time slices", with times in nanoseconds.
 fn parse(stats: &[u8]) -> Option<Duration> {
-    std::str::from_utf8(stats).ok()?.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+    let text = std::str::from_utf8(stats).ok()?;
+    let nanos = text.split(' ').nth(1)?.parse().ok()?;
+    Some(Duration::from_nanos(nanos))
 }
 
 #[cfg(test)]

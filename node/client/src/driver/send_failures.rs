@@ -1,7 +1,7 @@
-//! Tells a fault of the host from the errors that sending causes in normal operation.
+//! Distinguishes a fault of the host from the send errors that occur in normal operation.
 //!
-//! Some errors are routine: MTU discovery sends datagrams that are too large, and a peer may advertise an
-//! address in a family that has no route. Two patterns are not:
+//! Some errors are routine: MTU discovery sends datagrams that are too large, and a peer may
+//! advertise an address in a family that has no route. Two patterns are not:
 //!
 //! - A datagram is too large although QUIC cannot do with less.
 //! - Every datagram fails for a while.
@@ -14,8 +14,8 @@ use std::{io, net::SocketAddr, time::Duration};
 const QUIC_DATAGRAM: usize = 1200;
 /// Time without a successful send after which failures are no longer a peer's fault.
 const OUTAGE: Duration = Duration::from_secs(5);
-/// Time without a failure that ends the fault. Handshakes, the only large datagrams of a member without
-/// links, can be 15 s apart.
+/// Time without a failure after which the fault ends. Handshakes, the only large datagrams of a
+/// member without links, can be 15 s apart.
 const QUIET: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]

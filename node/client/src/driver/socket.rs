@@ -1,8 +1,9 @@
 //! A socket wrapper with small send and receive buffers.
 //!
-//! Linux charges a datagram that waits for ARP or neighbour discovery to its socket for three seconds. A few
-//! hundred datagrams to absent hosts on the local subnet thus fill the send buffer, and mute the member.
-//! Half of the buffer is therefore reserved for links. While the other half is full:
+//! Linux charges a datagram that waits for ARP or neighbour discovery to its socket for three
+//! seconds. A few hundred datagrams to absent hosts on the local subnet thus fill the send buffer,
+//! and mute the member. Half of the buffer is therefore reserved for links. While the other half is
+//! full:
 //!
 //! | datagram | goes |
 //! |---|---|
@@ -31,13 +32,13 @@ use std::{
 /// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
 
-/// Maximum number of sockets for probes. Each holds about 400, so together they cover the tests of 900
-/// dead hosts. Beyond that, the oldest socket is closed early.
+/// Maximum number of sockets for probes. Each holds about 400 probes, so together they cover the
+/// tests of 900 dead hosts. Beyond that, the oldest socket is closed early.
 const PROBE_SOCKETS_MAX: usize = 64;
-/// Maximum number of sockets for answers. Nothing responds to those, so a full one is simply replaced.
+/// Maximum number of sockets for answers. Nothing responds to those, so a full socket is replaced.
 const ANSWER_SOCKETS_MAX: usize = 1;
-/// Replies of each [kind](Reply) that may use the reserved half of the send buffer, so that peers can connect
-/// to a member that is busy sending. Three seconds' worth take at most 70 kB.
+/// Rate at which replies of each [kind](Reply) may use the reserved half of the send buffer, so
+/// that peers can connect to a member that is busy sending. Three seconds' worth is at most 70 kB.
 const REPLIES: RateLimit = RateLimit::per_second(12, 6);
 
 /// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the
@@ -82,6 +83,7 @@ impl<S: Socket> BufferedSocket<S> {
             Ok(SocketAddr::V6(_)) => Family::V6,
             Ok(SocketAddr::V4(_)) | Err(_) => Family::V4,
         };
+
         Self {
             socket,
             family,
@@ -114,14 +116,27 @@ impl<S: Socket> BufferedSocket<S> {
     /// rather than the socket, so reading resumes in the next turn.
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.recv_buffer.is_empty() {
-            self.recv_buffer.clear();
-            self.probe_overflow.receive(&mut self.recv_buffer);
-            if self.recv_buffer.is_empty() && !std::mem::take(&mut self.is_drained) {
-                let read = self.socket.try_receive(&mut self.recv_buffer);
-                self.is_drained = !self.recv_buffer.is_empty() && read.is_err();
-            }
+            self.refill();
         }
         self.recv_buffer.next()
+    }
+
+    /// Refills the empty receive buffer from an overflow socket, or else from the member's socket.
+    fn refill(&mut self) {
+        self.recv_buffer.clear();
+        self.probe_overflow.receive(&mut self.recv_buffer);
+        if !self.recv_buffer.is_empty() {
+            return;
+        }
+
+        // Skip one read after the socket was drained. It would most likely return nothing.
+        if self.is_drained {
+            self.is_drained = false;
+            return;
+        }
+
+        let result = self.socket.try_receive(&mut self.recv_buffer);
+        self.is_drained = !self.recv_buffer.is_empty() && result.is_err();
     }
 
     /// Returns `true` if datagrams from the last read are still buffered.
@@ -133,18 +148,20 @@ impl<S: Socket> BufferedSocket<S> {
     pub(crate) fn send(&mut self, path: Path, bytes: &[u8], segment: Option<usize>) {
         let segment = segment.unwrap_or(bytes.len()).max(1);
         for batch in bytes.chunks(segment.saturating_mul(self.socket.batch_max())) {
+            // A batch must not overtake queued datagrams.
             if self.send_queue.is_empty() && self.try_send(path, batch, segment) {
                 continue;
             }
+
             let capacity = SEND_QUEUE_MAX - self.send_queue.len();
-            self.send_queue.extend(
-                batch.chunks(segment).take(capacity).map(|datagram| (path, datagram.to_vec())),
-            );
+            for datagram in batch.chunks(segment).take(capacity) {
+                self.send_queue.push_back((path, datagram.to_vec()));
+            }
         }
     }
 
-    /// Like [`BufferedSocket::send`], but failures are evidence about this host. Those of replies are not,
-    /// because anybody can choose their destination.
+    /// Like [`BufferedSocket::send`], but counts failures as evidence of a fault on this host.
+    /// Failed replies do not count, because anybody can choose their destination.
     pub(crate) fn send_on_link(
         &mut self,
         path: Path,
@@ -169,27 +186,28 @@ impl<S: Socket> BufferedSocket<S> {
     pub(crate) fn send_probe(&mut self, to: SocketAddr, bytes: &[u8], now: Mono) {
         if self.socket.is_congested() {
             let probe = Datagrams { to: self.mapped(to), local: None, bytes, segment: bytes.len() };
-            let local = self.socket.local_addr();
-            match local.and_then(|local| self.probe_overflow.send(&probe, local.ip(), now)) {
+            let bound = self.socket.local_addr();
+            match bound.and_then(|bound| self.probe_overflow.send(&probe, bound.ip(), now)) {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%to, %error, "failed to use an overflow socket"),
             }
         }
+
         self.send(Path { to, local: None }, bytes, None);
     }
 
     /// Answers a probe (R27).
     pub(crate) fn send_answer(&mut self, path: Path, bytes: &[u8], reply: Reply, now: Mono) {
         if self.admits(reply, now) {
-            return self.send(path, bytes, None);
+            self.send(path, bytes, None);
+            return;
         }
 
         let Path { to, local } = path;
         let answer = Datagrams { to: self.mapped(to), local, bytes, segment: bytes.len() };
         let bound = self.socket.local_addr();
-        if let Err(error) =
-            bound.and_then(|bound| self.answer_overflow.send(&answer, bound.ip(), now))
-        {
+        let sent = bound.and_then(|bound| self.answer_overflow.send(&answer, bound.ip(), now));
+        if let Err(error) = sent {
             tracing::debug!(%to, %error, "failed to use an overflow socket");
         }
     }
@@ -203,14 +221,16 @@ impl<S: Socket> BufferedSocket<S> {
         reply: Reply,
         now: Mono,
     ) {
-        for datagram in bytes.chunks(segment.unwrap_or(bytes.len()).max(1)) {
+        let segment = segment.unwrap_or(bytes.len()).max(1);
+        for datagram in bytes.chunks(segment) {
             if self.admits(reply, now) {
                 self.send(path, datagram, None);
             }
         }
     }
 
-    /// Returns `true` if one more reply may use the member's socket.
+    /// Returns `true` if one more reply may use the member's socket. While the socket is congested,
+    /// this charges the reply to its budget.
     fn admits(&mut self, reply: Reply, now: Mono) -> bool {
         let budget = match reply {
             Reply::ToMember => &mut self.member_budget,
@@ -223,6 +243,7 @@ impl<S: Socket> BufferedSocket<S> {
     pub(crate) fn flush(&mut self, now: Mono) {
         self.probe_overflow.close_idle(now);
         self.answer_overflow.close_idle(now);
+
         while let Some((path, datagram)) = self.send_queue.pop_front() {
             if !self.try_send(path, &datagram, datagram.len()) {
                 self.send_queue.push_front((path, datagram));
@@ -236,6 +257,7 @@ impl<S: Socket> BufferedSocket<S> {
         !self.send_queue.is_empty()
     }
 
+    /// Converts an IPv4 address to its IPv4-mapped form if the socket is dual-stack.
     fn mapped(&self, addr: SocketAddr) -> SocketAddr {
         match addr {
             SocketAddr::V4(v4) if self.family == Family::Both => {

@@ -23,7 +23,7 @@ use ifrit_node::{
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -54,7 +54,11 @@ struct Waiters {
 impl Waiters {
     /// Completes the pending send, unless flow control still blocks it.
     fn on_sent(&mut self, result: Result<Sent, StreamError>) {
-        if let Some(done) = self.send.take_if(|_| result != Ok(Sent::Pending)) {
+        if result == Ok(Sent::Pending) {
+            return;
+        }
+
+        if let Some(done) = self.send.take() {
             _ = done.send(result.map(drop).map_err(|error| self.send_error.unwrap_or(error)));
         }
     }
@@ -67,6 +71,7 @@ impl Waiters {
             // An error means that the peer has stopped reading, and there is nobody left to tell.
             _ = stream.finish();
         }
+
         if self.is_discarding {
             // Stopping right away would fail the peer's `finish`, although all its messages were
             // read.
@@ -76,6 +81,7 @@ impl Waiters {
                 stream.stop(CODE_DROPPED);
             }
         }
+
         self.released == 2 && !self.is_finishing && !self.is_discarding
     }
 
@@ -84,6 +90,7 @@ impl Waiters {
         if self.receive.is_none() {
             return;
         }
+
         let mut batch = Batch { end: self.receive_error.map(Err), ..Batch::default() };
         let mut bytes = 0;
         while bytes < BATCH_BYTES && batch.end.is_none() {
@@ -97,9 +104,30 @@ impl Waiters {
                 Err(error) => batch.end = Some(Err(error)),
             }
         }
-        if let Some(reply) = self.receive.take_if(|_| bytes > 0 || batch.end.is_some()) {
+
+        let has_result = bytes > 0 || batch.end.is_some();
+        if has_result && let Some(reply) = self.receive.take() {
             _ = reply.send(batch);
         }
+    }
+
+    /// Records that the application has dropped one half of the stream.
+    fn release(&mut self, mut stream: Stream<'_>, side: Side, release: Release) {
+        match (side, release) {
+            (Side::Sending, Release::Abort(code)) => stream.reset(code),
+            (Side::Receiving, Release::Abort(code)) => stream.stop(code),
+            (Side::Sending, Release::Finish) => self.is_finishing = true,
+            (Side::Receiving, Release::Finish) => self.is_discarding = true,
+            (_, Release::Closed) => {}
+        }
+
+        match side {
+            // `wind_down` finishes the stream only after the pending send has completed.
+            Side::Sending if self.is_finishing => {}
+            Side::Sending => self.send = None,
+            Side::Receiving => self.receive = None,
+        }
+        self.released += 1;
     }
 }
 
@@ -116,7 +144,13 @@ impl Future for Handling {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        self.call.as_mut().poll(cx).map(|()| _ = self.abort.take().map(|abort| abort.replace(None)))
+        ready!(self.call.as_mut().poll(cx));
+
+        // The handler has returned, so the stream must not be aborted.
+        if let Some(abort) = self.abort.take() {
+            abort.replace(None);
+        }
+        Poll::Ready(())
     }
 }
 
@@ -146,11 +180,13 @@ impl StreamMux {
         &mut self,
         now: Now,
         node: &mut Node,
-        (to, name): (MemberId, Name),
+        to: MemberId,
+        name: Name,
         timeout: Duration,
         reply: StreamReply<StreamHalves>,
     ) {
-        self.opening.insert(node.open_named_stream(now, to, name, timeout), (to, reply));
+        let id = node.open_named_stream(now, to, name, timeout);
+        self.opening.insert(id, (to, reply));
     }
 
     /// Handles a call on one half of a stream. The stream stays registered until both halves are
@@ -158,6 +194,7 @@ impl StreamMux {
     pub(crate) fn on_call(&mut self, now: Now, node: &mut Node, id: StreamId, call: StreamCall) {
         let Some(waiters) = self.streams.get_mut(&id) else { return };
         let mut stream = node.stream(now, id);
+
         match call {
             StreamCall::Send(message, done) => {
                 waiters.send = Some(done);
@@ -178,27 +215,21 @@ impl StreamMux {
             }
             StreamCall::Abort => stream.reset(CODE_DROPPED),
             StreamCall::Release(side, release) => {
-                match (side, release) {
-                    (Side::Sending, Release::Abort(code)) => stream.reset(code),
-                    (Side::Receiving, Release::Abort(code)) => stream.stop(code),
-                    (Side::Sending, Release::Finish) => waiters.is_finishing = true,
-                    (Side::Receiving, Release::Finish) => waiters.is_discarding = true,
-                    (_, Release::Closed) => {}
-                }
-                match side {
-                    Side::Sending if waiters.is_finishing => {}
-                    Side::Sending => waiters.send = None,
-                    Side::Receiving => waiters.receive = None,
-                }
-                waiters.released += 1;
+                waiters.release(stream, side, release);
                 self.wind_down(now, node, id);
             }
         }
     }
 
+    /// Winds down a stream of which a half has been released, and removes it once that is done.
     fn wind_down(&mut self, now: Now, node: &mut Node, id: StreamId) {
-        let waiters = self.streams.get_mut(&id).filter(|waiters| waiters.released > 0);
-        if waiters.is_some_and(|waiters| waiters.wind_down(node.stream(now, id))) {
+        let Some(waiters) = self.streams.get_mut(&id) else { return };
+        if waiters.released == 0 {
+            return;
+        }
+
+        let is_done = waiters.wind_down(node.stream(now, id));
+        if is_done {
             self.streams.remove(&id);
         }
     }
@@ -212,19 +243,21 @@ impl StreamMux {
         &mut self,
         now: Now,
         node: &mut Node,
-        (tasks, registry): (&Tasks<R>, &Registry),
+        tasks: &Tasks<R>,
+        registry: &Registry,
         event: StreamEvent,
     ) {
         match event {
             StreamEvent::Connected { id, result } => {
                 let Some((peer, reply)) = self.opening.remove(&id) else { return };
+                let halves = result.map(|()| self.register(id, peer, false));
                 // If the caller was dropped, the halves are dropped too, which releases the stream.
-                _ = reply.send(result.map(|()| self.register(id, peer, false)));
+                _ = reply.send(halves);
             }
             StreamEvent::Incoming { id, from, name } => {
-                if let Err(code) =
-                    self.accept(tasks, registry.streams.get(&name), id, Peer::new(from, node))
-                {
+                let handler = registry.streams.get(&name);
+                let peer = Peer::new(from, node);
+                if let Err(code) = self.accept(tasks, handler, id, peer) {
                     let mut stream = node.stream(now, id);
                     stream.reset(code);
                     stream.stop(code);
@@ -241,9 +274,8 @@ impl StreamMux {
                 self.wind_down(now, node, id);
             }
             StreamEvent::Delivered { id, result } => {
-                if let Some(done) =
-                    self.streams.get_mut(&id).and_then(|waiters| waiters.finish.take())
-                {
+                let Some(waiters) = self.streams.get_mut(&id) else { return };
+                if let Some(done) = waiters.finish.take() {
                     _ = done.send(result);
                 }
             }
@@ -257,6 +289,7 @@ impl StreamMux {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
                 waiters.send_error = Some(reason);
                 waiters.receive_error = Some(reason);
+
                 for done in waiters.send.take().into_iter().chain(waiters.finish.take()) {
                     _ = done.send(Err(reason));
                 }
@@ -286,8 +319,10 @@ impl StreamMux {
         if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {
             return Err(CODE_BUSY);
         }
+
         self.running.insert(from, running + 1);
         self.total += 1;
+
         let stream = self.register(id, from, true);
         let abort = Some(Report::new(tasks, TaskResult::Stream(id, StreamCall::Abort)));
         let handling = Handling {

@@ -25,7 +25,8 @@ thread_local! {
     static POLLED: Cell<Option<MemberId>> = const { Cell::new(None) };
 }
 
-/// Returns `true` if the caller is one of the member's handlers, and not, say, a task that it spawned.
+/// Returns `true` if the caller is one of the member's handlers. Tasks that a handler has spawned
+/// do not count.
 pub(crate) fn is_handler_of(member: MemberId) -> bool {
     POLLED.get() == Some(member)
 }
@@ -78,6 +79,7 @@ impl<R: Runtime> Tasks<R> {
             })
             .await;
         };
+
         match &self.spawner {
             Some(spawn) => spawn(Box::pin(task.in_current_span())),
             None => self.spawn(task),
@@ -96,7 +98,8 @@ impl<R: Runtime> Tasks<R> {
         job: impl FnOnce() -> T + Send + 'static,
         finish: impl FnOnce(Option<T>) -> TaskResult + Send + 'static,
     ) {
-        let (runtime, results) = (self.runtime.clone(), self.results.clone());
+        let runtime = self.runtime.clone();
+        let results = self.results.clone();
         self.spawn(async move {
             let result = runtime.spawn_blocking(in_span(job)).await;
             // The result is not needed if the event loop has exited.
@@ -135,12 +138,15 @@ impl Lookups {
         while self.running < LOOKUPS_MAX {
             let Some((seed, name)) = self.pending.pop_first() else { return };
             self.running += 1;
+
             let look_up = move || {
                 name.to_socket_addrs()
                     .map(|addrs| addrs.map(canonical).map(dialable).collect())
                     .unwrap_or_default()
             };
-            let (runtime, results) = (tasks.runtime.clone(), tasks.results.clone());
+
+            let runtime = tasks.runtime.clone();
+            let results = tasks.results.clone();
             tasks.spawn(async move {
                 let addrs = runtime.spawn_lookup(in_span(look_up)).await.unwrap_or_default();
                 // The result is not needed if the event loop has exited.

@@ -83,10 +83,12 @@ pub(crate) const START: Wall = Wall(1_767_225_600_000);
 
 /// Returns the identity of a network's only member.
 pub(crate) fn identity() -> Identity {
-    let (key, until) = (generate_key(), START + ROOT_VALIDITY);
+    let key = generate_key();
+    let until = START + ROOT_VALIDITY;
     let ca =
         Authority::create(generate_key(), NetworkId([1; 32]), &Default::default(), START, until)
             .expect("parameters are valid");
+
     let certificate = ca.issue(&key.public_key(), MemberId([1; 32]), START, until, 2);
     Identity::new(&ca.root().bundle(), &certificate, key).expect("certificate matches the key")
 }

@@ -37,43 +37,50 @@ where
     E: Send + 'static,
     F: Future<Output = Result<Prepared<T>, E>> + Send + 'static,
 {
-    let (started, outcome) = oneshot::channel();
-    let (failed, failure) = oneshot::channel();
+    let (outcome_tx, outcome_rx) = oneshot::channel();
+    let (failure_tx, failure_rx) = oneshot::channel();
     let (running, exited) = sync_channel(0);
-    let (prepared, results) = oneshot::channel();
+    let (results_tx, results_rx) = oneshot::channel();
+
     // Spawned first, because the caller may be cancelled while the thread still uses the disk.
-    let guard = AbortOnDrop { results, exited, timeout };
-    let (exiting, has_exited) = oneshot::channel::<()>();
+    let guard = AbortOnDrop { results: results_rx, exited, timeout };
+    let (release_guard, guard_released) = oneshot::channel::<()>();
     runtime.spawn(async move {
         let _guard = guard;
-        _ = has_exited.await;
+        _ = guard_released.await;
     });
+
     let preparing = prepare(spawn);
     let task = async move {
         match preparing.await {
             Ok(Prepared { output, event_loop, results }) => {
+                _ = results_tx.send(results);
                 // If the caller is gone, its client is dropped here, which stops the member.
-                _ = prepared.send(results);
-                _ = started.send(Ok(output));
+                _ = outcome_tx.send(Ok(output));
                 event_loop.await;
             }
-            Err(error) => _ = started.send(Err(error)),
+            Err(error) => _ = outcome_tx.send(Err(error)),
         }
-        drop((running, exiting));
+
+        // In this order, so that dropping the guard does not block the application's runtime.
+        drop(running);
+        drop(release_guard);
     };
     let task = Box::pin(task.in_current_span());
+
     let subscriber = dispatcher::get_default(Clone::clone);
     thread::Builder::new().name("ifrit".to_owned()).spawn(move || {
         // Inherit a scoped subscriber, but do not mask a global one that is installed later.
         let _scope =
             (!subscriber.is::<NoSubscriber>()).then(|| dispatcher::set_default(&subscriber));
         if let Err(error) = block_on(task) {
-            _ = failed.send(error);
+            _ = failure_tx.send(error);
         }
     })?;
-    match outcome.await {
+
+    match outcome_rx.await {
         Ok(outcome) => Ok(outcome),
-        Err(_) => Err(failure.await.unwrap_or_else(|_| io::Error::other("the thread panicked"))),
+        Err(_) => Err(failure_rx.await.unwrap_or_else(|_| io::Error::other("the thread panicked"))),
     }
 }
 
@@ -91,6 +98,7 @@ impl Drop for AbortOnDrop {
         if let Ok(Some(results)) = self.results.try_recv() {
             _ = results.try_send(TaskResult::RuntimeGone);
         }
+
         // Nothing is ever sent, so this returns once the socket and the directory are released.
         _ = self.exited.recv_timeout(self.timeout);
     }

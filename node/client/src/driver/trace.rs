@@ -15,9 +15,8 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of chunks queued for the writer thread. Each chunk holds at most
-/// 4 MiB. Further data stays in the
-/// recorder, which has the same limit, for a total of 24 MiB.
+/// Maximum number of chunks queued for the writer thread. Each chunk holds at most 4 MiB. Further
+/// data stays in the recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
 /// Maximum number of traces of earlier runs, so that a crash loop does not fill the directory.
 const OLD_TRACES_MAX: usize = 20;
@@ -54,12 +53,13 @@ impl TraceWriter {
         sync: impl FnOnce(&W) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (chunks, receiver) = sync_channel(CHUNKS_MAX);
-        let writer =
-            thread::Builder::new().name("ifrit-record".into()).spawn(in_span(move || {
-                if let Err(error) = write(&receiver, output, sync) {
-                    tracing::error!(%name, %error, "failed to write the trace; recording stopped");
-                }
-            }))?;
+        let work = in_span(move || {
+            if let Err(error) = write(&receiver, output, sync) {
+                tracing::error!(%name, %error, "failed to write the trace; recording stopped");
+            }
+        });
+        let writer = thread::Builder::new().name("ifrit-record".into()).spawn(work)?;
+
         Ok(Self {
             chunks: Some(chunks),
             pending: Vec::new(),
@@ -73,18 +73,22 @@ impl TraceWriter {
         if self.pending.is_empty() {
             self.pending = recorder.take();
         }
+
         if recorder.has_gap() && !self.has_logged_gap {
             self.has_logged_gap = true;
             tracing::error!("the disk cannot keep up with the trace; recording stopped");
         }
+
         if self.pending.is_empty() {
             return;
         }
+
         let chunk = std::mem::take(&mut self.pending);
-        match self.chunks.as_ref().map(|chunks| chunks.try_send(chunk)) {
-            Some(Err(TrySendError::Full(chunk))) => self.pending = chunk,
-            Some(Err(TrySendError::Disconnected(_))) => self.chunks = None,
-            Some(Ok(())) | None => {}
+        let Some(chunks) = &self.chunks else { return };
+        match chunks.try_send(chunk) {
+            Ok(()) => {}
+            Err(TrySendError::Full(chunk)) => self.pending = chunk,
+            Err(TrySendError::Disconnected(_)) => self.chunks = None,
         }
     }
 
@@ -118,6 +122,8 @@ impl TraceTail {
                 drop(chunks.send(chunk));
             }
         }
+
+        // The sender has been dropped, so the thread exits once it has written everything.
         if let Some(writer) = self.trace.writer.take() {
             drop(writer.join());
         }
@@ -131,7 +137,9 @@ fn rotate(path: &Path, limit: u64) -> io::Result<()> {
         0 => path.to_owned(),
         n => PathBuf::from(OsString::from_iter([path.into(), OsString::from(format!(".{n}"))])),
     };
-    let (mut kept, mut total) = (0, 0);
+
+    let mut kept = 0;
+    let mut total = 0;
     for n in 0..=OLD_TRACES_MAX {
         let Some(len) = trace_len(&numbered(n))? else { break };
         total += len;
@@ -141,7 +149,12 @@ fn rotate(path: &Path, limit: u64) -> io::Result<()> {
             fs::remove_file(numbered(n))?;
         }
     }
-    (0..kept).rev().try_for_each(|n| fs::rename(numbered(n), numbered(n + 1)))
+
+    // Oldest first, so that no trace overwrites another.
+    for n in (0..kept).rev() {
+        fs::rename(numbered(n), numbered(n + 1))?;
+    }
+    Ok(())
 }
 
 /// Returns whether `path` holds something other than a trace. A member refuses to record to such a
@@ -158,6 +171,7 @@ fn trace_len(path: &Path) -> io::Result<Option<u64>> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => return Ok(None),
     };
+
     let mut start = Vec::new();
     File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut start)?;
     if MAGIC.starts_with(&start) { Ok(Some(len)) } else { Err(io::ErrorKind::AlreadyExists.into()) }
@@ -174,6 +188,7 @@ impl Write for Capped {
         if self.left == 0 {
             return Err(io::Error::other("the trace has reached its size limit"));
         }
+
         let len = usize::try_from(self.left).map_or(bytes.len(), |left| left.min(bytes.len()));
         let written = self.file.write(&bytes[..len])?;
         self.left -= written as u64;

@@ -30,9 +30,11 @@ impl Udp {
             // The default varies by platform. Only a socket bound to `[::]` is dual-stack.
             socket.set_only_v6(!addr.ip().is_unspecified())?;
         }
+
         // Best effort: smaller buffers only increase packet loss under load.
         drop(socket.set_recv_buffer_size(SOCKET_BUFFER_SIZE));
         drop(socket.set_send_buffer_size(SOCKET_BUFFER_SIZE));
+
         socket.bind(&addr.into())?;
         let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
         Ok((socket.into(), Self(state)))
@@ -64,6 +66,7 @@ impl Udp {
             src_ip: local,
         };
         let sent = self.0.try_send(socket.into(), &transmit);
+
         // `InvalidInput` is also returned if the source address is no longer assigned or is a
         // broadcast address. `quinn-udp` then assumes an old kernel and permanently disables
         // features, so recreate its state.
@@ -82,8 +85,10 @@ impl Udp {
         #[cfg(unix)]
         {
             use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
             let socket = socket.into();
-            poll(&mut [PollFd::new(&*socket, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
+            let mut fds = [PollFd::new(&*socket, PollFlags::OUT)];
+            poll(&mut fds, Some(&Timespec::default())) == Ok(0)
         }
         #[cfg(not(unix))]
         false

@@ -35,12 +35,13 @@ impl PendingRequests {
         from: Option<MemberId>,
         result: Result<Bytes, RequestError>,
     ) {
-        if let Some((ticket, reply)) = self.callers.remove(&id) {
-            self.ids.remove(&ticket);
-            // `from` is always set for a successful response.
-            let from = from.ok_or(RequestError::Unreachable);
-            drop(reply.send(result.and_then(|body| Ok((from?, body)))));
-        }
+        let Some((ticket, reply)) = self.callers.remove(&id) else { return };
+        self.ids.remove(&ticket);
+
+        // `from` is always set for a successful response.
+        let from = from.ok_or(RequestError::Unreachable);
+        let response = result.and_then(|body| Ok((from?, body)));
+        drop(reply.send(response));
     }
 
     /// Returns the tickets of requests whose callers were dropped.
@@ -62,6 +63,7 @@ impl PendingRequests {
 pub(crate) struct PendingMessages {
     /// Messages that the node has rejected because of back-pressure, by recipient.
     queues: BTreeMap<MemberId, VecDeque<(Bytes, MessageReply)>>,
+    /// Callers whose message the node has accepted, by token.
     sent: BTreeMap<u64, MessageReply>,
     /// Time at which to retry all queues, which may be blocked by a limit that they share.
     retry_at: Option<Mono>,
@@ -81,6 +83,8 @@ impl PendingMessages {
     ) {
         let queue = self.queues.entry(to).or_default();
         queue.push_back((body, reply));
+
+        // A longer queue is already blocked by back-pressure.
         if queue.len() == 1 {
             self.flush(now, node, to);
         }
@@ -109,13 +113,18 @@ impl PendingMessages {
     }
 
     pub(crate) fn retry(&mut self, now: Now, node: &mut Node) {
-        if self.retry_at.take_if(|at| *at <= now.mono).is_some() {
-            for queue in self.queues.values_mut() {
-                queue.retain(|(_, reply)| !reply.is_canceled());
-            }
-            for to in self.queues.keys().copied().collect::<Vec<_>>() {
-                self.flush(now, node, to);
-            }
+        if self.retry_at.is_none_or(|at| at > now.mono) {
+            return;
+        }
+        self.retry_at = None;
+
+        for queue in self.queues.values_mut() {
+            queue.retain(|(_, reply)| !reply.is_canceled());
+        }
+
+        let recipients: Vec<_> = self.queues.keys().copied().collect();
+        for to in recipients {
+            self.flush(now, node, to);
         }
     }
 
@@ -126,17 +135,20 @@ impl PendingMessages {
             if reply.is_canceled() {
                 continue;
             }
+
             match node.send(now, to, &body) {
                 Ok(token) => _ = self.sent.insert(token, reply),
                 Err(Refused::Backpressure) => {
                     self.retry_at.get_or_insert(now.mono + MESSAGE_RETRY_INTERVAL);
-                    return queue.push_front((body, reply));
+                    queue.push_front((body, reply));
+                    return;
                 }
                 // The client has checked the size, so the member is shutting down. Dropping the
                 // reply channel reports that.
                 Err(_) => {}
             }
         }
+
         self.queues.remove(&to);
     }
 }
@@ -155,6 +167,14 @@ struct Waiter {
     interval: Duration,
     due: Mono,
     met: oneshot::Sender<()>,
+}
+
+impl Waiter {
+    /// Schedules the next poll, and returns `true` if the condition is met.
+    fn check(&mut self, now: Mono, node: &Node) -> bool {
+        self.due = now + self.interval;
+        (self.condition)(now, node)
+    }
 }
 
 impl Conditions {
@@ -183,18 +203,18 @@ impl Conditions {
         if self.waiting.is_empty() || now < self.due {
             return;
         }
+
         let check_all = self.due == Mono(0);
         self.waiting.retain(|waiter| !waiter.met.is_canceled());
-        let is_met = |waiter: &mut Waiter| {
+
+        let met = self.waiting.extract_if(.., |waiter| {
             let is_due = check_all || waiter.due <= now;
-            if is_due {
-                waiter.due = now + waiter.interval;
-            }
-            is_due && (waiter.condition)(now, node)
-        };
-        for waiter in self.waiting.extract_if(.., is_met) {
+            is_due && waiter.check(now, node)
+        });
+        for waiter in met {
             _ = waiter.met.send(());
         }
+
         self.due = self.waiting.iter().map(|waiter| waiter.due).min().unwrap_or_default();
     }
 }
@@ -203,9 +223,15 @@ impl Conditions {
 /// [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
-    queue: VecDeque<((Name, Bytes), BroadcastReply)>,
+    queue: VecDeque<QueuedBroadcast>,
     /// Time of the next attempt.
     due: Option<Mono>,
+}
+
+struct QueuedBroadcast {
+    name: Name,
+    body: Bytes,
+    done: BroadcastReply,
 }
 
 /// Maximum number of queued broadcasts, totalling at most 16 MiB.
@@ -214,7 +240,7 @@ const PENDING_BROADCASTS_MAX: usize = 256;
 impl PendingBroadcasts {
     pub(crate) fn add(&mut self, name: Name, body: Bytes, done: BroadcastReply) {
         if self.queue.len() < PENDING_BROADCASTS_MAX {
-            self.queue.push_back(((name, body), done));
+            self.queue.push_back(QueuedBroadcast { name, body, done });
         } else {
             _ = done.send(Err(BroadcastError::Busy { wait: Duration::from_secs(1) }));
         }
@@ -231,16 +257,19 @@ impl PendingBroadcasts {
         if self.due.is_some_and(|due| due > now.mono) {
             return;
         }
+
         self.due = None;
-        self.queue.retain(|(_, done)| !done.is_canceled());
-        while let Some(((name, body), _)) = self.queue.front() {
+        self.queue.retain(|queued| !queued.done.is_canceled());
+
+        while let Some(QueuedBroadcast { name, body, .. }) = self.queue.front() {
             let result = node.broadcast_named(now, name, body);
             if let Err(BroadcastError::Busy { wait }) = result {
                 self.due = Some(now.mono + wait);
                 return;
             }
-            if let Some((_, done)) = self.queue.pop_front() {
-                _ = done.send(result);
+
+            if let Some(queued) = self.queue.pop_front() {
+                _ = queued.done.send(result);
             }
         }
     }

@@ -40,13 +40,15 @@ impl BroadcastWorker {
 
     /// Starts a task if there are broadcasts and no task is running.
     pub(super) fn run<R: Runtime>(&mut self, name: &Name, tasks: &Tasks<R>) {
-        if !self.is_running && self.queue.len() > 0 {
-            self.is_running = true;
-            let queue = self.queue.clone();
-            let handling =
-                handle_each(self.handler.clone(), std::iter::from_fn(move || queue.try_next()));
-            spawn(tasks, handling, TaskResult::BroadcastsHandled(name.clone()));
+        if self.is_running || self.queue.len() == 0 {
+            return;
         }
+
+        self.is_running = true;
+        let queue = self.queue.clone();
+        let broadcasts = std::iter::from_fn(move || queue.try_next());
+        let handling = handle_each(self.handler.clone(), broadcasts);
+        spawn(tasks, handling, TaskResult::BroadcastsHandled(name.clone()));
     }
 }
 
@@ -68,7 +70,8 @@ impl MessageWorker {
     }
 
     pub(super) fn push(&mut self, message: Message) {
-        self.queued_bytes += MESSAGE_OVERHEAD + message.1.len();
+        let (_, body) = &message;
+        self.queued_bytes += MESSAGE_OVERHEAD + body.len();
         self.queue.push(message);
     }
 
@@ -83,12 +86,11 @@ impl MessageWorker {
             let batch = std::mem::take(&mut self.queue);
             self.running = batch.len();
             self.queued_bytes = 0;
-            spawn(
-                tasks,
-                handle_each(self.handler.clone(), batch.into_iter()),
-                TaskResult::MessagesHandled,
-            );
+
+            let handling = handle_each(self.handler.clone(), batch.into_iter());
+            spawn(tasks, handling, TaskResult::MessagesHandled);
         }
+
         if self.queued_bytes < MESSAGE_QUEUE_BYTES { Inbox::Open } else { Inbox::Paused }
     }
 }
@@ -113,10 +115,15 @@ pub(super) fn spawn<R: Runtime>(
     handling: impl Future<Output = ()> + Send + 'static,
     done: TaskResult,
 ) {
-    let (results, report) = (tasks.results.clone(), Report::new(tasks, done));
+    let results = tasks.results.clone();
+    let report = Report::new(tasks, done);
+
     tasks.spawn_handler(async move {
+        // Sends `done` when it is dropped, however the task ends.
         let _report = report;
-        let (handling, ended) = (handling.fuse(), results.closed().fuse());
+
+        let handling = handling.fuse();
+        let ended = results.closed().fuse();
         pin_mut!(handling, ended);
         select_biased! {
             () = ended => {}

@@ -52,19 +52,22 @@ impl Write for TimedStream {
     }
 }
 
-/// Reads a message head. Returns it with the bytes that follow it, or `None` if the input is not HTTP.
-/// Input is scanned only once, because a peer may send it one byte at a time.
+/// Reads a message head. Returns it with the bytes that follow it, or `None` if the input is not
+/// HTTP. Input is scanned only once, because a peer may send it one byte at a time.
 pub fn read_head(stream: &mut impl Read) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
     let mut bytes = Vec::new();
     while bytes.len() <= HEAD_MAX {
+        // The terminator may span two reads.
         let searched = bytes.len().saturating_sub(HEAD_END.len() - 1);
         receive(stream, &mut bytes)?;
+
         // Fail early, because the head terminator may never arrive.
         if !bytes[0].is_ascii_alphabetic() {
             break;
         }
-        if let Some(at) = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END)
-        {
+
+        let found = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END);
+        if let Some(at) = found {
             let rest = bytes.split_off(searched + at + HEAD_END.len());
             return Ok(Some((bytes, rest)));
         }
@@ -84,7 +87,8 @@ pub fn read_body(stream: &mut impl Read, mut body: Vec<u8>, len: usize) -> io::R
 /// Returns the length of the body, or `None` if the header is malformed.
 pub fn content_length(headers: &[httparse::Header<'_>]) -> Option<usize> {
     let header = headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"));
-    header.map_or(Some(0), |header| std::str::from_utf8(header.value).ok()?.trim().parse().ok())
+    let Some(header) = header else { return Some(0) };
+    std::str::from_utf8(header.value).ok()?.trim().parse().ok()
 }
 
 fn receive(stream: &mut impl Read, bytes: &mut Vec<u8>) -> io::Result<()> {

@@ -23,7 +23,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
     io::{self, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
+    net::{SocketAddr, TcpStream, ToSocketAddrs},
     sync::{Arc, mpsc},
     thread,
     time::{Duration, Instant},
@@ -36,77 +36,121 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// and everything else up to 90 kB.
 const RESPONSE_MAX: usize = 512 * 1024;
 
-/// Sends a `POST` request, and returns the status and body of the response.
+/// An HTTP response.
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) body: Vec<u8>,
+}
+
+/// Sends a `POST` request, and returns the response.
 pub(super) fn post(
     ca: &str,
     fingerprint: &Hash,
     path: &str,
     body: &[u8],
     now: Wall,
-) -> Result<(u16, Vec<u8>), EnrolError> {
+) -> Result<Response, EnrolError> {
     let proxy = proxy::from_env(ca)?;
+
     let exchange = || {
         let socket = connect(ca, proxy.as_ref())?;
-        let mut stream =
-            StreamOwned::new(client(fingerprint, now).map_err(io::Error::other)?, socket);
+        let connection = client(fingerprint, now).map_err(io::Error::other)?;
+        let mut stream = StreamOwned::new(connection, socket);
+
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: {ca}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat())?;
         stream.flush()?;
+
         read_response(&mut stream, true)
     };
+
     exchange().map_err(|error| classify_error(ca, proxy.map(|proxy| proxy.addr), error))
 }
 
 /// Opens a connection to `ca`, or a tunnel through `proxy`.
 #[expect(clippy::disallowed_methods, reason = "the clock is read only for socket deadlines")]
 fn connect(ca: &str, proxy: Option<&Proxy>) -> io::Result<TimedStream> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "invalid address");
+    // The address is copied into request heads.
     if !ca.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(invalid());
+        return Err(invalid_address());
     }
+
     let began = Instant::now();
-    // The system's resolver cannot be interrupted, so a slow lookup finishes in the background.
-    let (host, (done, resolved)) =
-        (proxy.map_or(ca, |proxy| &proxy.addr).to_owned(), mpsc::sync_channel(1));
-    thread::Builder::new()
-        .spawn(move || done.send(host.to_socket_addrs().map(Vec::from_iter)).is_ok())?;
-    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
-    let addrs = resolved.recv_timeout(CA_REQUEST_TIMEOUT).map_err(timed_out)??;
-    let timeout = CONNECT_TIMEOUT.min(CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
-    let mut socket = Err(invalid());
-    for addr in &addrs {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(addr, timeout / addrs.len() as u32));
-    }
-    let socket = socket?;
+    let remaining = || CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed());
+
+    let host = proxy.map_or(ca, |proxy| &proxy.addr);
+    let addrs = resolve(host.to_owned())?;
+    let socket = connect_any(&addrs, CONNECT_TIMEOUT.min(remaining()))?;
     socket.set_nodelay(true)?;
-    let mut stream =
-        TimedStream::new(socket.into(), CA_REQUEST_TIMEOUT.saturating_sub(began.elapsed()));
-    if let Some(Proxy { headers, .. }) = proxy {
-        stream.write_all(
-            format!("CONNECT {ca} HTTP/1.1\r\nHost: {ca}\r\n{headers}\r\n").as_bytes(),
-        )?;
-        let (status, _) = read_response(&mut stream, false)?;
-        if status / 100 != 2 {
-            return Err(io::Error::other(format!("the proxy responded with status {status}")));
-        }
+
+    let mut stream = TimedStream::new(socket.into(), remaining());
+    if let Some(proxy) = proxy {
+        open_tunnel(&mut stream, ca, proxy)?;
     }
     Ok(stream)
 }
 
+/// Resolves `host` (`host:port`), waiting for at most [`CA_REQUEST_TIMEOUT`].
+fn resolve(host: String) -> io::Result<Vec<SocketAddr>> {
+    // The system's resolver cannot be interrupted, so a slow lookup finishes in the background.
+    let (done, resolved) = mpsc::sync_channel(1);
+    thread::Builder::new().spawn(move || {
+        let addrs = host.to_socket_addrs().map(Vec::from_iter);
+        _ = done.send(addrs);
+    })?;
+
+    match resolved.recv_timeout(CA_REQUEST_TIMEOUT) {
+        Ok(addrs) => addrs,
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out")),
+    }
+}
+
+/// Tries each address in turn, with an equal share of `timeout`. Fails with the last error.
+fn connect_any(addrs: &[SocketAddr], timeout: Duration) -> io::Result<TcpStream> {
+    let mut last_error = invalid_address();
+    for addr in addrs {
+        match TcpStream::connect_timeout(addr, timeout / addrs.len() as u32) {
+            Ok(socket) => return Ok(socket),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
+}
+
+/// Asks the proxy at the other end of `stream` for a tunnel to `ca`.
+fn open_tunnel(stream: &mut TimedStream, ca: &str, proxy: &Proxy) -> io::Result<()> {
+    let headers = &proxy.headers;
+    let head = format!("CONNECT {ca} HTTP/1.1\r\nHost: {ca}\r\n{headers}\r\n");
+    stream.write_all(head.as_bytes())?;
+
+    let status = read_response(stream, false)?.status;
+    if !(200..300).contains(&status) {
+        return Err(io::Error::other(format!("the proxy responded with status {status}")));
+    }
+    Ok(())
+}
+
+fn invalid_address() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, "invalid address")
+}
+
 /// Reads the status of a response, and its body if it `has_body`.
-fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<(u16, Vec<u8>)> {
+fn read_response(stream: &mut impl Read, has_body: bool) -> io::Result<Response> {
     let malformed =
         || io::Error::new(io::ErrorKind::InvalidData, "invalid or oversized HTTP response");
+
     let (head, rest) = read_head(stream)?.ok_or_else(malformed)?;
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut headers);
     let status = response.parse(&head).ok().and(response.code).ok_or_else(malformed)?;
+
     let len = if has_body { content_length(response.headers) } else { Some(0) };
     let len = len.filter(|len| *len <= RESPONSE_MAX).ok_or_else(malformed)?;
-    Ok((status, read_body(stream, rest, len)?))
+    let body = read_body(stream, rest, len)?;
+    Ok(Response { status, body })
 }
 
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
@@ -114,12 +158,14 @@ fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Err
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
     let verifier =
         Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
+
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
+
     let name = ServerName::try_from(SERVICE_NAME).expect("service name is a valid DNS name");
     ClientConnection::new(Arc::new(config), name)
 }
@@ -143,12 +189,14 @@ impl ServerCertVerifier for PinnedRoot {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let root = current_root(intermediates, &self.fingerprint)
             .ok_or(CertificateError::UnknownIssuer)?;
+
         let mut roots = RootCertStore::empty();
         roots.add(root.der().to_vec().into())?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
                 .build()
                 .map_err(|error| rustls::Error::General(error.to_string()))?;
+
         verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, self.now)
     }
 
@@ -182,13 +230,16 @@ impl ServerCertVerifier for PinnedRoot {
 fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root> {
     let (first, older) = chain.split_first()?;
     let current = Root::parse(first, &RingVerifier).ok()?;
-    let (mut root, mut older) = (current.clone(), older.chunks_exact(2).take(LINEAGE_MAX + 1));
+
+    let mut lineage = older.chunks_exact(2).take(LINEAGE_MAX + 1);
+    let mut root = current.clone();
     while root.fingerprint != *fingerprint {
-        let [cross, former] = older.next()? else { return None };
+        let [cross, former] = lineage.next()? else { return None };
         let former = Root::parse(former, &RingVerifier).ok()?;
         root.with_former(former.clone(), cross, &RingVerifier).ok()?;
         root = former;
     }
+
     Some(current)
 }
 
@@ -197,6 +248,7 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
     use CertificateError::{
         Expired, ExpiredContext, NotValidYet, NotValidYetContext, UnknownIssuer,
     };
+
     let ca = ca.to_owned();
     // A socket reports its timeout as `WouldBlock`.
     let error = if error.kind() == io::ErrorKind::WouldBlock {
@@ -204,20 +256,31 @@ fn classify_error(ca: &str, proxy: Option<String>, error: io::Error) -> EnrolErr
     } else {
         error
     };
+
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => EnrolError::WrongFingerprint { ca },
-        Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
-            EnrolError::Clock("the CA's certificate is not yet valid: this machine's clock is behind".into())
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
+            EnrolError::WrongFingerprint { ca }
         }
-        Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => EnrolError::Clock(
-            "the CA's certificate has expired: the network is too old, or this machine's clock is ahead"
-                .into(),
-        ),
+        Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
+            let reason = "the CA's certificate is not yet valid: this machine's clock is behind";
+            EnrolError::Clock(reason.into())
+        }
+        Some(rustls::Error::InvalidCertificate(Expired | ExpiredContext { .. })) => {
+            let reason = "the CA's certificate has expired: the network is too old, or this machine's clock is ahead";
+            EnrolError::Clock(reason.into())
+        }
         Some(error) => EnrolError::Malformed { ca, what: error.to_string() },
-        None if error.kind() == io::ErrorKind::InvalidData => EnrolError::Malformed { ca, what: error.to_string() },
+        None if error.kind() == io::ErrorKind::InvalidData => {
+            EnrolError::Malformed { ca, what: error.to_string() }
+        }
         None => {
-            let via = proxy.map(|proxy| format!(" through the proxy {proxy} (see HTTPS_PROXY and NO_PROXY)"));
-            EnrolError::Unreachable { ca: ca + &via.unwrap_or_default(), source: error }
+            let ca = match proxy {
+                Some(proxy) => {
+                    format!("{ca} through the proxy {proxy} (see HTTPS_PROXY and NO_PROXY)")
+                }
+                None => ca,
+            };
+            EnrolError::Unreachable { ca, source: error }
         }
     }
 }

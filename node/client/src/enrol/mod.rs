@@ -40,16 +40,17 @@ use ifrit_node::{
 use serde::de::IgnoredAny;
 use std::{net::SocketAddr, time::Duration};
 
-/// Sends a [`CaRequest`] to the CA. Blocks on DNS and for up to
-/// 20 s on the CA, so **call it on another
-/// thread**: a member whose event loop is blocked is reported down.
+/// Sends a [`CaRequest`] to the CA. Blocks on DNS and for up to 20 s on the CA, so **call it on
+/// another thread**: a member whose event loop is blocked is reported down.
 pub fn perform(request: CaRequest) -> CaResponse {
     let CaRequest { ca, identity, admission, kind, now } = request;
+
     let outcome = match kind {
         CaRequestKind::Renew => renew_or_enrol(&ca, &identity, admission.as_deref(), now)
             .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
         CaRequestKind::CheckIn { addr, interval, has_joined, held } => {
-            post_check_in(&ca, &identity, addr, interval.as_secs() + 1, Some(has_joined), held, now)
+            let again_s = interval.as_secs() + 1;
+            post_check_in(&ca, &identity, addr, again_s, Some(has_joined), held, now)
                 .map(CaOutcome::CheckedIn)
         }
         CaRequestKind::Return(list) => {
@@ -60,9 +61,10 @@ pub fn perform(request: CaRequest) -> CaResponse {
         }
         CaRequestKind::Leave => leave(&ca, &identity, now).map(|()| CaOutcome::Done),
     };
-    let failure =
-        |error: EnrolError| CaFailure { reason: error.to_string(), is_refusal: error.is_refusal() };
-    CaResponse { result: outcome.map_err(failure), requested: Some(now) }
+
+    let result = outcome
+        .map_err(|error| CaFailure { reason: error.to_string(), is_refusal: error.is_refusal() });
+    CaResponse { result, requested: Some(now) }
 }
 
 /// Renews a running member's certificate. If the CA no longer does that, enrols again with
@@ -78,24 +80,19 @@ fn renew_or_enrol(
         let token = PlatformToken { fingerprint: identity.root.fingerprint, ..token.clone() };
         let previous = Some(identity.certificate.der());
         let jwt = read_token(&token)?;
-        return Ok(
-            request_with_token(&token, &jwt, &identity.signer, previous, None, now)?.identity
-        );
+        let enrolment = request_with_token(&token, &jwt, &identity.signer, previous, None, now)?;
+        return Ok(enrolment.identity);
     }
+
     let enrolment = match (renew(ca, identity, now), admission) {
         (Err(error), Some(Admission::Invite(invite))) if error.may_be_unrenewable() => {
             let invite = Invite { ca: ca.to_owned(), ..invite.clone() };
-            request_enrolment(
-                &invite,
-                &identity.signer,
-                Some(identity.certificate.der()),
-                None,
-                now,
-            )
+            let previous = Some(identity.certificate.der());
+            request_enrolment(&invite, &identity.signer, previous, None, now)?
         }
-        (result, _) => result,
+        (result, _) => result?,
     };
-    Ok(enrolment?.identity)
+    Ok(enrolment.identity)
 }
 
 /// Like [`obtain_identity`] with an invite.
@@ -169,15 +166,16 @@ fn post_check_in(
     held: Vec<String>,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
-    let ((certificate, csr), root) =
-        (credentials(identity), Some(Bytes(identity.root.der().to_vec())));
+    let (certificate, csr) = credentials(identity);
+    let root = Some(Bytes(identity.root.der().to_vec()));
     let body = CheckInRequest { certificate, csr, addr, again_s, has_joined, held, root };
+
     let CheckInResponse { lists, held, roots, contacts, source, is_reached } =
         post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
-    let unwrap = |all: Vec<Bytes>| all.into_iter().map(|bytes| bytes.0).collect();
+
     Ok(CheckInOutcome {
-        revocations: unwrap(lists),
-        roots: unwrap(roots),
+        revocations: lists.into_iter().map(|Bytes(list)| list).collect(),
+        roots: roots.into_iter().map(|Bytes(root)| root).collect(),
         held,
         contacts,
         source,

@@ -57,8 +57,11 @@ pub fn create_open_network(
 ) -> Result<(Root, String), AuthorityError> {
     let mut network = NetworkId([0; 32]);
     fill_random(&mut network.0);
-    let (begin, end) = (backdated(now, 600), now + ROOT_VALIDITY);
-    let authority = Authority::create(open_signer(&network), network, spec, begin, end)?;
+
+    let not_before = backdated(now, 600);
+    let not_after = now + ROOT_VALIDITY;
+    let authority = Authority::create(open_signer(&network), network, spec, not_before, not_after)?;
+
     let root = authority.root().clone();
     let text = pem("CERTIFICATE", root.der());
     Ok((root, text))
@@ -84,6 +87,7 @@ pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, Open
         check_network(store, &stored.root, given.prefix()).map_err(OpenError::OtherNetwork)?;
         return Ok(stored);
     }
+
     let key = load_or_generate_key(store)?;
     let identity = identity_for_key(root, key)?;
     save_identity(&identity, store.dir()).map_err(StoreError::from)?;
@@ -98,8 +102,11 @@ fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError>
     let network = root.params.id;
     let authority =
         Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
-    let (public, begin, end) = (key.public_key(), root.not_before, root.not_after);
-    let certificate = authority.issue(&public, open_id(&public), begin, end, OPEN_SERIAL.into());
+
+    let public_key = key.public_key();
+    let id = open_id(&public_key);
+    let certificate =
+        authority.issue(&public_key, id, root.not_before, root.not_after, OPEN_SERIAL.into());
     Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))
 }
 

@@ -145,11 +145,13 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// Hashes claims of a token. The second half of a workload's id is the digest of its issuer and of the claim
-/// that identifies it.
+/// Hashes claims of a token. The second half of a workload's id is the digest of its issuer and of
+/// the claim that identifies it.
 pub fn workload_digest<const N: usize>(claims: &[&str]) -> [u8; N] {
     let json = serde_json::Value::from(claims).to_string();
-    ifrit_core::crypto::hash(b"ifrit workload 1", &[json.as_bytes()]).as_chunks().0[0]
+    let hash = ifrit_core::crypto::hash(b"ifrit workload 1", &[json.as_bytes()]);
+    let (chunks, _) = hash.as_chunks::<N>();
+    chunks[0]
 }
 
 #[cfg(test)]

@@ -18,29 +18,43 @@ impl Proxy {
     fn parse(url: &str) -> Option<Self> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let (user, host) = rest.rsplit_once('@').unwrap_or(("", rest));
+        if !scheme.eq_ignore_ascii_case("http") {
+            return None;
+        }
+
         let host = host.trim_end_matches('/');
         let has_port = host.contains(':') && !host.ends_with(']');
         let addr = if has_port { host.to_owned() } else { format!("{host}:80") };
-        let user = data_encoding::BASE64
-            .encode(&Vec::from_iter(percent_encoding::percent_decode_str(user)));
-        let headers =
-            if user.is_empty() { user } else { format!("Proxy-Authorization: Basic {user}\r\n") };
-        let is_valid = addr
-            .rsplit_once(':')
-            .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-        (is_valid && scheme.eq_ignore_ascii_case("http")).then_some(Self { addr, headers })
+        let (host, port) = addr.rsplit_once(':')?;
+        if host.is_empty() || port.parse::<u16>().is_err() {
+            return None;
+        }
+
+        let credentials: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
+        let headers = if credentials.is_empty() {
+            String::new()
+        } else {
+            let encoded = data_encoding::BASE64.encode(&credentials);
+            format!("Proxy-Authorization: Basic {encoded}\r\n")
+        };
+        Some(Self { addr, headers })
     }
 }
 
 /// Returns the proxy through which to reach `ca` (`host:port`), if any.
 pub(super) fn from_env(ca: &str) -> Result<Option<Proxy>, EnrolError> {
-    let variable = |name: &str| {
-        let names = [name.to_owned(), name.to_ascii_lowercase()];
-        names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-    };
-    let is_excluded = || is_excluded(ca, &variable("NO_PROXY").unwrap_or_default());
-    let Some(url) = variable("HTTPS_PROXY").filter(|_| !is_excluded()) else { return Ok(None) };
+    let Some(url) = variable("HTTPS_PROXY") else { return Ok(None) };
+    if is_excluded(ca, &variable("NO_PROXY").unwrap_or_default()) {
+        return Ok(None);
+    }
+
     Proxy::parse(&url).map(Some).ok_or(EnrolError::Proxy)
+}
+
+/// Reads an environment variable, or its lower-case form if it is unset or empty.
+fn variable(name: &str) -> Option<String> {
+    let names = [name.to_owned(), name.to_ascii_lowercase()];
+    names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
 /// Returns `true` if `ca` is on this machine or matches an entry of `no_proxy`.
@@ -48,18 +62,35 @@ fn is_excluded(ca: &str, no_proxy: &str) -> bool {
     let host = ca.rsplit_once(':').map_or(ca, |(host, _)| host);
     let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
     let ip = host.parse::<IpAddr>().ok();
-    let matches = |entry: &str| match (entry.parse::<IpNet>(), ip) {
-        _ if entry == "*" || entry.eq_ignore_ascii_case(ca) => true,
-        (Ok(range), Some(ip)) => range.contains(&ip),
-        (_, Some(ip)) => entry.trim_matches(['[', ']']).parse() == Ok(ip),
-        (_, None) => {
-            let domain = entry.trim_start_matches('*').trim_matches('.').to_ascii_lowercase();
-            host == domain || host.ends_with(&format!(".{domain}"))
+
+    let is_local = host == "localhost" || ip.is_some_and(|ip| ip.to_canonical().is_loopback());
+    if is_local {
+        return true;
+    }
+
+    no_proxy.split([',', ' ']).any(|entry| {
+        if entry == "*" || entry.eq_ignore_ascii_case(ca) {
+            return true;
         }
-    };
-    host == "localhost"
-        || ip.is_some_and(|ip| ip.to_canonical().is_loopback())
-        || no_proxy.split([',', ' ']).any(matches)
+        match ip {
+            Some(ip) => matches_ip(entry, ip),
+            None => matches_domain(entry, &host),
+        }
+    })
+}
+
+/// Returns `true` if an entry of `NO_PROXY` is `ip`, or a range that contains it.
+fn matches_ip(entry: &str, ip: IpAddr) -> bool {
+    match entry.parse::<IpNet>() {
+        Ok(range) => range.contains(&ip),
+        Err(_) => entry.trim_matches(['[', ']']).parse() == Ok(ip),
+    }
+}
+
+/// Returns `true` if an entry of `NO_PROXY` is `host`, or one of its parent domains.
+fn matches_domain(entry: &str, host: &str) -> bool {
+    let domain = entry.trim_start_matches('*').trim_matches('.').to_ascii_lowercase();
+    host == domain || host.ends_with(&format!(".{domain}"))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::{
     error::EnrolError,
-    https,
+    https::{self, Response},
     protocol::{
         Bytes, CertificateResponse, Code, ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH,
         RenewRequest, TOKEN_PATH,
@@ -39,28 +39,26 @@ pub(super) fn request_enrolment(
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let (secret, previous) = (base32(&invite.secret), previous.map(|der| Bytes(der.to_vec())));
+    let secret = base32(&invite.secret);
+    let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
-    request_certificate(
-        &invite.ca,
-        (Some(invite.network), &invite.fingerprint),
-        ENROL_PATH,
-        &body,
-        key,
-        now,
-    )
+
+    let network = Some(invite.network);
+    request_certificate(&invite.ca, network, &invite.fingerprint, ENROL_PATH, &body, key, now)
 }
 
 /// Returns the token that is in the file now.
 pub(super) fn read_token(
     PlatformToken { file, .. }: &PlatformToken,
 ) -> Result<Vec<u8>, EnrolError> {
-    // The platform may be writing the file just now.
-    let token = read_trusted(file).and_then(|token| match token.trim_ascii().is_empty() {
-        true => Err(std::io::Error::other("the file is empty")),
-        false => Ok(token),
-    });
-    token.map_err(|source| EnrolError::TokenFile { path: file.clone(), source })
+    let file_error = |source| EnrolError::TokenFile { path: file.clone(), source };
+    let token = read_trusted(file).map_err(file_error)?;
+
+    // The platform may be in the middle of writing the file, so this error is temporary too.
+    if token.trim_ascii().is_empty() {
+        return Err(file_error(std::io::Error::other("the file is empty")));
+    }
+    Ok(token)
 }
 
 /// Enrols or renews with a token.
@@ -72,10 +70,11 @@ pub(super) fn request_with_token(
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let (secret, previous) =
-        (String::from_utf8_lossy(token).trim().into(), previous.map(|der| Bytes(der.to_vec())));
+    let secret = String::from_utf8_lossy(token).trim().to_owned();
+    let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
-    request_certificate(ca, (None, fingerprint), TOKEN_PATH, &body, key, now)
+
+    request_certificate(ca, None, fingerprint, TOKEN_PATH, &body, key, now)
 }
 
 /// Renews a certificate, which need not be valid under `root`.
@@ -88,24 +87,24 @@ pub(super) fn request_renewal(
 ) -> Result<Enrolment, EnrolError> {
     let body =
         RenewRequest { certificate: Bytes(certificate.to_vec()), csr: Bytes(generate_csr(key)) };
-    request_certificate(
-        ca,
-        (Some(root.params.id.prefix()), &root.fingerprint),
-        RENEW_PATH,
-        &body,
-        key,
-        now,
-    )
+
+    let network = Some(root.params.id.prefix());
+    request_certificate(ca, network, &root.fingerprint, RENEW_PATH, &body, key, now)
 }
 
 /// Returns the body of a successful response, or the error that the CA reported.
-fn success_body(ca: &str, (status, response): (u16, Vec<u8>)) -> Result<Vec<u8>, EnrolError> {
+fn success_body(ca: &str, response: Response) -> Result<Vec<u8>, EnrolError> {
+    let Response { status, body } = response;
     if status == 200 {
-        return Ok(response);
+        return Ok(body);
     }
-    let what = format!("HTTP status {status}");
-    let malformed = |_| EnrolError::Malformed { ca: ca.to_owned(), what };
-    Err(error_from_response(serde_json::from_slice(&response).map_err(malformed)?))
+
+    match serde_json::from_slice(&body) {
+        Ok(error) => Err(error_from_response(error)),
+        Err(_) => {
+            Err(EnrolError::Malformed { ca: ca.to_owned(), what: format!("HTTP status {status}") })
+        }
+    }
 }
 
 pub(super) fn post_json<T: DeserializeOwned>(
@@ -116,17 +115,19 @@ pub(super) fn post_json<T: DeserializeOwned>(
     now: Wall,
 ) -> Result<T, EnrolError> {
     let body = serde_json::to_vec(body).expect("request types are always serialisable");
-    let response = success_body(ca, https::post(ca, fingerprint, path, &body, now)?)?;
-    let malformed = |error: serde_json::Error| EnrolError::Malformed {
-        ca: ca.to_owned(),
-        what: error.to_string(),
-    };
-    serde_json::from_slice(&response).map_err(malformed)
+    let response = https::post(ca, fingerprint, path, &body, now)?;
+    let json = success_body(ca, response)?;
+
+    serde_json::from_slice(&json)
+        .map_err(|error| EnrolError::Malformed { ca: ca.to_owned(), what: error.to_string() })
 }
 
+/// Requests a certificate for `key` and validates it. `network` is the prefix of the expected
+/// network's id, if that is known.
 fn request_certificate(
     ca: &str,
-    (network, fingerprint): (Option<[u8; 8]>, &Hash),
+    network: Option<[u8; 8]>,
+    fingerprint: &Hash,
     path: &str,
     body: &impl Serialize,
     key: &P256Signer,
@@ -135,17 +136,20 @@ fn request_certificate(
     let mut response: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
     let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
         .map_err(EnrolError::Identity)?;
+
     // TLS has proved that the CA descends from the pinned root.
     if network.is_some_and(|network| identity.root.params.id.prefix() != network) {
         return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
     }
     identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;
+
     response.contacts.addrs.truncate(CONTACTS_MAX);
     Ok(Enrolment { identity, contacts: response.contacts })
 }
 
 fn error_from_response(response: ErrorResponse) -> EnrolError {
     let message = response.message.chars().take(200).filter(|c| !c.is_control()).collect();
+
     match response.error {
         Code::UnknownInvite => EnrolError::UnknownInvite,
         Code::ExpiredInvite => EnrolError::ExpiredInvite,

@@ -49,8 +49,11 @@ pub fn obtain_identity(
     if files.is_revoked(store, now) {
         return Err(EnrolError::Revoked);
     }
-    let stored =
-        files.identity(store).and_then(|identity| identity.check_dates(now).map(|()| identity));
+
+    let stored = files.identity(store).and_then(|identity| {
+        identity.check_dates(now)?;
+        Ok(identity)
+    });
     let invite = match invite.map(str::parse::<Invite>).transpose() {
         Err(error) if files.certificate.is_some() && stored.is_ok() => {
             tracing::warn!(%error, "the invite is invalid; using the stored identity");
@@ -58,43 +61,40 @@ pub fn obtain_identity(
         }
         parsed => parsed?,
     };
+
     if let (Some(invite), Some(root), Some(_)) = (&invite, &files.root, &files.certificate) {
         check_network(store, root, invite.network)?;
     }
+
     let identity = match (stored, &invite) {
         (Ok(identity), None) => identity,
         (Ok(identity), Some(invite)) if identity.root.matches_fingerprint(&invite.fingerprint) => {
-            tracing::info!("already enrolled, so the invite is not used; the member keeps its id, name and roles");
+            tracing::info!(
+                "already enrolled, so the invite is not used; the member keeps its id, name and roles"
+            );
             identity
         }
         // Either this member has missed a rotation of the root, or the invite is very old.
-        (Ok(identity), Some(invite)) => replace(&files, Some(invite), store, addrs, now).or_else(|error| {
-            if let EnrolError::Revoked = error {
-                return Err(error);
+        (Ok(identity), Some(invite)) => match replace(&files, Some(invite), store, addrs, now) {
+            Ok(replacement) => replacement,
+            Err(EnrolError::Revoked) => return Err(EnrolError::Revoked),
+            Err(error) => {
+                tracing::warn!(%error, "the invite is for another root of this network; using the stored identity");
+                identity
             }
-            tracing::warn!(%error, "the invite is for another root of this network; using the stored identity");
-            Ok(identity)
-        })?,
-        (Err(error @ IdentityError::NotYetValid { .. }), _) => return Err(StoreError::from(error).into()),
-        (Err(error), None) if files.renewal().is_none() || store.ca().is_none() => return Err(StoreError::from(error).into()),
+        },
         (Err(problem), invite) => {
-            let identity = replace(&files, invite.as_ref(), store, addrs, now);
-            let identity = identity.map_err(|error| match problem {
-                IdentityError::Expired { ago, .. } if error.is_temporary() => EnrolError::Expired { ago, cause: Box::new(error) },
-                _ => error,
-            })?;
-            if files.key.is_some() && files.root.is_some() {
-                let (id, grant) = (identity.id(), identity.certificate.grant());
-                tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the expired or damaged certificate");
-            }
-            identity
+            replace_unusable(&files, problem, invite.as_ref(), store, addrs, now)?
         }
     };
-    if let Some(invite) = invite.as_ref().filter(|_| store.ca().is_none())
+
+    if let Some(invite) = &invite
+        && store.ca().is_none()
         && let Err(error) = store.save_ca(&invite.ca)
     {
         tracing::warn!(%error, "failed to save the CA's address from the invite");
     }
+
     store.set_identity(identity.clone(), invite.map(Admission::Invite));
     Ok(identity)
 }
@@ -120,25 +120,28 @@ pub fn obtain_identity_with_token(
     let mut files = Files::read(store)?;
     let is_revoked = files.is_revoked(store, now);
     let stored = files.identity(store).ok();
-    if stored.as_ref().is_some_and(|it| it.certificate.grant().scope.is_none()) {
+
+    let was_invited =
+        stored.as_ref().is_some_and(|identity| identity.certificate.grant().scope.is_none());
+    if was_invited {
         return obtain_identity(None, store, addrs, now);
     }
+
     // The configured root may have been rotated out because its key leaked.
-    let fingerprint = stored.as_ref().map_or(token.fingerprint, |it| it.root.fingerprint);
+    let fingerprint =
+        stored.as_ref().map_or(token.fingerprint, |identity| identity.root.fingerprint);
     let token = &PlatformToken { fingerprint, ..token.clone() };
     let admission = Some(Admission::Token(token.clone()));
 
     let jwt = read_token(token);
-    let is_own = |identity: &Identity| is_token_of(jwt.as_ref().ok()?, &identity.id());
-    match &stored {
-        Some(identity) if is_revoked && is_own(identity) == Some(true) => {
+    if let Some(identity) = &stored {
+        // `None` if the token is unreadable or malformed.
+        let is_own = jwt.as_ref().ok().and_then(|jwt| is_token_of(jwt, &identity.id()));
+        if is_revoked && is_own == Some(true) {
             return Err(EnrolError::Revoked);
         }
-        Some(identity)
-            if !is_revoked
-                && is_own(identity) != Some(false)
-                && identity.check_dates(now).is_ok() =>
-        {
+
+        if !is_revoked && is_own != Some(false) && identity.check_dates(now).is_ok() {
             store.set_identity(identity.clone(), admission);
             if store.ca() != Some(&token.ca)
                 && let Err(error) = store.save_ca(&token.ca)
@@ -147,50 +150,63 @@ pub fn obtain_identity_with_token(
             }
             return Ok(identity.clone());
         }
-        _ => {}
     }
 
     let jwt = jwt?;
     let request = || {
-        let (key, addr) = (load_or_generate_key(store)?, Contact::new(addrs.iter().copied()));
+        let key = load_or_generate_key(store)?;
+        let addr = Contact::new(addrs.iter().copied());
         request_with_token(token, &jwt, &key, files.certificate.as_deref(), addr, now)
     };
-    let enrolment = request().or_else(|error| {
-        let EnrolError::OtherWorkload = error else { return Err(error) };
-        tracing::info!("the directory was another workload's; enrolling as a new member");
-        for path in [CERTIFICATE_FILE, KEY_FILE]
-            .map(|name| store.dir().join(name))
-            .into_iter()
-            .filter(|it| it.exists())
-        {
-            // A workload's key is useless without its tokens, but any other key is kept.
-            let removed = match stored {
-                Some(_) => std::fs::remove_file(&path),
-                None => file::set_aside(&path).map(drop),
-            };
-            removed.map_err(|source| StoreError::Io { path, source })?;
+    let enrolment = match request() {
+        Err(EnrolError::OtherWorkload) => {
+            tracing::info!("the directory was another workload's; enrolling as a new member");
+            discard_identity(store, stored.is_some())?;
+            request()?
         }
-        request()
-    });
-    let identity = save(store, &token.ca, enrolment?);
+        result => result?,
+    };
+
+    let identity = save(store, &token.ca, enrolment);
     store.set_identity(identity.clone(), admission);
     Ok(identity)
 }
 
-/// Returns whether the token that is in the file now names the workload of `member`, or `None` if it is unreadable.
+/// Clears the certificate and key out of the directory. A workload's key is useless without its
+/// tokens, so it is deleted. Any other key is set aside.
+fn discard_identity(store: &Store, is_workload: bool) -> Result<(), StoreError> {
+    for name in [CERTIFICATE_FILE, KEY_FILE] {
+        let path = store.dir().join(name);
+        if !path.exists() {
+            continue;
+        }
+
+        let removed = if is_workload {
+            std::fs::remove_file(&path)
+        } else {
+            file::set_aside(&path).map(drop)
+        };
+        removed.map_err(|source| StoreError::Io { path, source })?;
+    }
+    Ok(())
+}
+
+/// Returns whether the token that is in the file now names the workload of `member`, or `None` if
+/// it is unreadable.
 ///
-/// A member that has started without a readable token may have another workload's identity. It must then be
-/// restarted, which enrols it anew.
+/// A member that has started without a readable token may have another workload's identity. It must
+/// then be restarted, which enrols it anew.
 pub fn has_token_of(token: &PlatformToken, member: &MemberId) -> Option<bool> {
     is_token_of(&read_token(token).ok()?, member)
 }
 
 /// Returns whether a token names the workload of `member`, or `None` if it is malformed.
 ///
-/// The id commits to the claim that identifies the workload. Only the CA knows which claim that is, so this
-/// tries all. The token need not be valid: the CA verifies it at the next renewal.
+/// The id commits to the claim that identifies the workload. Only the CA knows which claim that is,
+/// so this tries them all. The token need not be valid: the CA verifies it at the next renewal.
 fn is_token_of(token: &[u8], member: &MemberId) -> Option<bool> {
-    let json = BASE64URL_NOPAD.decode(token.split(|byte| *byte == b'.').nth(1)?).ok()?;
+    let payload = token.split(|byte| *byte == b'.').nth(1)?;
+    let json = BASE64URL_NOPAD.decode(payload).ok()?;
     let claims: Value = serde_json::from_slice(&json).ok()?;
     let issuer = claims["iss"].as_str()?;
 
@@ -213,6 +229,7 @@ pub(super) fn check_network(store: &Store, root: &Root, given: [u8; 8]) -> Resul
     if root.params.id.prefix() == given {
         return Ok(());
     }
+
     Err(EnrolError::OtherNetwork {
         dir: store.dir().into(),
         stored: root.params.id,
@@ -236,19 +253,23 @@ impl Files {
                 result => Ok(result.ok()),
             }
         }
+
         let dir = store.dir();
         let root = intact(load_root(&dir.join(ROOT_FILE)))?;
         let certificate = intact(load_certificate(&dir.join(CERTIFICATE_FILE)))?;
-        Ok(Self { root, certificate, key: intact(load_existing_key(dir))?.flatten() })
+        let key = intact(load_existing_key(dir))?.flatten();
+        Ok(Self { root, certificate, key })
     }
 
-    /// Returns `true` if a stored list revokes the certificate. The lists also bring the root up to date.
+    /// Returns `true` if a stored list revokes the certificate. Also applies the lists' root
+    /// rotations to `self.root`.
     fn is_revoked(&mut self, store: &Store, now: Wall) -> bool {
         let (Some(root), Some(der)) = (&mut self.root, &self.certificate) else { return false };
         let revoked = store.persisted().revocations(root, &RingVerifier, now);
         claimed_id(der, root).is_some_and(|id| revoked.contains(&id))
     }
 
+    /// Returns the root, certificate and key, all of which a renewal needs.
     fn renewal(&self) -> Option<(&Root, &[u8], &P256Signer)> {
         Some((self.root.as_ref()?, self.certificate.as_deref()?, self.key.as_ref()?))
     }
@@ -260,6 +281,36 @@ impl Files {
             None => load_identity(store.dir()),
         }
     }
+}
+
+/// Replaces an identity that is unusable because of `problem`, if the CA can help with that.
+fn replace_unusable(
+    files: &Files,
+    problem: IdentityError,
+    invite: Option<&Invite>,
+    store: &mut Store,
+    addrs: &[SocketAddr],
+    now: Wall,
+) -> Result<Identity, EnrolError> {
+    let is_not_yet_valid = matches!(problem, IdentityError::NotYetValid { .. });
+    let can_renew = files.renewal().is_some() && store.ca().is_some();
+    if is_not_yet_valid || (invite.is_none() && !can_renew) {
+        return Err(StoreError::from(problem).into());
+    }
+
+    let identity = replace(files, invite, store, addrs, now).map_err(|error| match problem {
+        IdentityError::Expired { ago, .. } if error.is_temporary() => {
+            EnrolError::Expired { ago, cause: Box::new(error) }
+        }
+        _ => error,
+    })?;
+
+    if files.key.is_some() && files.root.is_some() {
+        let id = identity.id();
+        let grant = identity.certificate.grant();
+        tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the expired or damaged certificate");
+    }
+    Ok(identity)
 }
 
 /// Obtains a certificate from the CA: by renewal if possible, which does not consume the invite.
@@ -276,6 +327,7 @@ fn replace(
         let mut cas: Vec<String> =
             store.ca().into_iter().chain(invite.map(|invite| &invite.ca)).cloned().collect();
         cas.dedup();
+
         for ca in cas {
             match request_renewal(&ca, root, der, key, now) {
                 Ok(renewed) => {
@@ -291,30 +343,35 @@ fn replace(
             }
         }
     }
-    let Some(invite) = invite.filter(|_| refusal.may_be_unrenewable() || !refusal.is_temporary())
-    else {
+
+    // Use the invite only if retrying the renewal is unlikely to help.
+    let Some(invite) = invite else { return Err(refusal) };
+    if refusal.is_temporary() && !refusal.may_be_unrenewable() {
         return Err(refusal);
-    };
+    }
+
     let key = load_or_generate_key(store)?;
-    let mut enrolment = request_enrolment(
-        invite,
-        &key,
-        files.certificate.as_deref(),
-        Contact::new(addrs.iter().copied()),
-        now,
-    )?;
-    let contacts = &mut enrolment.contacts.addrs;
-    for member in invite.members.iter().filter(|member| !addrs.contains(member)) {
-        if !contacts.iter().any(|contact| contact.addrs().contains(member)) {
+    let addr = Contact::new(addrs.iter().copied());
+    let mut enrolment = request_enrolment(invite, &key, files.certificate.as_deref(), addr, now)?;
+
+    add_invite_members(&mut enrolment.contacts.addrs, invite, addrs);
+    Ok(save(store, &invite.ca, enrolment))
+}
+
+/// Adds the members that the invite names to `contacts`, except for this member and duplicates.
+fn add_invite_members(contacts: &mut Vec<Contact>, invite: &Invite, own_addrs: &[SocketAddr]) {
+    for member in &invite.members {
+        let is_known = contacts.iter().any(|contact| contact.addrs().contains(member));
+        if !is_known && !own_addrs.contains(member) {
             contacts.push((*member).into());
         }
     }
-    Ok(save(store, &invite.ca, enrolment))
 }
 
 /// Saves what the CA has returned. The key is already on disk, so the next start can obtain the
 /// rest again if this fails.
 fn save(store: &mut Store, ca: &str, Enrolment { identity, contacts }: Enrolment) -> Identity {
+    // Attempt every write, even if an earlier one fails.
     let saved = [
         store.save_contacts(contacts),
         store.save_ca(ca),
@@ -338,6 +395,7 @@ pub(super) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreErr
         }
         Err(error) => return Err(error.into()),
     }
+
     let key = generate_key();
     save_key(&key, store.dir())?;
     Ok(key)

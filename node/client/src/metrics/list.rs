@@ -48,8 +48,11 @@ pub(super) struct Point {
 pub(super) enum Value {
     Count(u64),
     Number(f64),
-    /// A histogram's sum, and the upper bound and count of each bucket.
-    Histogram(f64, Vec<(f64, u64)>),
+    Histogram {
+        sum: f64,
+        /// The upper bound and count of each bucket.
+        buckets: Vec<(f64, u64)>,
+    },
 }
 
 fn count(value: u64) -> Vec<Point> {
@@ -90,7 +93,25 @@ fn down(member: &Member, age: Duration) -> Point {
 fn histogram(trips: &RoundTrips) -> Vec<Point> {
     let bounds = RoundTrips::BOUNDS.iter().map(|bound| bound.as_secs_f64()).chain([f64::INFINITY]);
     let buckets = bounds.zip(trips.counts).collect();
-    vec![Point { labels: Vec::new(), value: Value::Histogram(trips.total.as_secs_f64(), buckets) }]
+    let sum = trips.total.as_secs_f64();
+    vec![Point { labels: Vec::new(), value: Value::Histogram { sum, buckets } }]
+}
+
+/// Returns a point for each of the worst offenders, and one for all other peers together.
+fn misbehaviour(sample: &MetricsSample) -> Vec<Point> {
+    let point = |peer: String, kind: &str, count: u64| Point {
+        labels: vec![peer, kind.to_owned()],
+        value: Value::Count(count),
+    };
+
+    let mut points = Vec::new();
+    for (peer, kind, count) in &sample.offences {
+        points.push(point(peer.to_string(), kind.name(), *count));
+    }
+    if sample.other_offences > 0 {
+        points.push(point("other".to_owned(), "any", sample.other_offences));
+    }
+    points
 }
 
 const fn counter(
@@ -123,266 +144,282 @@ pub const METRICS: &[Metric] = &[
         "build_info",
         "version,id",
         "Always 1, labelled with this member's version and id",
-        |s| {
-            let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), s.me.to_string()];
+        |sample| {
+            let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), sample.me.to_string()];
             vec![Point { labels, value: Value::Number(1.0) }]
         },
     ),
-    gauge("uptime", "", "Time since this member started", |s| number(s.uptime.as_secs_f64()))
-        .with_unit("seconds"),
+    gauge("uptime", "", "Time since this member started", |sample| {
+        number(sample.uptime.as_secs_f64())
+    })
+    .with_unit("seconds"),
     gauge(
         "joined",
         "",
         "1 if this member is ready: it has joined the network, and is neither expired nor revoked",
-        |s| number(f64::from(s.readiness == Readiness::Ready)),
+        |sample| number(f64::from(sample.readiness == Readiness::Ready)),
     ),
     gauge(
         "unconfirmed",
         "",
         "1 if this member joined with too few contacts to be sure that one is correct, 0 otherwise",
-        |s| number(f64::from(s.unconfirmed)),
+        |sample| number(f64::from(sample.unconfirmed)),
     ),
-    gauge("members", "state", "Known members by state, including this member", |s| {
-        labelled(State::ALL.map(State::as_str).into_iter().zip(s.states.map(|count| count as u64)))
+    gauge("members", "state", "Known members by state, including this member", |sample| {
+        let names = State::ALL.map(State::as_str);
+        let counts = sample.states.map(|count| count as u64);
+        labelled(names.into_iter().zip(counts))
     }),
     gauge(
         "member_down",
         "id,member",
         "Time for which a member has been down in this member's view, with its name; only the latest 64",
-        |s| s.down.iter().map(|(member, age)| down(member, *age)).collect(),
+        |sample| sample.down.iter().map(|(member, age)| down(member, *age)).collect(),
     )
     .with_unit("seconds"),
     gauge(
         "problem",
         "kind,member",
         "1 for each problem that has not ended, with the name of the member that it concerns, if any",
-        |s| s.problems.iter().map(|(kind, name)| flag([(*kind).into(), name.clone()])).collect(),
+        |sample| {
+            sample
+                .problems
+                .iter()
+                .map(|(kind, name)| flag([(*kind).into(), name.clone()]))
+                .collect()
+        },
     ),
-    gauge("view_age", "", "Time since this member's view last changed", |s| {
-        number(s.digest_age.as_secs_f64())
+    gauge("view_age", "", "Time since this member's view last changed", |sample| {
+        number(sample.digest_age.as_secs_f64())
     })
     .with_unit("seconds"),
-    gauge("neighbours", "", "Ring neighbours with which this member exchanges updates", |s| {
-        number(s.neighbours as f64)
+    gauge("neighbours", "", "Ring neighbours with which this member exchanges updates", |sample| {
+        number(sample.neighbours as f64)
     }),
     gauge(
         "neighbours_agreeing",
         "",
         "Ring neighbours that had the same view at the last ping",
-        |s| number(s.agreeing as f64),
+        |sample| number(sample.agreeing as f64),
     ),
-    gauge("monitored", "", "Members that this member monitors with pings", |s| {
-        number(s.monitored.len() as f64)
+    gauge("monitored", "", "Members that this member monitors with pings", |sample| {
+        number(sample.monitored.len() as f64)
     }),
     gauge(
         "certificate_expiry_timestamp",
         "",
         "Expiry of this member's certificate, as Unix time",
-        |s| number(s.certificate_expiry_s as f64),
+        |sample| number(sample.certificate_expiry_s as f64),
     )
     .with_unit("seconds"),
     gauge(
         "ca_last_contact_timestamp",
         "",
         "Time of the CA's last response, as Unix time. Absent before the first; up to 90 minutes old in a large cluster",
-        |s| s.ca_heard_s.map(count).unwrap_or_default(),
+        |sample| sample.ca_heard_s.map(count).unwrap_or_default(),
     )
     .with_unit("seconds"),
     gauge(
         "service_instances",
         "service,health",
         "Instances in the agent's catalog; `passing` is present for every service",
-        |s| by_two_labels(&s.services.instances),
+        |sample| by_two_labels(&sample.services.instances),
     ),
     counter(
         "service_checks",
         "service,result",
         "Health checks of the agent's own instances, `passed` or `failed`",
-        |s| by_two_labels(&s.services.checks),
+        |sample| by_two_labels(&sample.services.checks),
     ),
     counter(
         "service_lookups",
         "interface,result",
         "Lookups over `http` or `dns`: `found`, `empty` if nothing passes, or `unavailable`",
-        |s| by_two_labels(&s.services.lookups),
+        |sample| by_two_labels(&sample.services.lookups),
     ),
     gauge(
         "message_delay_bound",
         "",
         "Delta, the time within which a message must reach all correct members",
-        |s| number(s.delta.as_secs_f64()),
+        |sample| number(sample.delta.as_secs_f64()),
     )
     .with_unit("seconds"),
     counter(
         "log_lines_dropped",
         "",
         "Log lines lost because the output was blocked or broken",
-        |s| count(s.dropped_log_lines),
+        |sample| count(sample.dropped_log_lines),
     ),
-    counter("accusations_made", "", "Accusations signed by this member", |s| {
-        count(s.core.accusations)
+    counter("accusations_made", "", "Accusations signed by this member", |sample| {
+        count(sample.core.accusations)
     }),
     counter(
         "accusations_received",
         "outcome",
         "Accusations received; outcomes other than `accepted` and `of_self` are reasons for rejection",
-        |s| labelled(s.core.accusations_received.each()),
+        |sample| labelled(sample.core.accusations_received.each()),
     ),
     counter(
         "rebuttals_made",
         "",
         "Rebuttals signed by this member in response to accusations",
-        |s| count(s.core.rebuttals),
+        |sample| count(sample.core.rebuttals),
     ),
-    counter("rebuttals_seen", "", "Rebuttals seen from other members", |s| {
-        count(s.core.notifications.rebutted)
+    counter("rebuttals_seen", "", "Rebuttals seen from other members", |sample| {
+        count(sample.core.notifications.rebutted)
     }),
-    counter("removals", "reason", "Members that ceased to be live in this member's view", |s| {
-        let reported = s.core.notifications;
-        labelled([
-            ("down", reported.down),
-            ("left", reported.left),
-            ("expired", reported.expired),
-            ("revoked", reported.revoked),
-        ])
+    counter(
+        "removals",
+        "reason",
+        "Members that ceased to be live in this member's view",
+        |sample| {
+            let reported = sample.core.notifications;
+            labelled([
+                ("down", reported.down),
+                ("left", reported.left),
+                ("expired", reported.expired),
+                ("revoked", reported.revoked),
+            ])
+        },
+    ),
+    counter("events", "kind", "Events, as printed by `ifrit monitor`", |sample| {
+        labelled(sample.core.notifications.each())
     }),
-    counter("events", "kind", "Events, as printed by `ifrit monitor`", |s| {
-        labelled(s.core.notifications.each())
-    }),
-    counter("links_closed", "reason", "Links closed by this member", |s| {
-        labelled(s.core.disconnects.each())
+    counter("links_closed", "reason", "Links closed by this member", |sample| {
+        labelled(sample.core.disconnects.each())
     }),
     counter(
         "misbehaviour",
         "peer,kind",
         "Protocol violations by peer: the 32 worst offenders, and the rest as `other`",
-        |s| {
-            let worst = s
-                .offences
-                .iter()
-                .map(|(peer, kind, count)| (peer.to_string(), kind.name(), *count));
-            let others =
-                (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
-            let point = |(peer, kind, count): (String, &str, u64)| Point {
-                labels: vec![peer, kind.to_owned()],
-                value: Value::Count(count),
-            };
-            worst.chain(others).map(point).collect()
-        },
+        misbehaviour,
     ),
-    counter("pings_sent", "", "Pings sent", |s| count(s.core.pings)),
-    counter("pings_missed", "", "Pings that timed out", |s| count(s.core.pings_missed)),
+    counter("pings_sent", "", "Pings sent", |sample| count(sample.core.pings)),
+    counter("pings_missed", "", "Pings that timed out", |sample| count(sample.core.pings_missed)),
     counter(
         "ping_failures",
         "",
         "Number of times a member missed enough consecutive pings to be accused",
-        |s| count(s.core.ping_failures),
+        |sample| count(sample.core.ping_failures),
     ),
     Metric {
         kind: MetricType::Histogram,
-        ..gauge("round_trip", "", "Round-trip time of pings", |s| histogram(&s.core.round_trips))
+        ..gauge("round_trip", "", "Round-trip time of pings", |sample| {
+            histogram(&sample.core.round_trips)
+        })
     }
     .with_unit("seconds"),
-    counter("signatures_verified", "result", "Signatures verified", |s| {
-        labelled([("good", s.core.verified - s.core.failed), ("bad", s.core.failed)])
+    counter("signatures_verified", "result", "Signatures verified", |sample| {
+        labelled([("good", sample.core.verified - sample.core.failed), ("bad", sample.core.failed)])
     }),
-    counter("signatures_made", "", "Signatures created", |s| count(s.core.signed)),
-    counter("records", "outcome", "Certificates, notes and accusations received", |s| {
+    counter("signatures_made", "", "Signatures created", |sample| count(sample.core.signed)),
+    counter("records", "outcome", "Certificates, notes and accusations received", |sample| {
         labelled([
-            ("new", s.core.new_records),
-            ("duplicate", s.core.duplicates),
-            ("refused", s.core.refusals),
+            ("new", sample.core.new_records),
+            ("duplicate", sample.core.duplicates),
+            ("refused", sample.core.refusals),
         ])
     }),
     counter(
         "sync_rounds",
         "",
         "Anti-entropy rounds, which compare the full view with a neighbour's",
-        |s| count(s.core.syncs),
+        |sample| count(sample.core.syncs),
     ),
     gauge(
         "slowdown",
         "",
         "Factor by which a shortage of CPU time currently slows down the member's timers, from 1 to 32",
-        |s| count(s.slowdown.into()),
+        |sample| count(sample.slowdown.into()),
     ),
-    counter("sent", "purpose", "Bytes sent to members, by purpose", |s| {
+    counter("sent", "purpose", "Bytes sent to members, by purpose", |sample| {
         let application = [
-            ("requests", s.node.app.request_bytes_out),
-            ("streams", s.node.app.stream_bytes_out),
-            ("broadcasts", s.node.app.broadcast_bytes_out),
+            ("requests", sample.node.app.request_bytes_out),
+            ("streams", sample.node.app.stream_bytes_out),
+            ("broadcasts", sample.node.app.broadcast_bytes_out),
         ];
-        labelled(s.core.sent.each().chain(application))
+        labelled(sample.core.sent.each().chain(application))
     })
     .with_unit("bytes"),
-    counter("received", "purpose", "Bytes received from members, by purpose", |s| {
+    counter("received", "purpose", "Bytes received from members, by purpose", |sample| {
         let application = [
-            ("requests", s.node.app.request_bytes_in),
-            ("streams", s.node.app.stream_bytes_in),
-            ("broadcasts", s.node.app.broadcast_bytes_in),
+            ("requests", sample.node.app.request_bytes_in),
+            ("streams", sample.node.app.stream_bytes_in),
+            ("broadcasts", sample.node.app.broadcast_bytes_in),
         ];
-        labelled(s.core.received.each().chain(application))
+        labelled(sample.core.received.each().chain(application))
     })
     .with_unit("bytes"),
-    counter("udp", "direction", "Total UDP payload, including QUIC and TLS overhead", |s| {
-        labelled([("sent", s.node.transport.bytes_out), ("received", s.node.transport.bytes_in)])
+    counter("udp", "direction", "Total UDP payload, including QUIC and TLS overhead", |sample| {
+        labelled([
+            ("sent", sample.node.transport.bytes_out),
+            ("received", sample.node.transport.bytes_in),
+        ])
     })
     .with_unit("bytes"),
     counter(
         "udp_datagrams",
         "direction",
         "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
-        |s| {
+        |sample| {
             labelled([
-                ("sent", s.node.transport.datagrams_out),
-                ("received", s.node.transport.datagrams_in),
+                ("sent", sample.node.transport.datagrams_out),
+                ("received", sample.node.transport.datagrams_in),
             ])
         },
     ),
-    gauge("links", "", "Open links to members", |s| number(s.node.transport.links as f64)),
-    counter("links_lost", "", "Established links that were lost", |s| {
-        count(s.node.transport.links_lost)
+    gauge("links", "", "Open links to members", |sample| {
+        number(sample.node.transport.links as f64)
     }),
-    counter("handshakes", "outcome", "Outgoing and incoming handshakes", |s| {
-        let n = &s.node;
+    counter("links_lost", "", "Established links that were lost", |sample| {
+        count(sample.node.transport.links_lost)
+    }),
+    counter("handshakes", "outcome", "Outgoing and incoming handshakes", |sample| {
+        let transport = &sample.node.transport;
         labelled([
-            ("dialled", n.transport.dials),
-            ("dial_failed", n.transport.dials_failed),
-            ("accepted", n.transport.accepts),
-            ("accept_failed", n.transport.accepts_failed),
+            ("dialled", transport.dials),
+            ("dial_failed", transport.dials_failed),
+            ("accepted", transport.accepts),
+            ("accept_failed", transport.accepts_failed),
         ])
     }),
-    counter("inputs_refused", "reason", "Network input rejected by this member", |s| {
-        let n = &s.node;
+    counter("inputs_refused", "reason", "Network input rejected by this member", |sample| {
+        let transport = &sample.node.transport;
+        let app = &sample.node.app;
         labelled([
-            ("backpressure", s.core.refused),
-            ("queue_full", s.core.dropped),
-            ("unknown", s.core.unknown),
-            ("rule_broken", s.core.misbehaved),
-            ("framing_broken", n.transport.malformed),
-            ("stray_datagram", n.transport.strays),
-            ("ping_flood", n.transport.pings_dropped),
-            ("handshake_retry", n.transport.retries),
-            ("handshake_no_room", n.transport.refusals),
-            ("handshake_displaced", n.transport.accepts_displaced),
-            ("stream", n.app.streams_refused),
-            ("request", n.app.requests_refused),
-            ("broadcast_garbage", n.app.broadcast_garbage),
-            ("quic_panic", n.transport.panics),
+            ("backpressure", sample.core.refused),
+            ("queue_full", sample.core.dropped),
+            ("unknown", sample.core.unknown),
+            ("rule_broken", sample.core.misbehaved),
+            ("framing_broken", transport.malformed),
+            ("stray_datagram", transport.strays),
+            ("ping_flood", transport.pings_dropped),
+            ("handshake_retry", transport.retries),
+            ("handshake_no_room", transport.refusals),
+            ("handshake_displaced", transport.accepts_displaced),
+            ("stream", app.streams_refused),
+            ("request", app.requests_refused),
+            ("broadcast_garbage", app.broadcast_garbage),
+            ("quic_panic", transport.panics),
         ])
     }),
-    counter("requests", "direction", "Application requests", |s| {
-        labelled([("sent", s.node.app.requests_out), ("received", s.node.app.requests_in)])
+    counter("requests", "direction", "Application requests", |sample| {
+        labelled([
+            ("sent", sample.node.app.requests_out),
+            ("received", sample.node.app.requests_in),
+        ])
     }),
-    counter("streams", "direction", "Message streams opened", |s| {
-        labelled([("sent", s.node.app.streams_out), ("received", s.node.app.streams_in)])
+    counter("streams", "direction", "Message streams opened", |sample| {
+        labelled([("sent", sample.node.app.streams_out), ("received", sample.node.app.streams_in)])
     }),
-    counter("broadcasts_received", "", "Broadcasts received", |s| count(s.node.app.broadcasts_in)),
-    gauge("queue", "queue", "Length of the longest queue of each kind", |s| {
-        labelled(s.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
+    counter("broadcasts_received", "", "Broadcasts received", |sample| {
+        count(sample.node.app.broadcasts_in)
     }),
-    gauge("queue_limit", "queue", "Capacity of each queue", |s| {
-        labelled(s.queues.iter().map(|queue| (queue.name, queue.limit as u64)))
+    gauge("queue", "queue", "Length of the longest queue of each kind", |sample| {
+        labelled(sample.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
+    }),
+    gauge("queue_limit", "queue", "Capacity of each queue", |sample| {
+        labelled(sample.queues.iter().map(|queue| (queue.name, queue.limit as u64)))
     }),
 ];
 

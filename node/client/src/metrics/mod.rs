@@ -44,9 +44,11 @@ impl Collector for MetricsSample {
                 "seconds" => Some(Unit::Seconds),
                 _ => None,
             };
+
             let stem = metric.stem();
             let mut family =
                 encoder.encode_descriptor(&stem, metric.help, unit.as_ref(), metric.kind)?;
+
             for point in (metric.read)(self) {
                 if point.labels.is_empty() {
                     write(&mut family, metric.kind, &point.value)?;
@@ -61,7 +63,7 @@ impl Collector for MetricsSample {
     }
 }
 
-/// Escapes a label value, which `prometheus-client` writes as it is. Declared names are in quotes.
+/// Escapes a label value, because `prometheus-client` does not, and declared names are quoted.
 fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -73,7 +75,7 @@ fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fm
         }
         (_, Value::Count(value)) => encoder.encode_gauge(&(*value as f64)),
         (_, Value::Number(value)) => encoder.encode_gauge(value),
-        (_, Value::Histogram(sum, buckets)) => {
+        (_, Value::Histogram { sum, buckets }) => {
             let count = buckets.iter().map(|(_, count)| count).sum();
             encoder.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
         }
@@ -90,6 +92,7 @@ impl MetricsSample {
             for point in (metric.read)(self) {
                 let names = metric.labels.split(',').map(str::to_owned);
                 let labels: BTreeMap<_, _> = names.zip(point.labels).collect();
+
                 let mut add = |suffix: &str, labels: &BTreeMap<String, String>, value: f64| {
                     values.push(MetricValue {
                         name: format!("{name}{suffix}"),
@@ -97,23 +100,15 @@ impl MetricsSample {
                         value,
                     });
                 };
+
                 match point.value {
                     Value::Count(value) => add("", &labels, value as f64),
                     Value::Number(value) => add("", &labels, value),
-                    Value::Histogram(sum, buckets) => {
+                    Value::Histogram { sum, buckets } => {
                         let mut cumulative = 0;
                         for (bound, count) in buckets {
                             cumulative += count;
-                            let bound = if bound.is_finite() {
-                                bound.to_string()
-                            } else {
-                                "+Inf".to_owned()
-                            };
-                            add(
-                                "_bucket",
-                                &BTreeMap::from([("le".to_owned(), bound)]),
-                                cumulative as f64,
-                            );
+                            add("_bucket", &bucket_labels(bound), cumulative as f64);
                         }
                         add("_sum", &labels, sum);
                         add("_count", &labels, cumulative as f64);
@@ -123,4 +118,10 @@ impl MetricsSample {
         }
         values
     }
+}
+
+/// Returns the labels of the histogram bucket with the upper bound `bound`.
+fn bucket_labels(bound: f64) -> BTreeMap<String, String> {
+    let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
+    BTreeMap::from([("le".to_owned(), bound)])
 }

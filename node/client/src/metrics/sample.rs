@@ -114,6 +114,7 @@ impl MetricsSample {
     }
 }
 
+/// Returns the members that went down last, each with the time since then.
 fn latest_down(view: &View<'_>, now: Mono) -> Vec<(Member, Duration)> {
     let mut down: Vec<_> = view.members_in(State::Down).filter_map(|id| view.member(&id)).collect();
     down.sort_by_key(|member| Reverse(member.since));
@@ -125,6 +126,7 @@ fn latest_down(view: &View<'_>, now: Mono) -> Vec<(Member, Duration)> {
     down.into_iter().take(NAMED_MAX).map(with_age).collect()
 }
 
+/// Returns the kind of each open problem, and the name of the member that it concerns.
 fn problems(node: &Node) -> Vec<(&'static str, String)> {
     let mut by_kind = BTreeMap::<_, BTreeSet<_>>::new();
     for open in node.problems().iter() {

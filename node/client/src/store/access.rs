@@ -37,60 +37,84 @@ pub fn check_trusted(dir: &Path, files: &[&str]) -> Result<(), Untrusted> {
     Ok(())
 }
 
-/// Reads a file or pipe that only this user and root can modify, by the rules of [`check_trusted`]. It
-/// checks the open descriptor, so the file cannot be swapped after the check.
+/// Reads a file or pipe that only this user and root can modify, by the rules of [`check_trusted`].
+/// It checks the open descriptor, so the file cannot be swapped after the check.
 ///
 /// # Errors
 /// Fails if the file is unreadable, or with [`io::ErrorKind::PermissionDenied`] if it is not trusted.
 pub fn read_trusted(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    if let Some(problem) = problem(path, Some(file.metadata()?), &path.with_file_name(".")) {
+    let mut file = File::open(path)?;
+    let dir = path.with_file_name(".");
+    if let Some(problem) = problem(path, Some(file.metadata()?), &dir) {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!("refusing to use it: {problem}"),
         ));
     }
+
+    let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
+/// Describes how another user controls `path`, if one does. `target` is its metadata after
+/// following symbolic links.
 #[cfg(unix)]
 fn problem(path: &Path, target: Option<Metadata>, dir: &Path) -> Option<String> {
     use rustix::{fs::StatVfsMountFlags, process};
     use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
-    let me = process::geteuid().as_raw();
-    let is_foreign = |uid: &u32| *uid != me && *uid != 0;
     // Whoever owns a symbolic link chooses its target. A trailing slash would follow the link.
     let link = path.components().collect::<PathBuf>().symlink_metadata().ok();
-    if let Some(uid) = [link.as_ref(), target.as_ref()]
-        .into_iter()
-        .flatten()
-        .map(MetadataExt::uid)
-        .find(is_foreign)
-    {
+    let me = process::geteuid().as_raw();
+    let foreign_owner =
+        link.iter().chain(&target).map(MetadataExt::uid).find(|&uid| uid != me && uid != 0);
+    if let Some(uid) = foreign_owner {
         return Some(format!(
             "it belongs to user {uid}, but this process runs as user {me}; run as its owner, `chown` it, or use a new directory"
         ));
     }
+
     let target = target?;
-    let is_set_group = dir.metadata().is_ok_and(|dir| dir.mode() & 0o2000 != 0);
-    let groups = process::getgroups().ok().filter(|_| is_set_group).unwrap_or_default();
-    let is_own_group =
-        groups.into_iter().chain([process::getegid()]).any(|group| group.as_raw() == target.gid());
-    let others = match target.mode() {
-        _ if target.is_dir() && target.uid() == 0 && is_mount_point(path) => return None,
-        // What is written to a terminal or to /dev/null is not read back.
-        _ if target.file_type().is_char_device() => return None,
-        mode if mode & 0o002 != 0 => "every user",
-        mode if mode & 0o020 != 0 && !is_own_group => "a group of other users",
-        _ => return None,
+    let is_root_volume = target.is_dir() && target.uid() == 0 && is_mount_point(path);
+    // What is written to a terminal or to /dev/null is not read back.
+    if is_root_volume || target.file_type().is_char_device() {
+        return None;
+    }
+
+    let others = if (target.mode() & 0o002) != 0 {
+        "every user"
+    } else if (target.mode() & 0o020) != 0 && !is_own_group(target.gid(), dir) {
+        "a group of other users"
+    } else {
+        return None;
     };
+
     let is_read_only =
         rustix::fs::statvfs(path).is_ok_and(|fs| fs.f_flag.contains(StatVfsMountFlags::RDONLY));
-    (!is_read_only).then(|| {
-        format!("{others} can write to it; check its contents and run `chmod go-w` on it, or use a new subdirectory")
-    })
+    if is_read_only {
+        return None;
+    }
+
+    Some(format!(
+        "{others} can write to it; check its contents and run `chmod go-w` on it, or use a new subdirectory"
+    ))
+}
+
+/// Returns `true` if `gid` is this process's primary group or, if `dir` is set-group-ID, any of its
+/// groups.
+#[cfg(unix)]
+fn is_own_group(gid: u32, dir: &Path) -> bool {
+    use rustix::process;
+    use std::os::unix::fs::MetadataExt;
+
+    if process::getegid().as_raw() == gid {
+        return true;
+    }
+
+    let is_set_group = dir.metadata().is_ok_and(|dir| (dir.mode() & 0o2000) != 0);
+    is_set_group
+        && process::getgroups().is_ok_and(|groups| groups.iter().any(|group| group.as_raw() == gid))
 }
 
 #[cfg(target_os = "linux")]

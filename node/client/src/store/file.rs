@@ -29,14 +29,17 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io::Result<()> {
     let dir =
         path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+
     let mut file = tempfile::Builder::new().prefix(TEMP_PREFIX).tempfile_in(dir)?;
     set_mode(file.as_file(), PRIVATE)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
+
     // A file cannot be renamed over a directory.
     for obstacle in [path].into_iter().chain(previous).filter(|path| path.is_dir()) {
         set_aside(obstacle)?;
     }
+
     if let Some(previous) = previous {
         fs::rename(path, previous)?;
     }
@@ -66,7 +69,9 @@ pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     let name = |n: u32| PathBuf::from(format!("{}.unusable-{n}", path.display()));
     let unused = (1..=SET_ASIDE_MAX).map(name).find(|name| name.symlink_metadata().is_err());
     let unused = unused.ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::rename(path, &unused).map(|()| unused)
+
+    fs::rename(path, &unused)?;
+    Ok(unused)
 }
 
 /// Removes temporary files left in `dir` by killed processes. No other process may be writing to
@@ -88,11 +93,13 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     if path.metadata().is_ok_and(|meta| !meta.is_file() || meta.len() > 0) {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
+
     let mut options = File::options();
     options.write(true).create(true).truncate(false);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, PRIVATE);
     let file = options.open(path)?;
+
     if file.metadata()?.len() > 0 {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
@@ -108,6 +115,7 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
+
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
@@ -120,9 +128,10 @@ pub(crate) fn is_accessible_to_others(path: &Path) -> bool {
     #[cfg(unix)]
     {
         use std::os::unix::fs::MetadataExt;
+
         // Kubernetes mounts a Secret like this: read-only, for root and the pod's group.
-        let is_secret = |meta: &fs::Metadata| meta.uid() == 0 && meta.mode() & 0o777 == 0o440;
-        fs::metadata(path).is_ok_and(|meta| meta.mode() & 0o077 != 0 && !is_secret(&meta))
+        let is_secret = |meta: &fs::Metadata| meta.uid() == 0 && (meta.mode() & 0o777) == 0o440;
+        fs::metadata(path).is_ok_and(|meta| (meta.mode() & 0o077) != 0 && !is_secret(&meta))
     }
     #[cfg(not(unix))]
     {

@@ -68,7 +68,8 @@ pub fn load_root(path: &Path) -> Result<Root, IdentityError> {
 
 /// Replaces the root in `dir` with the root from a [bundle](Root::bundle).
 pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> {
-    write(&dir.join(ROOT_FILE), &root_pem(&Root::from_bundle(bundle, &RingVerifier)?))
+    let root = Root::from_bundle(bundle, &RingVerifier)?;
+    write(&dir.join(ROOT_FILE), &root_pem(&root))
 }
 
 /// Writes the key to `dir`, which is created with mode 0700 if missing.
@@ -86,6 +87,7 @@ pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
         }
         Err(error) => return Err(error),
     }
+
     file::create_private_dir(dir)
         .map_err(|source| IdentityError::Io { path: dir.into(), source })?;
     write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
@@ -98,10 +100,12 @@ pub(crate) fn save_certificate(dir: &Path, certificate: &[u8]) -> Result<(), Ide
 
 fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
     let damaged = |what: String| IdentityError::Damaged { path: path.into(), what };
+
     let pem = read(path)?;
     if file::is_accessible_to_others(path) {
         tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
     }
+
     let der =
         PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
     let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
@@ -111,8 +115,9 @@ fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
 }
 
 pub(crate) fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    let der = CertificateDer::from_pem_slice(&read(path)?);
-    Ok(der.map_err(|error| damaged(path, &error))?.to_vec())
+    let pem = read(path)?;
+    let der = CertificateDer::from_pem_slice(&pem).map_err(|error| damaged(path, &error))?;
+    Ok(der.to_vec())
 }
 
 /// Loads one or more certificates and concatenates their DER encodings.

@@ -52,7 +52,8 @@ use std::{
 };
 
 /// Directory format version, stored in the `version` file. Incremented when files are renamed or
-/// change meaning, or when older versions could no longer parse them. State files are versioned separately.
+/// change meaning, or when older versions could no longer parse them. State files are versioned
+/// separately.
 const DIRECTORY_VERSION: u32 = 2;
 const VERSION_FILE: &str = "version";
 
@@ -132,6 +133,7 @@ fn check_version(dir: &Path) -> Result<(), StoreError> {
     // An unusable file is rewritten later.
     let text = file::read_regular(&path).map(String::from_utf8);
     let Ok(Ok(text)) = text else { return Ok(()) };
+
     match text.trim().parse() {
         Ok(version) if version > DIRECTORY_VERSION => Err(StoreError::Newer { path, version }),
         _ => Ok(()),
@@ -139,7 +141,8 @@ fn check_version(dir: &Path) -> Result<(), StoreError> {
 }
 
 fn write_version(dir: &Path) -> io::Result<()> {
-    let (path, version) = (dir.join(VERSION_FILE), format!("{DIRECTORY_VERSION}\n"));
+    let path = dir.join(VERSION_FILE);
+    let version = format!("{DIRECTORY_VERSION}\n");
     match file::read_regular(&path) {
         Ok(found) if found == version.as_bytes() => Ok(()),
         _ => file::write_atomic(&path, version.as_bytes()),
@@ -218,7 +221,7 @@ impl SavedState {
     pub(crate) fn into_config(self, identity: Identity) -> NodeConfig {
         let Self { stored, contacts, ca, admission, delivered, .. } = self;
         // Without a CA, no contacts will be supplied later.
-        let contacts = Some(contacts).filter(|known| ca.is_some() || !known.addrs.is_empty());
+        let contacts = (ca.is_some() || !contacts.addrs.is_empty()).then_some(contacts);
         NodeConfig { stored, contacts, ca, admission, delivered, ..NodeConfig::new(identity) }
     }
 }
@@ -236,6 +239,7 @@ impl Store {
         file::create_private_dir(dir).map_err(StoreError::io(dir))?;
         let lock = lock(dir)?;
         check_version(dir)?;
+
         let mut store = Self {
             dir: dir.into(),
             epoch: StateFile::new(dir, Kind::Epoch),
@@ -251,11 +255,13 @@ impl Store {
             _lock: lock,
         };
         store.read()?;
+
         // If cleanup fails, the next run retries it.
         let cleanup = file::remove_temp_files(dir).and_then(|()| write_version(dir));
         if let Err(error) = cleanup {
             tracing::warn!(%error, dir = %dir.display(), "failed to clean up the data directory");
         }
+
         Ok(store)
     }
 
@@ -288,8 +294,12 @@ impl Store {
     /// # Errors
     /// Fails if the directory has no valid identity, or if no epochs can be reserved.
     pub fn node_config(&mut self, now: Wall) -> Result<NodeConfig, StoreError> {
-        let identity = self.identity.take().map_or_else(|| load_identity(&self.dir), Ok)?;
+        let identity = match self.identity.take() {
+            Some(identity) => identity,
+            None => load_identity(&self.dir)?,
+        };
         identity.check_dates(now)?;
+
         self.reserve(now)?;
         Ok(self.load().into_config(identity))
     }
@@ -326,7 +336,9 @@ impl Store {
     /// reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
     pub fn reserve(&mut self, now: Wall) -> Result<(), StoreError> {
         let first = self.ceiling.max(now.0);
-        match self.save(&Save::EpochCeiling(first.saturating_add(EPOCH_BLOCK))) {
+        let ceiling = first.saturating_add(EPOCH_BLOCK);
+
+        match self.save(&Save::EpochCeiling(ceiling)) {
             Err(StoreError::Io { path, source }) if self.ceiling < now.0 => {
                 let warning = Warning::NotWritable { path, reason: source.to_string() };
                 tracing::error!(%warning, "failed to reserve epochs");
@@ -350,6 +362,7 @@ impl Store {
                 if !self.is_ceiling_written || ceiling > self.ceiling {
                     self.epoch.write(&ceiling.to_be_bytes())?;
                 }
+
                 self.ceiling = ceiling;
                 self.is_ceiling_written = true;
                 Ok(())
@@ -384,50 +397,59 @@ impl Store {
         self.contacts.write(lines.join("\n").as_bytes())
     }
 
+    /// Reads all state files into `self.loaded`.
     fn read(&mut self) -> Result<(), StoreError> {
+        let loaded = &mut self.loaded;
+        let warnings = &mut loaded.warnings;
+
         let epoch = self.epoch.read()?;
         // If the current file was lost, its ceiling was at least one block above that of the
         // previous version.
         let lost = if matches!(epoch, StateRead::Previous(..)) { EPOCH_BLOCK } else { 0 };
-        let ceiling = self.extract_payload(epoch, |store| store.epoch.path.clone());
-        self.ceiling =
-            u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
-        self.loaded.stored.epoch_ceiling = self.ceiling;
-        let records = self.records.read()?;
-        self.loaded.stored.records =
-            self.extract_payload(records, |store| store.records.path.clone());
-        let contacts = self.contacts.read()?;
-        let contacts = self.extract_payload(contacts, |store| store.contacts.path.clone());
-        let lines = String::from_utf8_lossy(&contacts);
-        let parse = |line: &str| Contact::new(line.split(',').filter_map(|addr| addr.parse().ok()));
-        self.loaded.contacts.addrs = lines.lines().filter_map(parse).take(CONTACTS_MAX).collect();
-        let delivered = self.delivered.read()?;
-        self.loaded.delivered =
-            self.extract_payload(delivered, |store| store.delivered.path.clone());
-        let ca = self.ca.read()?;
-        let ca = self.extract_payload(ca, |store| store.ca.path.clone());
-        self.loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
+        let ceiling = extract_payload(epoch, &self.epoch.path, warnings);
+        let ceiling = u64::from_be_bytes(ceiling.try_into().unwrap_or_default());
+        self.ceiling = ceiling.saturating_add(lost);
+        loaded.stored.epoch_ceiling = self.ceiling;
+
+        loaded.stored.records = read_payload(&mut self.records, warnings)?;
+
+        let contacts = read_payload(&mut self.contacts, warnings)?;
+        loaded.contacts.addrs = parse_contacts(&contacts);
+
+        loaded.delivered = read_payload(&mut self.delivered, warnings)?;
+
+        let ca = read_payload(&mut self.ca, warnings)?;
+        loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
         Ok(())
     }
+}
 
-    /// Extracts the payload from a read result, recording a warning if the file was not intact.
-    fn extract_payload(&mut self, found: StateRead, path: impl Fn(&Self) -> PathBuf) -> Vec<u8> {
-        let (payload, warning) = match found {
-            StateRead::Missing => (Vec::new(), None),
-            StateRead::Current(payload) => (payload, None),
-            StateRead::Previous(payload, reason) => {
-                (payload, Some(Warning::PreviousUsed { path: path(self), reason }))
-            }
-            StateRead::Damaged(reason) => {
-                (Vec::new(), Some(Warning::Lost { path: path(self), reason }))
-            }
-        };
-        if let Some(warning) = &warning {
-            tracing::warn!(%warning, "state file is corrupt or missing");
+/// Reads the payload of a state file, recording a warning if the file was not intact.
+fn read_payload(file: &mut StateFile, warnings: &mut Vec<Warning>) -> Result<Vec<u8>, StoreError> {
+    let found = file.read()?;
+    Ok(extract_payload(found, &file.path, warnings))
+}
+
+/// Extracts the payload from a read result, recording a warning if the file was not intact.
+fn extract_payload(found: StateRead, path: &Path, warnings: &mut Vec<Warning>) -> Vec<u8> {
+    let (payload, warning) = match found {
+        StateRead::Missing => return Vec::new(),
+        StateRead::Current(payload) => return payload,
+        StateRead::Previous(payload, reason) => {
+            (payload, Warning::PreviousUsed { path: path.into(), reason })
         }
-        self.loaded.warnings.extend(warning);
-        payload
-    }
+        StateRead::Damaged(reason) => (Vec::new(), Warning::Lost { path: path.into(), reason }),
+    };
+
+    tracing::warn!(%warning, "state file is corrupt or missing");
+    warnings.push(warning);
+    payload
+}
+
+/// Parses one contact per line, each a comma-separated list of addresses. Skips invalid addresses.
+fn parse_contacts(payload: &[u8]) -> Vec<Contact> {
+    let parse = |line: &str| Contact::new(line.split(',').filter_map(|addr| addr.parse().ok()));
+    String::from_utf8_lossy(payload).lines().filter_map(parse).take(CONTACTS_MAX).collect()
 }
 
 /// Checks that no process is using the data directory `dir`. The directory need not exist.
@@ -447,7 +469,8 @@ pub(crate) fn previous_port(dir: &Path) -> Option<u16> {
     port.try_into().ok().map(u16::from_be_bytes)
 }
 
-/// Saves the detected addresses at which the member in `dir` has been reached, for [`proven_addresses`].
+/// Saves the detected addresses at which the member in `dir` has been reached, for
+/// [`proven_addresses`].
 #[cfg(feature = "driver")]
 pub(crate) fn save_proven_addresses(
     dir: &Path,
@@ -457,7 +480,8 @@ pub(crate) fn save_proven_addresses(
     StateFile::new(dir, Kind::Address).write(lines.as_bytes())
 }
 
-/// Returns the addresses at which the member in `dir` has been reached. They are only hints, so errors are ignored.
+/// Returns the addresses at which the member in `dir` has been reached. They are only hints, so
+/// errors are ignored.
 #[cfg(feature = "driver")]
 pub(crate) fn proven_addresses(dir: &Path) -> Vec<std::net::IpAddr> {
     let Ok(StateRead::Current(lines)) = StateFile::new(dir, Kind::Address).read() else {
@@ -483,6 +507,7 @@ impl Drop for Lock {
 fn lock(dir: &Path) -> Result<Lock, StoreError> {
     // The state decides which members are revoked, and `ca` where certificates come from.
     check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"])?;
+
     let path = dir.join("lock");
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
@@ -493,12 +518,16 @@ fn lock(dir: &Path) -> Result<Lock, StoreError> {
         // The file is truncated below, so a symbolic link must not be followed.
         options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
     }
+
     // An enrolled member must be able to run from a directory that it cannot write to.
     let opened = options.open(&path);
     let is_writable = opened.is_ok();
-    let opened = opened
-        .or_else(|error| File::open(if path.is_file() { &path } else { dir }).map_err(|_| error));
+    let opened = opened.or_else(|error| {
+        let read_only = if path.is_file() { &path } else { dir };
+        File::open(read_only).map_err(|_| error)
+    });
     let mut lock = opened.map_err(StoreError::io(&path))?;
+
     match lock.try_lock() {
         Ok(()) => {}
         // NFS grants exclusive locks only on files that are open for writing.
@@ -507,11 +536,12 @@ fn lock(dir: &Path) -> Result<Lock, StoreError> {
         }
         Err(TryLockError::Error(error)) => return Err(StoreError::io(&path)(error)),
         Err(TryLockError::WouldBlock) => {
-            let pid = file::read_regular(&path).ok();
-            let pid = pid.and_then(|pid| String::from_utf8_lossy(&pid).trim().parse().ok());
+            let content = file::read_regular(&path).ok();
+            let pid = content.and_then(|bytes| String::from_utf8_lossy(&bytes).trim().parse().ok());
             return Err(StoreError::Locked { dir: dir.into(), pid });
         }
     }
+
     // The process id is only used in the error above, so failures can be ignored.
     let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
     Ok(Lock(lock))

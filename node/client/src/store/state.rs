@@ -62,6 +62,14 @@ pub(super) enum StateRead {
     Damaged(&'static str),
 }
 
+/// What was found in one version of a state file.
+enum Content {
+    Missing,
+    Intact(Vec<u8>),
+    /// The reason why the file is unusable.
+    Unusable(&'static str),
+}
+
 impl StateFile {
     pub(super) fn new(dir: &Path, kind: Kind) -> Self {
         let path = dir.join(kind.name());
@@ -70,19 +78,20 @@ impl StateFile {
 
     pub(super) fn read(&mut self) -> Result<StateRead, StoreError> {
         let current = self.read_one(&self.path)?;
-        self.is_intact = matches!(current, Some(Ok(_)));
-        let reason = match current {
-            Some(Ok(payload)) => return Ok(StateRead::Current(payload)),
-            Some(Err(reason)) => Some(reason),
-            None => None,
+        self.is_intact = matches!(current, Content::Intact(_));
+        let problem = match current {
+            Content::Intact(payload) => return Ok(StateRead::Current(payload)),
+            Content::Unusable(reason) => Some(reason),
+            Content::Missing => None,
         };
-        Ok(match (self.read_one(&self.previous)?, reason) {
-            (Some(Ok(payload)), reason) => {
-                StateRead::Previous(payload, reason.unwrap_or("last write was interrupted"))
+
+        let previous = self.read_one(&self.previous)?;
+        Ok(match (previous, problem) {
+            (Content::Intact(payload), _) => {
+                StateRead::Previous(payload, problem.unwrap_or("last write was interrupted"))
             }
-            (_, Some(reason)) => StateRead::Damaged(reason),
-            (Some(Err(reason)), None) => StateRead::Damaged(reason),
-            (None, None) => StateRead::Missing,
+            (_, Some(reason)) | (Content::Unusable(reason), None) => StateRead::Damaged(reason),
+            (Content::Missing, None) => StateRead::Missing,
         })
     }
 
@@ -92,28 +101,36 @@ impl StateFile {
     pub(super) fn write(&mut self, payload: &[u8]) -> Result<(), StoreError> {
         let bytes = encode(self.kind, payload);
         let previous = std::mem::take(&mut self.is_intact).then_some(&*self.previous);
+
         if let Err(error) = file::replace(&self.path, &bytes, previous) {
+            // The current file may already have become the previous version.
             self.is_intact = previous.is_some() && self.path.exists();
             return Err(StoreError::io(&self.path)(error));
         }
+
         self.is_intact = true;
         Ok(())
     }
 
-    fn read_one(&self, path: &Path) -> Result<Option<Result<Vec<u8>, &'static str>>, StoreError> {
-        match file::read_regular(path) {
-            Ok(bytes) => match newer_version(&bytes) {
-                Some(version) => {
-                    Err(StoreError::Newer { path: path.into(), version: version.into() })
-                }
-                None => Ok(Some(decode(self.kind, bytes))),
-            },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+    /// Reads one version of the file. Fails only if its format is too new.
+    fn read_one(&self, path: &Path) -> Result<Content, StoreError> {
+        let bytes = match file::read_regular(path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Content::Missing),
             Err(error) => {
                 tracing::warn!(%error, path = %path.display(), "failed to read a state file");
-                Ok(Some(Err("file is unreadable")))
+                return Ok(Content::Unusable("file is unreadable"));
             }
+        };
+
+        if let Some(version) = newer_version(&bytes) {
+            return Err(StoreError::Newer { path: path.into(), version: version.into() });
         }
+
+        Ok(match decode(self.kind, bytes) {
+            Ok(payload) => Content::Intact(payload),
+            Err(reason) => Content::Unusable(reason),
+        })
     }
 }
 
@@ -123,6 +140,7 @@ fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     bytes.extend_from_slice(&[VERSION, kind as u8]);
     bytes.extend_from_slice(&(payload.len() as u64).to_be_bytes());
     bytes.extend_from_slice(payload);
+
     let checksum = Sha256::digest(&bytes);
     bytes.extend_from_slice(&checksum);
     bytes
@@ -130,7 +148,8 @@ fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
 
 /// Returns the format version if `bytes` is an intact file in a newer format.
 fn newer_version(bytes: &[u8]) -> Option<u8> {
-    let (body, checksum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_LEN)?)?;
+    let body_len = bytes.len().checked_sub(CHECKSUM_LEN)?;
+    let (body, checksum) = bytes.split_at(body_len);
     let version = *body.strip_prefix(MAGIC)?.first()?;
     (version > VERSION && Sha256::digest(body)[..] == *checksum).then_some(version)
 }
@@ -145,20 +164,25 @@ fn decode(kind: Kind, mut bytes: Vec<u8>) -> Result<Vec<u8>, &'static str> {
     if bytes[8] != VERSION {
         return Err("file is corrupt");
     }
-    let body = bytes.len() - CHECKSUM_LEN;
-    let len = u64::from_be_bytes(
+
+    let body_len = bytes.len() - CHECKSUM_LEN;
+    let payload_len = (body_len - HEADER_LEN) as u64;
+    let declared_len = u64::from_be_bytes(
         bytes[HEADER_LEN - 8..HEADER_LEN].try_into().expect("slice is 8 bytes long"),
     );
-    if len > (body - HEADER_LEN) as u64 {
+    if declared_len > payload_len {
         return Err("file is truncated");
     }
+
+    let (body, checksum) = bytes.split_at(body_len);
     if bytes[9] != kind as u8
-        || len != (body - HEADER_LEN) as u64
-        || Sha256::digest(&bytes[..body])[..] != bytes[body..]
+        || declared_len != payload_len
+        || Sha256::digest(body)[..] != *checksum
     {
         return Err("file is corrupt");
     }
-    bytes.truncate(body);
+
+    bytes.truncate(body_len);
     bytes.drain(..HEADER_LEN);
     Ok(bytes)
 }

@@ -55,9 +55,11 @@ fn r15_epoch_ceiling_never_decreases() {
     store.save(&Save::EpochCeiling(500)).expect("failed to save");
     store.save(&Save::EpochCeiling(400)).expect("failed to save");
     drop(store);
+
     let mut store = open(dir.path());
     store.save(&Save::EpochCeiling(300)).expect("failed to save");
     drop(store);
+
     assert_eq!(loaded(dir.path()).stored.epoch_ceiling, 500);
 }
 
@@ -222,9 +224,11 @@ fn start_and_kill(dir: &Path, now: Wall) -> u64 {
 #[test]
 fn r15_restart_after_immediate_kill_never_reuses_epoch() {
     let dir = temp_dir();
+
     // Restart within the same millisecond, after the clock has gone backwards, and a day later.
     let walls = [NOW, NOW, Wall(NOW.0 - 5_000), Wall(NOW.0 + 86_400_000), NOW];
     let first_epochs: Vec<_> = walls.iter().map(|wall| start_and_kill(dir.path(), *wall)).collect();
+
     assert!(
         first_epochs.is_sorted_by(|previous, next| previous + EPOCH_BLOCK <= *next),
         "{first_epochs:?}"

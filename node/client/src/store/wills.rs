@@ -51,6 +51,7 @@ impl WillFile {
                 .collect(),
         };
         self.signed = Some((wills.note().clone(), signed.clone()));
+
         let content =
             Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
         file::write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
@@ -64,6 +65,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
     #[cfg(not(unix))]
     let signal = None;
+
     let number = signal.or_else(|| status.code()).map(u8::try_from);
     match number {
         Some(Ok(number)) if signal.is_some() => Some(Cause::Signal(number)),
@@ -101,13 +103,15 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// Fails if the process left no wills because it never joined, if another process is now running
 /// this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
-    let content: Content = serde_json::from_slice(&super::file::read_regular(&dir.join(FILE))?)?;
+    let json = file::read_regular(&dir.join(FILE))?;
+    let content: Content = serde_json::from_slice(&json)?;
     if content.pid != pid {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
             format!("process {pid} left no wills"),
         ));
     }
+
     // Processes in different containers can have the same id, but the lock holder is certainly
     // alive.
     if let Err(StoreError::Locked { .. }) = check_unused(dir) {
@@ -116,9 +120,9 @@ pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
             "another process is running this member",
         ));
     }
-    let will = content.wills.get(&cause.signed().to_string());
-    let will = will.and_then(|will| HEXLOWER.decode(will.as_bytes()).ok());
-    let will = will.ok_or(io::ErrorKind::InvalidData)?;
+
+    let hex = content.wills.get(&cause.signed().to_string()).ok_or(io::ErrorKind::InvalidData)?;
+    let will = HEXLOWER.decode(hex.as_bytes()).map_err(|_| io::ErrorKind::InvalidData)?;
     send_copies(&content.to, |to| send(&will, to))
 }
 
@@ -131,8 +135,11 @@ fn send_copies(
     for delay in SEND_DELAYS {
         #[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a runtime")]
         thread::sleep(delay);
-        results.extend(contacts.iter().copied().map(&mut send));
+        for &to in contacts {
+            results.push(send(to));
+        }
     }
+
     results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
 }
 
@@ -176,6 +183,7 @@ mod tests {
             serde_json::to_vec(&content).expect("failed to serialise"),
         )
         .expect("failed to write file");
+
         let store = Store::open(dir.path()).expect("failed to open store");
         let result = publish_will(dir.path(), 7, Cause::Other).map_err(|error| error.kind());
         assert_eq!(
@@ -183,6 +191,7 @@ mod tests {
             Err(io::ErrorKind::ResourceBusy),
             "exit of pid 7 in another container should be ignored"
         );
+
         drop(store);
         assert!(publish_will(dir.path(), 7, Cause::Other).is_ok());
     }

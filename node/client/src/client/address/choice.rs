@@ -46,8 +46,10 @@ impl Choice {
         guess: Option<IpAddr>,
         host_has: impl Fn(IpAddr) -> bool,
     ) -> Option<IpAddr> {
-        let proven_guess = guess.filter(|guess| self.proven.contains(guess));
-        proven_guess.or_else(|| self.working.filter(|working| host_has(*working))).or(guess)
+        if guess.is_some_and(|guess| self.proven.contains(&guess)) {
+            return guess;
+        }
+        self.working.filter(|working| host_has(*working)).or(guess)
     }
 }
 

@@ -97,7 +97,7 @@ impl<R: Runtime> Builder<R> {
     /// the CA no longer renews the certificate. It is safe to leave it in the configuration: a
     /// revoked member never uses it. See [`obtain_identity`](crate::enrol::obtain_identity).
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
-        self.source.entry = Some(JoinMethod::Invite(invite.into()));
+        self.source.join_method = Some(JoinMethod::Invite(invite.into()));
         self
     }
 
@@ -105,7 +105,7 @@ impl<R: Runtime> Builder<R> {
     /// [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token).
     pub fn token(mut self, token: ifrit_node::pki::PlatformToken) -> Self {
         self.source.ca = Some(token.ca.clone());
-        self.source.entry = Some(JoinMethod::Token(token));
+        self.source.join_method = Some(JoinMethod::Token(token));
         self
     }
 
@@ -131,7 +131,7 @@ impl<R: Runtime> Builder<R> {
     /// offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network).
     /// With a [`Builder::data_dir`], the member keeps its identity across restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
-        self.source.entry = Some(JoinMethod::Open(root.into()));
+        self.source.join_method = Some(JoinMethod::Open(root.into()));
         self
     }
 
@@ -303,10 +303,11 @@ impl<R: Runtime> Builder<R> {
 
 impl<R> fmt::Debug for Builder<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut f = f.debug_struct("Builder");
-        f.field("data_dir", &self.source.dir)
+        f.debug_struct("Builder")
+            .field("data_dir", &self.source.dir)
             .field("bind", &self.bind)
-            .field("advertise", &self.advertise);
-        f.field("seeds", &self.seeds).finish_non_exhaustive()
+            .field("advertise", &self.advertise)
+            .field("seeds", &self.seeds)
+            .finish_non_exhaustive()
     }
 }

@@ -3,7 +3,7 @@
 use super::Builder;
 use crate::{
     client::{
-        CALLS_MAX, Client, DRAIN_TIMEOUT, LocalMember, STOP_TIMEOUT,
+        CALLS_MAX, Client, DRAIN_TIMEOUT, LocalMember, STOP_TIMEOUT, ValueUpdate,
         address::{self, AutoAddress},
         error::StartError,
     },
@@ -22,7 +22,7 @@ use crate::{
 };
 use ifrit_core::{Command, RngSeed};
 use ifrit_node::{
-    Input, Node, NodeConfig,
+    Health, Input, Node, NodeConfig, ServiceDefinition,
     internals::AppSigner,
     pki::{Identity, Invite, PlatformToken},
 };
@@ -50,11 +50,13 @@ impl<R: Runtime> Builder<R> {
         if !runtime.is_running() {
             return Err(StartError::NoRuntime);
         }
+
         let Some(isolation) = runtime.isolation().filter(|_| !self.is_single_runtime) else {
             let prepared = self.prepare(span, None).await?;
             runtime.spawn(prepared.event_loop.in_current_span());
             return Ok(prepared.output);
         };
+
         let prepare = |spawner| self.prepare(span, Some(spawner));
         thread::start(&runtime, isolation, STOP_TIMEOUT, prepare)
             .await
@@ -67,65 +69,65 @@ impl<R: Runtime> Builder<R> {
         span: Span,
         spawner: Option<Spawner>,
     ) -> Result<Prepared<Client>, StartError> {
-        let (runtime, limits, tags) = (self.runtime, self.limits, self.tags.encode()?);
-        let (events, broadcasts) = (Publisher::new(limits), Publisher::new(limits));
-        let (mut registry, mut slots) = (Registry::default(), Vec::new());
+        let runtime = self.runtime;
+        let limits = self.limits;
+        let tags = self.tags.encode()?;
+
+        let events = Publisher::new(limits);
+        let broadcasts = Publisher::new(limits);
+        let mut registry = Registry::default();
+        let mut slots = Vec::new();
         for handlers in self.handlers {
             let (list, slot) = handlers.into_parts()?;
             registry.add(&list, &broadcasts)?;
             slots.push(slot);
         }
-        let reader = runtime.clone();
-        let clock = Clock::new(move || (reader.now(), reader.wall(), reader.suspended()));
 
-        let previous_port = match &self.source.dir {
-            Some(dir) => wait_for_release(&runtime, dir).await.filter(|_| self.bind.port() == 0),
-            None => None,
-        };
-        let previous =
-            previous_port.and_then(|port| runtime.bind(SocketAddr::new(self.bind.ip(), port)).ok());
-        let bind_error = |error| StartError::bind(self.bind, error);
-        let socket = match previous {
-            Some(socket) => socket,
-            None => bind(&runtime, self.bind).await.map_err(bind_error)?,
-        };
-        let local_addr = socket.local_addr().map_err(bind_error)?;
-        let new_port = Some(local_addr.port())
-            .filter(|port| self.bind.port() == 0 && Some(*port) != previous_port);
+        let time = runtime.clone();
+        let clock = Clock::new(move || (time.now(), time.wall(), time.suspended()));
 
+        let BoundSocket { socket, local_addr, new_port } =
+            bind_socket(&runtime, self.bind, self.source.dir.as_deref()).await?;
         let address = AutoAddress::new(local_addr, self.advertise, self.host, self.seeds.clone());
-        let (source, record, auto_address, reader) =
-            (self.source, self.record, address.clone(), clock.clone());
-        let renew = self.renew;
-        let blocking = runtime.spawn_blocking(in_span(move || {
-            // Create the trace file before enrolling, so that a failure does not waste the invite.
-            let create = |path: PathBuf| TraceWriter::create(&path, limits.record_bytes).map_err(|error| StartError::record(path, error));
-            if let (Some(_), Some(dir)) = (&record, &source.dir) {
-                store::check_unused(dir)?; // or this would rotate the trace of a running member
-            }
-            let trace = record.map(create).transpose()?;
-            let dir = source.dir.clone();
-            let addrs = |ca: Option<&String>, is_enrolled| {
-                if let Some(dir) = dir {
-                    auto_address.resume(dir);
+
+        let load = {
+            let source = self.source;
+            let record = self.record;
+            let renew = self.renew;
+            let address = address.clone();
+            let clock = clock.clone();
+
+            move || {
+                // Create the trace before enrolling, so that a failure does not waste the invite.
+                let dir = source.dir.clone();
+                let trace = create_trace(record, dir.as_deref(), limits.record_bytes)?;
+
+                let find_addrs = |ca: Option<&String>, is_enrolled| {
+                    if let Some(dir) = dir {
+                        address.resume(dir);
+                    }
+                    address.set_ca(ca.cloned());
+                    advertised(address.initial(is_enrolled), local_addr)
+                };
+                let loaded = source.load(find_addrs, renew, &clock)?;
+
+                if let (Some(store), Some(port)) = (&loaded.store, new_port) {
+                    save_port(store, port);
                 }
-                auto_address.set_ca(ca.cloned());
-                advertised(auto_address.initial(is_enrolled), local_addr)
-            };
-            let (identity, store, loaded, addrs) = source.load(addrs, renew, &reader)?;
-            if let Some(Err(error)) = store.as_ref().zip(new_port).map(|(store, port)| store.save_port(port)) {
-                tracing::warn!(%error, "failed to store the port; the next run will use another one");
+                Ok::<_, StartError>((loaded, trace))
             }
-            Ok::<_, StartError>((identity, store, loaded, addrs, trace))
-        }));
-        let (identity, store, mut loaded, addrs, trace) =
-            blocking.await.ok_or(StartError::NoRuntime)??;
-        let (id, network, signer) =
-            (identity.id(), identity.root.params, AppSigner::new(&identity));
+        };
+        let (Loaded { identity, store, mut state, addrs }, trace) =
+            runtime.spawn_blocking(in_span(load)).await.ok_or(StartError::NoRuntime)??;
+
+        let id = identity.id();
+        let network = identity.root.params;
+        let signer = AppSigner::new(&identity);
         span.record("id", display(id.short()));
 
-        let (provider, warnings) = (runtime.crypto(), std::mem::take(&mut loaded.warnings));
-        loaded.ca = loaded.ca.filter(|_| self.renew && !identity.root.is_open());
+        let provider = runtime.crypto();
+        let warnings = std::mem::take(&mut state.warnings);
+        state.ca = state.ca.filter(|_| self.renew && !identity.root.is_open());
         let config = NodeConfig {
             addrs,
             tags,
@@ -134,25 +136,17 @@ impl<R: Runtime> Builder<R> {
             gossip_interval: self.gossip_interval,
             broadcast_history: self.broadcast_history,
             limits,
-            ..loaded.into_config(identity)
+            ..state.into_config(identity)
         };
-        let make = if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
-        let mut node = make(config, clock.origin(), clock.now(), provider)?;
-        if !self.values.0.is_empty() {
-            node.handle(clock.now(), Input::Command(Command::SetValues(self.values.0)))
-                .map_err(StartError::Values)?;
-        }
-        for (service, health) in self.instances {
-            if let Err(error) = service.publish(health, &node.view()) {
-                tracing::warn!(service = service.name, %error, "not listed as defined");
-            }
-            if let Ok(set) = service.resume(health, &node.view()).map(Command::SetValues) {
-                node.handle(clock.now(), Input::Command(set)).map_err(StartError::Values)?;
-            }
-        }
+
+        let new_node =
+            if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
+        let mut node = new_node(config, clock.origin(), clock.now(), provider)?;
+        publish_initial_values(&mut node, &clock, self.values, self.instances)?;
 
         events.start_backlog();
         broadcasts.start_backlog();
+
         let (calls, received) = async_channel::bounded(CALLS_MAX);
         let has_cancelled_calls = Arc::<AtomicBool>::default();
         let driver = Driver::new(DriverConfig {
@@ -170,6 +164,7 @@ impl<R: Runtime> Builder<R> {
             has_cancelled_calls: has_cancelled_calls.clone(),
             trace,
         });
+
         let member = LocalMember {
             id,
             local_addr,
@@ -186,11 +181,12 @@ impl<R: Runtime> Builder<R> {
         for slot in slots {
             slot.set(&client);
         }
+
         if address.can_change() {
-            runtime.spawn(
-                address::monitor(client.downgrade(), address, runtime.clone()).in_current_span(),
-            );
+            let monitor = address::monitor(client.downgrade(), address, runtime.clone());
+            runtime.spawn(monitor.in_current_span());
         }
+
         Ok(Prepared {
             output: client,
             results: driver.results(),
@@ -199,7 +195,89 @@ impl<R: Runtime> Builder<R> {
     }
 }
 
-async fn bind<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result<R::Socket> {
+/// Publishes the values and service instances that were given to the builder.
+fn publish_initial_values(
+    node: &mut Node,
+    clock: &Clock,
+    values: ValueUpdate,
+    instances: Vec<(ServiceDefinition, Health)>,
+) -> Result<(), StartError> {
+    if !values.0.is_empty() {
+        let input = Input::Command(Command::SetValues(values.0));
+        node.handle(clock.now(), input).map_err(StartError::Values)?;
+    }
+
+    for (service, health) in instances {
+        // `publish` serves only as a check. `resume` also accepts a missing role or address.
+        if let Err(error) = service.publish(health, &node.view()) {
+            tracing::warn!(service = service.name, %error, "not listed as defined");
+        }
+        if let Ok(changes) = service.resume(health, &node.view()) {
+            let input = Input::Command(Command::SetValues(changes));
+            node.handle(clock.now(), input).map_err(StartError::Values)?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the trace file at `path`, if the member is recorded. Blocks on disk I/O.
+fn create_trace(
+    path: Option<PathBuf>,
+    data_dir: Option<&Path>,
+    limit: u64,
+) -> Result<Option<TraceWriter>, StartError> {
+    let Some(path) = path else { return Ok(None) };
+
+    // Creating a trace rotates the previous one, which must not belong to a running member.
+    if let Some(dir) = data_dir {
+        store::check_unused(dir)?;
+    }
+    let trace =
+        TraceWriter::create(&path, limit).map_err(|error| StartError::record(path, error))?;
+    Ok(Some(trace))
+}
+
+/// Saves an automatically chosen port for the next run. A failure is only logged.
+fn save_port(store: &Store, port: u16) {
+    if let Err(error) = store.save_port(port) {
+        tracing::warn!(%error, "failed to store the port; the next run will use another one");
+    }
+}
+
+struct BoundSocket<S> {
+    socket: S,
+    local_addr: SocketAddr,
+    /// The port, if it was chosen automatically and differs from the previous run's.
+    new_port: Option<u16>,
+}
+
+/// Binds the member's socket. For port 0, it first tries the port of the previous run.
+async fn bind_socket<R: Runtime>(
+    runtime: &R,
+    addr: SocketAddr,
+    data_dir: Option<&Path>,
+) -> Result<BoundSocket<R::Socket>, StartError> {
+    let is_any_port = addr.port() == 0;
+    let previous_port = match data_dir {
+        Some(dir) => wait_for_release(runtime, dir).await.filter(|_| is_any_port),
+        None => None,
+    };
+
+    let bind_error = |error| StartError::bind(addr, error);
+    let rebound =
+        previous_port.and_then(|port| runtime.bind(SocketAddr::new(addr.ip(), port)).ok());
+    let socket = match rebound {
+        Some(socket) => socket,
+        None => bind_when_free(runtime, addr).await.map_err(bind_error)?,
+    };
+
+    let local_addr = socket.local_addr().map_err(bind_error)?;
+    let is_new_port = is_any_port && previous_port != Some(local_addr.port());
+    Ok(BoundSocket { socket, local_addr, new_port: is_new_port.then_some(local_addr.port()) })
+}
+
+/// Binds `addr`, waiting up to [`PORT_RELEASE_TIMEOUT`] while it is in use.
+async fn bind_when_free<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result<R::Socket> {
     let deadline = runtime.now() + PORT_RELEASE_TIMEOUT;
     loop {
         match runtime.bind(addr) {
@@ -218,6 +296,7 @@ async fn wait_for_release(runtime: &impl Runtime, dir: &Path) -> Option<u16> {
         let dir = dir.to_owned();
         let check = move || (store::check_unused(&dir), store::previous_port(&dir));
         let (unused, port) = runtime.spawn_blocking(check).await?;
+
         let is_ours = matches!(unused, Err(StoreError::Locked { pid, .. }) if pid == Some(std::process::id()));
         if !is_ours || runtime.now() >= deadline {
             return port;
@@ -239,43 +318,55 @@ pub(super) enum JoinMethod {
 pub(super) struct StateSource {
     pub(super) identity: Option<Identity>,
     pub(super) dir: Option<PathBuf>,
-    pub(super) entry: Option<JoinMethod>,
+    pub(super) join_method: Option<JoinMethod>,
     pub(super) ca: Option<String>,
+}
+
+/// What a member starts from.
+struct Loaded {
+    identity: Identity,
+    store: Option<Store>,
+    state: SavedState,
+    /// The addresses to advertise.
+    addrs: Vec<SocketAddr>,
 }
 
 impl StateSource {
     /// Loads the identity and stored state. Blocks on disk I/O, and on the CA if the stored
     /// identity is unusable.
     ///
-    /// `addrs` computes the addresses to advertise, given the CA's address and whether the member
-    /// already has an identity.
+    /// `find_addrs` computes the addresses to advertise, given the CA's address and whether the
+    /// member already has an identity.
     fn load(
         self,
-        addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
+        find_addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
         renew: bool,
         clock: &Clock,
-    ) -> Result<(Identity, Option<Store>, SavedState, Vec<SocketAddr>), StartError> {
+    ) -> Result<Loaded, StartError> {
         let now = clock.now().wall;
         let mut store = self.dir.as_deref().map(Store::open).transpose()?;
-        let invite = match &self.entry {
+        let invite = match &self.join_method {
             Some(JoinMethod::Invite(invite)) => Some(invite.as_str()),
             _ => None,
         };
-        let invite_ca =
-            invite.and_then(|invite| invite.parse::<Invite>().ok()).map(|invite| invite.ca);
+
         if let (Some(store), Some(ca)) = (&mut store, &self.ca)
             && store.ca() != Some(ca)
             && let Err(error) = store.save_ca(ca)
         {
             tracing::warn!(%error, "failed to store the CA address; it must be specified again on the next start");
         }
+
+        let invite_ca =
+            invite.and_then(|invite| invite.parse::<Invite>().ok()).map(|invite| invite.ca);
         let ca = self.ca.clone().or_else(|| store.as_ref()?.ca().cloned()).or(invite_ca);
         let is_enrolled = self.identity.is_some()
             || self.dir.as_ref().is_none_or(|dir| dir.join(store::CERTIFICATE_FILE).exists());
-        let addrs = addrs(ca.as_ref(), is_enrolled);
-        let identity = match (self.identity, &self.entry, &mut store) {
-            (Some(identity), entry, _) => {
-                if entry.is_some() {
+        let addrs = find_addrs(ca.as_ref(), is_enrolled);
+
+        let identity = match (self.identity, &self.join_method, &mut store) {
+            (Some(identity), join_method, _) => {
+                if join_method.is_some() {
                     tracing::warn!(
                         "an identity was given, so the invite or open network is not used"
                     );
@@ -293,15 +384,20 @@ impl StateSource {
             (None, None, Some(store)) if !renew || !is_enrolled => load_identity(store.dir())?,
             (None, _, Some(store)) => enrol::obtain_identity(invite, store, &addrs, now)?,
         };
+
         // Do not write anything while the clock is wrong, since a supervisor may restart this
         // process repeatedly.
         identity.check_dates(now)?;
+
         // The initial epoch reservation must be on disk before the member sends anything (R15).
         // Later saves run in the background.
-        store.as_mut().map_or(Ok(()), |store| store.reserve(clock.now().wall))?;
-        let mut loaded = store.as_mut().map(Store::load).unwrap_or_default();
-        loaded.ca = loaded.ca.or(ca);
-        Ok((identity, store, loaded, addrs))
+        if let Some(store) = &mut store {
+            store.reserve(clock.now().wall)?;
+        }
+
+        let mut state = store.as_mut().map(Store::load).unwrap_or_default();
+        state.ca = state.ca.or(ca);
+        Ok(Loaded { identity, store, state, addrs })
     }
 }
 
@@ -343,8 +439,12 @@ mod tests {
         Store::open(dir.path())
             .and_then(|mut store| store.save_ca("ca.example:8300"))
             .expect("CA address is saved");
-        let origin =
-            StateSource { identity: None, dir: Some(dir.path().into()), entry: None, ca: None };
+        let origin = StateSource {
+            identity: None,
+            dir: Some(dir.path().into()),
+            join_method: None,
+            ca: None,
+        };
         let mut target = None;
         let detect = |ca: Option<&String>, _| {
             target = ca.cloned();

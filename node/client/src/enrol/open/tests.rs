@@ -127,11 +127,12 @@ fn r14_open_network_rejects_revocations() {
         Command, Config, Input, Mono, Now, PersistedState, Protocol, Refused, RngSeed, Seeds,
         records::{RevocationEntry, RevocationFields},
     };
+
     let (root, pem) = network();
-    let [one, two] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
+    let [me, victim] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("join"));
     let config = Config {
         has_packets: true,
-        root: one.root.clone(),
+        root: me.root.clone(),
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: Seeds::named(0),
@@ -139,14 +140,16 @@ fn r14_open_network_rejects_revocations() {
     };
     let now = Now { mono: Mono(0), wall: NOW };
     let member =
-        Protocol::new(config, one.local(), PersistedState::default(), RngSeed([1; 32]), now);
+        Protocol::new(config, me.local(), PersistedState::default(), RngSeed([1; 32]), now);
+
     let fields = RevocationFields {
         sequence: 1,
-        entries: vec![RevocationEntry { id: two.id(), until: NOW }],
+        entries: vec![RevocationEntry { id: victim.id(), until: NOW }],
         succession: vec![],
     };
     let list =
         fields.sign(&root.params, &mut open_signer(&root.params.id)).expect("sign revocation list");
+
     let command = Command::SetRevocations(list.signed().bytes().to_vec());
     let result = member.expect("valid configuration").handle(now, Input::Command(command));
     assert_eq!(result, Err(Refused::WrongRevocations));
