@@ -3,7 +3,7 @@
 use super::{
     Ca, Enrolled, Refusal,
     caller::{Applicant, Caller, Holder},
-    presence::Presence,
+    presence::{Presence, Survey},
     reach,
     tokens::{TokenError, Trust, Workload},
 };
@@ -145,23 +145,33 @@ impl HttpApi {
     }
 
     fn respond(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
-        let result = match self.authenticate(now, method, path, body) {
-            Ok(request) if self.charge_sender(&request, now) => self.execute(now, source, request),
-            Err(response) if charge(&self.sources, host_of(source), now) => return response,
-            Ok(_) | Err(_) => {
-                return error_response(429, Code::TooMany, "too many requests: try again later");
+        let too_many = || error_response(429, Code::TooMany, "too many requests: try again later");
+
+        let request = match self.authenticate(now, method, path, body) {
+            Ok(request) => request,
+            Err(response) => {
+                let is_allowed = charge(&self.sources, host_of(source), now);
+                return if is_allowed { response } else { too_many() };
             }
         };
-        result.unwrap_or_else(Response::from)
+        if !self.charge_sender(&request, now) {
+            return too_many();
+        }
+
+        self.execute(now, source, request).unwrap_or_else(Response::from)
     }
 
     /// Charges a request to its key. An applicant chooses its key, so its invite is charged too.
+    /// Returns `false` if a limit is exceeded.
     fn charge_sender(&self, request: &Request, now: Now) -> bool {
-        charge(&self.known, request.sender().to_vec(), now)
-            && match request {
-                Request::Enrol(applicant, _) => charge(&self.invites, applicant.invite, now),
-                _ => true,
-            }
+        if !charge(&self.known, request.sender().to_vec(), now) {
+            return false;
+        }
+
+        match request {
+            Request::Enrol(applicant, _) => charge(&self.invites, applicant.invite, now),
+            _ => true,
+        }
     }
 
     /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be
@@ -181,6 +191,7 @@ impl HttpApi {
         if body.len() > BODY_MAX {
             return Err(Self::too_large());
         }
+
         let caller = |certificate: &Bytes, csr: &Bytes| {
             self.ca.authenticate(&certificate.0, &csr.0, now.wall)
         };
@@ -190,21 +201,21 @@ impl HttpApi {
                 let secret = parse_base32(&secret).ok_or_else(|| {
                     error_response(400, Code::Malformed, "`secret` is not a valid invite secret")
                 })?;
-                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                validate_addr(addr.as_ref())?;
+
                 let previous = previous.as_ref().map(|der| &der.0[..]);
-                Ok(Request::Enrol(self.ca.screen(&secret, &csr.0, previous, now.wall)?, addr))
+                let applicant = self.ca.screen(&secret, &csr.0, previous, now.wall)?;
+                Ok(Request::Enrol(applicant, addr))
             }
             ("POST", TOKEN_PATH) => {
                 let EnrolRequest { secret, csr, addr, previous } = parse(body)?;
-                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                validate_addr(addr.as_ref())?;
+
                 let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let workload = trust.verify(&secret, now.wall).map_err(Refusal::from)?;
                 let previous = previous.as_ref().map(|der| &der.0[..]);
-                Ok(Request::Token(
-                    workload,
-                    self.ca.screen_holder(&csr.0, previous, now.wall)?,
-                    addr,
-                ))
+                let holder = self.ca.screen_holder(&csr.0, previous, now.wall)?;
+                Ok(Request::Token(workload, holder, addr))
             }
             ("POST", RENEW_PATH) => {
                 let RenewRequest { certificate, csr } = parse(body)?;
@@ -212,7 +223,7 @@ impl HttpApi {
             }
             ("POST", CHECK_IN_PATH) => {
                 let request: CheckInRequest = parse(body)?;
-                request.addr.as_ref().map_or(Ok(()), validate_addr)?;
+                validate_addr(request.addr.as_ref())?;
                 Ok(Request::CheckIn(caller(&request.certificate, &request.csr)?, request))
             }
             ("POST", RETURN_PATH) => {
@@ -233,6 +244,7 @@ impl HttpApi {
         let from = format_source(source);
         self.ca.on_request(now);
         self.presence().on_request(now.mono);
+
         Ok(match request {
             Request::Enrol(applicant, addr) => {
                 let enrolled = self.ca.admit(&applicant, addr.clone(), &from, now.wall)?;
@@ -246,15 +258,18 @@ impl HttpApi {
                 self.certificate_response(now, enrolled)
             }
             Request::Renew(caller) => {
-                self.certificate_response(now, self.ca.renew_for(&caller, &from, now.wall)?)
+                let renewed = self.ca.renew_for(&caller, &from, now.wall)?;
+                self.certificate_response(now, renewed)
             }
             Request::CheckIn(caller, request) => self.check_in(now, source, &caller, request)?,
-            Request::Return(_, list) => match self.ca.merge(&list, &from, now.wall)? {
-                true => json(200, &serde_json::json!({})),
-                false => {
+            Request::Return(_, list) => {
+                let is_accepted = self.ca.merge(&list, &from, now.wall)?;
+                if is_accepted {
+                    json(200, &serde_json::json!({}))
+                } else {
                     error_response(400, Code::Malformed, "`list` is not signed by the current root")
                 }
-            },
+            }
         })
     }
 
@@ -268,6 +283,8 @@ impl HttpApi {
         else {
             return;
         };
+
+        // A member that is told that there are no others joins alone.
         if addr.is_some() && enrolled.contacts.others == Some(0) {
             self.presence().on_joined(id, addr, now.mono);
         } else {
@@ -285,19 +302,23 @@ impl HttpApi {
     ) -> Result<(), Refusal> {
         self.presence().on_joining(id, addr, now.mono);
 
+        // Probes can take seconds, so the lock is released while they run.
         let mut stopped = None;
         if contacts.others.is_some_and(|others| others > 0) {
             let running = self.ca.running(&id)?;
             let survey = self.presence().survey(&running, now.mono);
-            let is_unanswered = |addrs: &[SocketAddr]| {
-                !self.is_probing || matches!(reach::probe_any(addrs), Ok(false))
-            };
-            stopped = survey.filter(|survey| is_unanswered(&survey.addrs)).zip(Some(running));
+            if let Some(survey) = survey
+                && self.is_unanswered(&survey)
+            {
+                stopped = Some((survey, running));
+            }
         }
 
         // The lock ensures that only one member is told to start.
         let mut presence = self.presence();
-        if let Some((_, running)) = stopped.filter(|(survey, _)| presence.is_unchanged(survey)) {
+        if let Some((survey, running)) = stopped
+            && presence.is_unchanged(&survey)
+        {
             tracing::info!(member = %id, "no joined member is left; this member starts the cluster again");
             self.ca.check_out(running, now.wall)?;
             contacts.others = Some(0);
@@ -315,6 +336,11 @@ impl HttpApi {
         Ok(())
     }
 
+    /// Probes the survey's addresses. Returns `true` if none answers, or if probing is disabled.
+    fn is_unanswered(&self, survey: &Survey) -> bool {
+        !self.is_probing || matches!(reach::probe_any(&survey.addrs), Ok(false))
+    }
+
     fn check_in(
         &self,
         now: Now,
@@ -322,15 +348,14 @@ impl HttpApi {
         caller: &Caller,
         request: CheckInRequest,
     ) -> Result<Response, Refusal> {
-        let CheckInRequest { addr, again_s, has_joined, held, root, .. } = request;
-        let (contacts, is_early) = match self.ca.check_in_for(
-            caller,
-            addr.clone(),
-            Duration::from_secs(again_s),
-            now.wall,
-        ) {
+        let CheckInRequest { addr, again_s, has_joined, held: member_lists, root, .. } = request;
+
+        let interval = Duration::from_secs(again_s);
+        let outcome = self.ca.check_in_for(caller, addr.clone(), interval, now.wall);
+        let (contacts, is_early) = match outcome {
             Ok((mut contacts, is_early)) => {
-                let (id, addr) = (caller.id, addr.as_ref());
+                let id = caller.id;
+                let addr = addr.as_ref();
                 match has_joined {
                     _ if again_s == 0 => self.presence().on_left(&id),
                     Some(true) => self.presence().on_joined(id, addr, now.mono),
@@ -341,18 +366,18 @@ impl HttpApi {
                 (Some(contacts), is_early)
             }
             // Respond with the signed list, so that the member can verify its own revocation.
+            // Counting the check-in as early skips the probe.
             Err(Refusal::Revoked) => (None, true),
             Err(refusal) => return Err(refusal),
         };
-        let mut roots = Vec::new();
-        if let Some(Bytes(root)) = root.filter(|root| root.0 != self.ca.root().der()) {
-            self.ca.recover_root(&root, &format_source(source), now.wall)?;
-            roots
-                .extend(self.ca.lineage()?.into_iter().chain([self.ca.root().bundle()]).map(Bytes));
-        }
-        let (revocations, theirs) = (self.ca.revocations()?, BTreeSet::from_iter(held));
+
+        let roots = self.reconcile_root(now, source, root)?;
+
+        // A list that revokes the caller comes first, so that the limit never excludes it.
+        let revocations = self.ca.revocations()?;
+        let member_lists = BTreeSet::from_iter(member_lists);
         let mut missing: Vec<_> =
-            revocations.lists().filter(|list| !theirs.contains(&list_id(list))).collect();
+            revocations.lists().filter(|list| !member_lists.contains(&list_id(list))).collect();
         missing.sort_by_key(|list| !list.contains(&caller.id));
         let lists = missing
             .iter()
@@ -360,29 +385,47 @@ impl HttpApi {
             .map(|list| Bytes(list.signed().bytes().to_vec()))
             .collect();
         let held = revocations.lists().take(LISTS_ADVERTISED_MAX).map(list_id).collect();
+
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { addr } else { None };
         let is_reached = probed.and_then(|addr| probe_member(&addr, source));
         if is_reached == Some(true) {
             self.presence().on_reached(&caller.id);
         }
-        Ok(json(
-            200,
-            &CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached },
-        ))
+
+        let response =
+            CheckInResponse { lists, held, roots, contacts, source: Some(source), is_reached };
+        Ok(json(200, &response))
+    }
+
+    /// Handles a member whose root differs from the CA's. Adopts that root if a restore has lost
+    /// it, and returns the bundles that lead to the current root.
+    fn reconcile_root(
+        &self,
+        now: Now,
+        source: IpAddr,
+        member_root: Option<Bytes>,
+    ) -> Result<Vec<Bytes>, Refusal> {
+        let Some(Bytes(root)) = member_root.filter(|root| root.0 != self.ca.root().der()) else {
+            return Ok(Vec::new());
+        };
+        self.ca.recover_root(&root, &format_source(source), now.wall)?;
+
+        let mut bundles = self.ca.lineage()?;
+        bundles.push(self.ca.root().bundle());
+        Ok(bundles.into_iter().map(Bytes).collect())
     }
 
     fn certificate_response(&self, now: Now, mut enrolled: Enrolled) -> Response {
         enrolled.contacts.addrs.truncate(self.contacts);
-        json(
-            200,
-            &CertificateResponse {
-                certificate: Bytes(enrolled.certificate),
-                root: Bytes(self.ca.root().bundle()),
-                contacts: enrolled.contacts,
-                now_ms: now.wall.0,
-            },
-        )
+
+        let response = CertificateResponse {
+            certificate: Bytes(enrolled.certificate),
+            root: Bytes(self.ca.root().bundle()),
+            contacts: enrolled.contacts,
+            now_ms: now.wall.0,
+        };
+        json(200, &response)
     }
 }
 
@@ -396,10 +439,11 @@ enum Request {
 }
 
 impl Request {
+    /// Returns the key under which the request is rate limited.
     fn sender(&self) -> &[u8] {
         match self {
             Self::Enrol(applicant, _) => &applicant.key.0,
-            // Otherwise a stolen token could starve its workload.
+            // A certified key has its own limit, or a stolen token could starve its workload.
             Self::Token(_, holder, _) if holder.is_known => &holder.key.0,
             Self::Token(workload, ..) => &workload.tag,
             Self::Renew(caller) | Self::CheckIn(caller, _) | Self::Return(caller, _) => {
@@ -431,11 +475,11 @@ fn format_source(source: IpAddr) -> String {
 }
 
 /// Rejects addresses that peers cannot connect to.
-fn validate_addr(contact: &Contact) -> Result<(), Response> {
+fn validate_addr(contact: Option<&Contact>) -> Result<(), Response> {
     let is_valid = |addr: &SocketAddr| {
         addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast()
     };
-    if contact.addrs().iter().all(is_valid) {
+    if contact.is_none_or(|contact| contact.addrs().iter().all(is_valid)) {
         return Ok(());
     }
     Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
@@ -443,12 +487,19 @@ fn validate_addr(contact: &Contact) -> Result<(), Response> {
 
 /// Returns whether the CA can reach the member at any address, or `None` if this cannot be determined.
 fn probe_member(contact: &Contact, source: IpAddr) -> Option<bool> {
-    let results = contact.addrs().iter().filter_map(|addr| probe_addr(*addr, source));
-    let mut results = results.peekable();
-    results.peek().is_some().then(|| results.any(|is_reached| is_reached))
+    let mut is_reached = None;
+    for addr in contact.addrs() {
+        match probe_addr(*addr, source) {
+            Some(true) => return Some(true),
+            Some(false) => is_reached = Some(false),
+            None => {}
+        }
+    }
+    is_reached
 }
 
 fn probe_addr(addr: SocketAddr, source: IpAddr) -> Option<bool> {
+    // Probing a remote member's loopback address would reach the CA's own host.
     if addr.ip().to_canonical().is_loopback() && !source.to_canonical().is_loopback() {
         return Some(false);
     }

@@ -17,6 +17,7 @@ use ifrit_node::{
     pki::{RingVerifier, requested_key},
 };
 use redb::ReadableTable;
+use std::time::Duration;
 
 /// A member that has proved possession of its key.
 #[derive(Debug)]
@@ -60,22 +61,22 @@ impl Ca {
         let root = self.root();
         let id = claimed_id(der, &root).ok_or(Refusal::NotRenewable)?;
         let key = requested_key(csr)?;
+
         let record = self.latest_record(&key)?;
-        if record.as_ref().map(CertificateRecord::id).transpose()?.is_some_and(|known| known != id)
+        if let Some(record) = &record
+            && record.id()? != id
         {
             return Err(Refusal::NotRenewable);
         }
-        // The former key may have been stolen, so its signature counts only during the overlap, and
-        // only where a restore explains the missing record.
+
         let may_be_lost = record.is_none() && self.may_lack_former_certificates()?;
-        let is_recognised = |certificate: &Certificate| {
-            !certificate.is_issued_by_former()
-                || may_be_lost && certificate.is_current(now, root.params.max_clock_skew())
-        };
+        let skew = root.params.max_clock_skew();
         let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
         let unrecorded = self.verify(der, &key).filter(|certificate| {
-            is_recognised(certificate) && Some(certificate.not_after) > recorded_until
+            is_recognised(certificate, may_be_lost, skew, now)
+                && Some(certificate.not_after) > recorded_until
         });
+
         let (not_after, grant) = match (&unrecorded, record) {
             (Some(certificate), _) => (certificate.not_after, certificate.grant()),
             (None, Some(record)) => (record.not_after()?, record.grant),
@@ -84,6 +85,7 @@ impl Ca {
         if !self.is_renewable(not_after, &grant, now)? && !self.was_revoked(&id)? {
             return Err(Refusal::NotRenewable);
         }
+
         Ok(Caller { id, key, unrecorded })
     }
 
@@ -100,18 +102,23 @@ impl Ca {
         // invite.
         let stored = self.stored_invite(&invite)?.ok_or(Refusal::UnknownInvite)?;
         let key = requested_key(csr)?;
+
         // A revoked member that has lost its key or outlived its record must not return by itself.
         if let Some(id) = previous.and_then(|der| claimed_id(der, &self.root()))
             && self.was_revoked(&id)?
         {
             return Err(Refusal::Revoked);
         }
+
         // A known key may be retrying, which needs no further use of the invite.
         if self.latest_record(&key)?.is_none() {
             stored.check(now)?;
         }
-        let previous = previous.and_then(|der| self.verify(der, &key));
-        Ok(Applicant { invite, key, previous: previous.filter(|old| !old.is_issued_by_former()) })
+
+        let previous = previous
+            .and_then(|der| self.verify(der, &key))
+            .filter(|certificate| !certificate.is_issued_by_former());
+        Ok(Applicant { invite, key, previous })
     }
 
     /// Identifies the key of a workload. `previous` is the certificate that it wants to replace.
@@ -122,14 +129,15 @@ impl Ca {
         now: Wall,
     ) -> Result<Holder, Refusal> {
         let key = requested_key(csr)?;
-        let (is_known, skew) =
-            (self.latest_record(&key)?.is_some(), self.root().params.max_clock_skew());
-        // The former key counts only as in `authenticate`.
-        let may_be_lost = !is_known && self.may_lack_former_certificates()?;
+        let is_recorded = self.latest_record(&key)?.is_some();
+
+        let skew = self.root().params.max_clock_skew();
+        let may_be_lost = !is_recorded && self.may_lack_former_certificates()?;
         let previous = previous
             .and_then(|der| self.verify(der, &key))
-            .filter(|it| !it.is_issued_by_former() || may_be_lost && it.is_current(now, skew));
-        Ok(Holder { key, is_known: is_known || previous.is_some(), previous })
+            .filter(|certificate| is_recognised(certificate, may_be_lost, skew, now));
+
+        Ok(Holder { key, is_known: is_recorded || previous.is_some(), previous })
     }
 
     /// Returns `true` if a certificate is valid or within its grace period.
@@ -146,14 +154,22 @@ impl Ca {
     fn verify(&self, der: &[u8], key: &PublicKey) -> Option<Certificate> {
         let root = self.root();
         let certificate = Certificate::parse(der, &root).ok()?;
-        (certificate.key() == *key && certificate.verify(&root, &RingVerifier))
-            .then_some(certificate)
+        let is_valid = certificate.key() == *key && certificate.verify(&root, &RingVerifier);
+        is_valid.then_some(certificate)
     }
 
     fn latest_record(&self, key: &PublicKey) -> Result<Option<CertificateRecord>, CaError> {
         let read = self.read()?;
         latest_record(&read.open_table(BY_KEY)?, &read.open_table(ISSUED)?, key)
     }
+}
+
+/// Returns `true` if the CA accepts a verified certificate on its signature alone.
+///
+/// The former key may have been stolen, so its signature counts only during the overlap, and only
+/// if the record `may_be_lost` in a restore.
+fn is_recognised(certificate: &Certificate, may_be_lost: bool, skew: Duration, now: Wall) -> bool {
+    !certificate.is_issued_by_former() || (may_be_lost && certificate.is_current(now, skew))
 }
 
 /// Returns the record of the latest certificate for `key`.

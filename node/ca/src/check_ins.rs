@@ -28,6 +28,7 @@ const GRACE: Duration = Duration::from_secs(30);
 impl Ca {
     /// Returns contacts for the member with the given ID and address, and removes overdue members
     /// and ended ephemeral certificates.
+    ///
     /// Members that have left are included only if no active members remain, since they may have
     /// restarted without checking in yet.
     pub(super) fn contacts(
@@ -42,11 +43,15 @@ impl Ca {
             ephemeral::forget_due(write, now)?;
         }
         let is_complete = self.settle(write, started_at, now)?;
+
         let mut table = write.open_table(CHECK_INS)?;
         table.retain(|_, row| {
             CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)
         })?;
-        let (mut others, mut addrs, mut departed) = (0, BTreeSet::new(), BTreeSet::new());
+
+        let mut others = 0;
+        let mut addrs = BTreeSet::new();
+        let mut departed = BTreeSet::new();
         for entry in table.iter()? {
             let (id, row) = entry?;
             if me.is_some_and(|me| id.value() == me.0) {
@@ -60,14 +65,17 @@ impl Ca {
                 addrs.insert(check_in.addr);
             }
         }
+
         if others == 0 {
             addrs = departed;
         }
+
         // Containers on different hosts may share an internal address.
         let own = addr.map_or(&[][..], Contact::addrs);
         let without_own = |contact: &Contact| {
-            Contact::new(contact.addrs().iter().copied().filter(|it| !own.contains(it)))
+            Contact::new(contact.addrs().iter().copied().filter(|addr| !own.contains(addr)))
         };
+
         Ok(Contacts {
             addrs: sample(addrs.iter().filter_map(without_own).collect()),
             others: is_complete.then_some(others),
@@ -105,8 +113,10 @@ impl Ca {
     pub(super) fn is_in_use(&self, id: &MemberId, now: Wall) -> Result<bool, CaError> {
         let table = self.read()?.open_table(CHECK_INS)?;
         let Some(row) = table.get(&id.0[..])? else { return Ok(false) };
-        let (row, started_at) = (CheckInRecord::decode(row.value())?, self.started_at.get());
-        Ok(!row.has_left() && row.deadline(started_at.copied().unwrap_or_default()) + GRACE >= now)
+        let check_in = CheckInRecord::decode(row.value())?;
+
+        let started_at = self.started_at.get().copied().unwrap_or_default();
+        Ok(!check_in.has_left() && check_in.deadline(started_at) + GRACE >= now)
     }
 }
 
@@ -115,6 +125,8 @@ fn sample(mut addrs: Vec<Contact>) -> Vec<Contact> {
     let mut seed = RngSeed([0; 32]);
     fill_random(&mut seed.0);
     let mut rng = seed.rng();
+
+    // A partial Fisher-Yates shuffle.
     let count = CONTACTS_MAX.min(addrs.len());
     for index in 0..count {
         let other = index + rng.below((addrs.len() - index) as u64) as usize;
@@ -134,9 +146,8 @@ pub(super) fn record_check_in(
     now: Wall,
 ) -> Result<(), CaError> {
     let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
-    write
-        .open_table(CHECK_INS)?
-        .insert(&id.0[..], &CheckInRecord { addr, at_ms: now.0, again_ms }.encode()[..])?;
+    let check_in = CheckInRecord { addr, at_ms: now.0, again_ms };
+    write.open_table(CHECK_INS)?.insert(&id.0[..], &check_in.encode()[..])?;
     Ok(())
 }
 

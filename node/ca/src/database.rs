@@ -82,8 +82,8 @@ pub struct Ca {
     /// Time at which this process received its first request. Check-in deadlines are counted from
     /// this time at the earliest.
     pub(super) started_at: OnceLock<Wall>,
-    /// Time of the first request after the database was last opened again, or `None` until that request. A restore
-    /// may have replaced the file.
+    /// Time of the first request since the database was reopened, or `None` until that request. A
+    /// restore may have replaced the file in the meantime.
     pub(super) reopened_at: Mutex<Option<Wall>>,
     /// Time at which an I/O error was last noticed.
     failed_at: Mutex<Option<Instant>>,
@@ -129,21 +129,7 @@ impl Ca {
         let file = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(dir);
         let file = file.map_err(CaError::io(dir))?.into_temp_path();
         let ca = Self::from_parts(dir, Storage::open(&file)?, authority);
-        let (authority, write) = (ca.authority(), ca.begin()?);
-        {
-            let mut meta = write.open_table(META)?;
-            meta.insert("format", &[FORMAT][..])?;
-            meta.insert("key", &authority.key().scalar()[..])?;
-            meta.insert("root", authority.root().der())?;
-            meta.insert("file", file_identity(&file).as_bytes())?;
-            write.open_table(ISSUED)?;
-            write.open_table(BY_KEY)?;
-            write.open_table(INVITES)?;
-            write.open_table(CHECK_INS)?;
-            write.open_table(REVOKED)?;
-        }
-        log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
-        write.commit()?;
+        ca.create_tables(&file, now)?;
         configure(&ca)?;
 
         let path = dir.join(DATABASE_FILE);
@@ -154,6 +140,29 @@ impl Ca {
         // This also syncs the directory.
         ca.write_root()?;
         Ok(ca)
+    }
+
+    /// Fills the new database in `file` with the key, the root and empty tables.
+    fn create_tables(&self, file: &Path, now: Wall) -> Result<(), CaError> {
+        let authority = self.authority();
+        let write = self.begin()?;
+        {
+            let mut meta = write.open_table(META)?;
+            meta.insert("format", &[FORMAT][..])?;
+            meta.insert("key", &authority.key().scalar()[..])?;
+            meta.insert("root", authority.root().der())?;
+            meta.insert("file", file_identity(file).as_bytes())?;
+
+            // A read transaction cannot create a missing table.
+            write.open_table(ISSUED)?;
+            write.open_table(BY_KEY)?;
+            write.open_table(INVITES)?;
+            write.open_table(CHECK_INS)?;
+            write.open_table(REVOKED)?;
+        }
+
+        log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
+        Ok(write.commit()?)
     }
 
     /// Opens the CA in `dir`.
@@ -192,7 +201,8 @@ impl Ca {
     /// Returns the database, which is opened again if its I/O has failed.
     fn storage(&self) -> Result<Arc<Storage>, CaError> {
         let mut current = self.storage.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.take_if(|storage| storage.has_failed()).is_some() {
+        if current.as_ref().is_some_and(|storage| storage.has_failed()) {
+            *current = None;
             #[expect(clippy::disallowed_methods, reason = "only reported, never used to decide")]
             let now = Instant::now();
             *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
@@ -201,7 +211,8 @@ impl Ca {
             return Ok(storage.clone());
         }
 
-        // A commit that seemed to fail, another process or a restore may have changed the file meanwhile.
+        // The file may have been changed by a commit that seemed to fail, by another process or by
+        // a restore, so the signer is loaded again too.
         let reopened = Self::open(&self.dir)?;
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
@@ -235,7 +246,7 @@ impl Ca {
     /// Watches for steps of the wall clock.
     pub(super) fn on_request(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
-        self.step_guard().on_request(now, skew, (skew * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN));
+        self.step_guard().on_request(now, skew, ephemeral_lifetime(skew));
     }
 
     /// Returns the network's root. After a rotation, the result includes the previous root.
@@ -251,7 +262,8 @@ impl Ca {
 
     /// Writes the root certificate to its file, unless the file is already up to date.
     pub(super) fn write_root(&self) -> Result<(), CaError> {
-        let (path, pem) = (self.dir.join(ROOT_FILE), root_pem(&self.root()));
+        let path = self.dir.join(ROOT_FILE);
+        let pem = root_pem(&self.root());
         if fs::read(&path).is_ok_and(|existing| existing == pem.as_bytes()) {
             return Ok(());
         }
@@ -274,10 +286,11 @@ impl Ca {
     /// Returns [`CaError::ShortLifetime`] if the lifetime is too short for the network's clock
     /// skew, or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
-        match self.root().params.certificate_lifetime_min() {
-            min if lifetime < min => Err(CaError::ShortLifetime(min)),
-            _ => self.set_duration("lifetime", lifetime),
+        let min = self.root().params.certificate_lifetime_min();
+        if lifetime < min {
+            return Err(CaError::ShortLifetime(min));
         }
+        self.set_duration("lifetime", lifetime)
     }
 
     /// Sets the time after its expiry during which a certificate can still be renewed. The default
@@ -291,9 +304,10 @@ impl Ca {
 
     /// Returns the lifetime of new certificates with this grant.
     pub(super) fn lifetime(&self, grant: &Grant) -> Result<Duration, CaError> {
-        let (params, lifetime) = (self.root().params, self.duration("lifetime", MEMBER_VALIDITY)?);
+        let params = self.root().params;
+        let lifetime = self.duration("lifetime", MEMBER_VALIDITY)?;
         let max = if grant.ephemeral {
-            (params.max_clock_skew() * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
+            ephemeral_lifetime(params.max_clock_skew())
         } else {
             Duration::MAX
         };
@@ -329,6 +343,11 @@ impl Ca {
     }
 }
 
+/// Returns the lifetime of an ephemeral certificate, unless the configured lifetime is shorter.
+fn ephemeral_lifetime(max_clock_skew: Duration) -> Duration {
+    (max_clock_skew * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
+}
+
 /// Identifies the database file itself, as opposed to a copy of it.
 pub(super) fn file_identity(file: &Path) -> String {
     let meta = file.metadata().ok();
@@ -338,6 +357,7 @@ pub(super) fn file_identity(file: &Path) -> String {
     let inode = None::<u64>;
     let created =
         meta.and_then(|meta| meta.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok());
+
     format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
 }
 
@@ -365,8 +385,9 @@ fn remove_unfinished(dir: &Path) -> Result<(), CaError> {
 
     for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
         let name = entry.file_name();
-        if (has_database && name == DATABASE_FILE) || name.to_string_lossy().starts_with(UNFINISHED)
-        {
+        let is_unfinished = (has_database && name == DATABASE_FILE)
+            || name.to_string_lossy().starts_with(UNFINISHED);
+        if is_unfinished {
             fs::remove_file(entry.path()).map_err(CaError::io(&entry.path()))?;
         }
     }
@@ -405,6 +426,7 @@ pub(super) fn log(
     let mut table = write.open_table(AUDIT)?;
     let next = table.last()?.map_or(0, |(number, _)| number.value() + 1);
     table.insert(next, &rows::audit(now, action, detail, from)[..])?;
+
     while table.len()? > AUDIT_MAX {
         table.pop_first()?;
     }

@@ -51,11 +51,15 @@ pub(super) fn forget_at(
 
 /// Removes the certificates that are due. Revocations are kept.
 pub(super) fn forget_due(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
-    let (mut issued, mut by_key) = (write.open_table(ISSUED)?, write.open_table(BY_KEY)?);
+    let mut issued = write.open_table(ISSUED)?;
+    let mut by_key = write.open_table(BY_KEY)?;
+
     for entry in write.open_table(ENDS)?.extract_from_if(..(now.0, 0), |_, _| true)? {
-        let (end, key) = entry?;
-        let serial = end.value().1;
+        let (due, key) = entry?;
+        let (_, serial) = due.value();
         issued.remove(serial)?;
+
+        // The key may have a later certificate.
         if by_key.get(key.value())?.is_some_and(|latest| latest.value() == serial) {
             by_key.remove(key.value())?;
         }
@@ -67,6 +71,7 @@ pub(super) fn forget_due(write: &WriteTransaction, now: Wall) -> Result<(), CaEr
 pub(super) fn limit_audit(write: &WriteTransaction, entry: u64) -> Result<(), CaError> {
     let mut entries = write.open_table(ENTRIES)?;
     entries.insert(entry, ())?;
+
     if entries.len()? > AUDIT_ENTRIES_MAX
         && let Some((oldest, _)) = entries.pop_first()?
     {

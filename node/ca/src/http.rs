@@ -15,31 +15,42 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
+/// The parts of a request head that the service uses.
+struct Head {
+    method: String,
+    path: String,
+    body_len: usize,
+}
+
 /// Reads a request, or returns an error response if it is malformed or too large.
 pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
     let Some((head, rest)) = read_head(stream)? else { return Ok(Err(malformed())) };
-    Ok(match parse(&head) {
-        Ok((method, path, len)) => {
-            Ok(Request { method, path, body: read_body(stream, rest, len)? })
-        }
-        Err(response) => Err(response),
-    })
+    let Head { method, path, body_len } = match parse(&head) {
+        Ok(head) => head,
+        Err(response) => return Ok(Err(response)),
+    };
+
+    let body = read_body(stream, rest, body_len)?;
+    Ok(Ok(Request { method, path, body }))
 }
 
-/// Parses a request head and returns the method, path and body length.
-fn parse(head: &[u8]) -> Result<(String, String, usize), Response> {
+fn parse(head: &[u8]) -> Result<Head, Response> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);
     if !request.parse(head).is_ok_and(|status| status.is_complete()) {
         return Err(malformed());
     }
-    let len = content_length(request.headers).ok_or_else(malformed)?;
-    if len > BODY_MAX {
+
+    let body_len = content_length(request.headers).ok_or_else(malformed)?;
+    if body_len > BODY_MAX {
         return Err(HttpApi::too_large());
     }
-    let [method, path] =
-        [request.method, request.path].map(|text| text.unwrap_or_default().to_owned());
-    Ok((method, path, len))
+
+    Ok(Head {
+        method: request.method.unwrap_or_default().to_owned(),
+        path: request.path.unwrap_or_default().to_owned(),
+        body_len,
+    })
 }
 
 fn malformed() -> Response {

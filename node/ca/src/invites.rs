@@ -14,12 +14,13 @@ use ifrit_core::{
     params::Params,
 };
 use ifrit_node::{
+    Contact,
     internals::{INVITE_MEMBERS_MAX, SECRET_LEN, base32, fill_random},
     pki::Invite,
 };
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 /// Retention period for expired or used-up invites, so that errors can report why an invite was
 /// rejected.
@@ -99,45 +100,41 @@ impl Ca {
         if grant.name.is_some() && uses > 1 {
             return Err(CaError::SharedName);
         }
+
         let mut secret = [0; SECRET_LEN];
         fill_random(&mut secret);
         let invite_hash = secret_hash(&secret);
+
         let write = self.begin()?;
         if grant.name.is_some() {
             self.check_settled(&write, now)?;
         }
         prune_invites(&write, now)?;
         self.check_grant(&write, grant, None, now)?;
+
+        let record = InviteRecord {
+            uses,
+            left: uses,
+            expires_ms: (now + expires).0,
+            created_ms: now.0,
+            withdrawn: false,
+            grant: grant.clone(),
+        };
         {
             let mut invites = write.open_table(INVITES)?;
             if invites.len()? >= INVITES_MAX {
                 return Err(CaError::TooManyInvites);
             }
-            let expires_ms = (now + expires).0;
-            let invite = InviteRecord {
-                uses,
-                left: uses,
-                expires_ms,
-                created_ms: now.0,
-                withdrawn: false,
-                grant: grant.clone(),
-            };
-            invites.insert(&invite_hash[..], &invite.encode()[..])?;
+            invites.insert(&invite_hash[..], &record.encode()[..])?;
         }
-        log(
-            &write,
-            now,
-            "invite",
-            &format!("{} for {uses} members", id_from_hash(&invite_hash)),
-            OPERATOR,
-        )?;
-        let contacts = self.contacts(&write, None, None, now)?.addrs;
+
+        let detail = format!("{} for {uses} members", id_from_hash(&invite_hash));
+        log(&write, now, "invite", &detail, OPERATOR)?;
+        let mut contacts = self.contacts(&write, None, None, now)?.addrs;
         write.commit()?;
-        let contacts = contacts.iter().take(Params::derive(&self.root().params).contacts);
-        // Every contact's first address precedes any second one, so that no contact displaces another.
-        let mut addrs: Vec<_> = contacts.flat_map(|it| it.addrs().iter().enumerate()).collect();
-        addrs.sort_by_key(|(rank, _)| *rank);
-        let members = addrs.iter().map(|(_, addr)| **addr).take(INVITE_MEMBERS_MAX).collect();
+
+        contacts.truncate(Params::derive(&self.root().params).contacts);
+        let members = member_addrs(&contacts);
         let root = self.root();
         Ok(Invite {
             ca: ca.into(),
@@ -162,10 +159,12 @@ impl Ca {
             let stored =
                 invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
             let mut stored = stored.transpose()?.ok_or(CaError::Damaged("invites"))?;
+
             stored.withdrawn = true;
             invites.insert(&invite_hash[..], &stored.encode()[..])?;
             row(&invite_hash, &stored, now)
         };
+
         log(&write, now, "uninvite", &format!("{} with {} uses left", row.id, row.left), OPERATOR)?;
         write.commit()?;
         Ok(row)
@@ -192,6 +191,7 @@ impl Ca {
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn invite_of(&self, member: &MemberId, now: Wall) -> Result<Option<InviteRow>, CaError> {
         let read = self.read()?;
+
         let mut id = None;
         for entry in read.open_table(ISSUED)?.iter()? {
             let issued = CertificateRecord::decode(entry?.1.value())?;
@@ -199,10 +199,11 @@ impl Ca {
                 id = issued.invite;
             }
         }
+
         let invites = read.open_table(INVITES)?;
-        let Some(invite_hash) = id.map(|id| find(&invites, &id)).transpose()?.flatten() else {
-            return Ok(None);
-        };
+        let Some(id) = id else { return Ok(None) };
+        let Some(invite_hash) = find(&invites, &id)? else { return Ok(None) };
+
         let stored = invites.get(&invite_hash[..])?.ok_or(CaError::Damaged("invites"))?;
         Ok(Some(row(&invite_hash, &InviteRecord::decode(stored.value())?, now)))
     }
@@ -213,8 +214,8 @@ impl Ca {
         table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
     }
 
-    /// Checks that a grant is valid, and that neither an open invite nor a renewable certificate of
-    /// another member than `member` has its name. Scans both tables, but only for a name.
+    /// Checks that a grant is valid and that its name is free: no open invite has it, and no
+    /// renewable certificate of anyone but `member`. Only a grant with a name scans the tables.
     pub(super) fn check_grant(
         &self,
         write: &WriteTransaction,
@@ -227,6 +228,7 @@ impl Ca {
         let has_name = |other: &Grant| {
             other.name.as_ref().is_some_and(|other| other.eq_ignore_ascii_case(&name))
         };
+
         for entry in write.open_table(INVITES)?.iter()? {
             let (hash, stored) = entry?;
             let stored = InviteRecord::decode(stored.value())?;
@@ -234,6 +236,7 @@ impl Ca {
                 return Err(CaError::NameOfInvite { name, invite: short_id(hash.value()) });
             }
         }
+
         for entry in write.open_table(ISSUED)?.iter()? {
             let issued = CertificateRecord::decode(entry?.1.value())?;
             if has_name(&issued.grant)
@@ -248,6 +251,15 @@ impl Ca {
     }
 }
 
+/// Returns the addresses for an invite. Every contact's first address precedes any second one, so
+/// that no contact displaces another.
+fn member_addrs(contacts: &[Contact]) -> Vec<SocketAddr> {
+    let mut ranked: Vec<_> =
+        contacts.iter().flat_map(|contact| contact.addrs().iter().enumerate()).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.iter().map(|(_, addr)| **addr).take(INVITE_MEMBERS_MAX).collect()
+}
+
 fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
     let state = match stored {
         InviteRecord { withdrawn: true, .. } => InviteState::Withdrawn,
@@ -255,6 +267,7 @@ fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
         InviteRecord { expires_ms, .. } if *expires_ms < now.0 => InviteState::Expired,
         InviteRecord { .. } => InviteState::Open,
     };
+
     let InviteRecord { uses, left, created_ms, expires_ms, .. } = *stored;
     InviteRow {
         id: short_id(invite_hash),
@@ -267,6 +280,7 @@ fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
     }
 }
 
+/// Returns the secret hash of the invite with this ID.
 fn find(
     invites: &impl ReadableTable<&'static [u8], &'static [u8]>,
     id: &str,
@@ -304,9 +318,11 @@ pub(super) fn consume_invite(
         .map_err(CaError::from)?
         .map(|stored| InviteRecord::decode(stored.value()));
     let mut stored = stored.transpose()?.ok_or(Refusal::UnknownInvite)?;
+
     stored.check(now)?;
     stored.left -= 1;
     ifrit_core::planted!(EndlessInvite => stored.left += 1);
+
     invites.insert(&invite[..], &stored.encode()[..]).map_err(CaError::from)?;
     Ok(stored.grant)
 }

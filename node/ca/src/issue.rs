@@ -63,9 +63,11 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
-        self.admit(&self.screen(secret, csr, None, now)?, addr, from, now)
+        let applicant = self.screen(secret, csr, None, now)?;
+        self.admit(&applicant, addr, from, now)
     }
 
+    /// Issues a certificate to an applicant that has passed [`Ca::screen`].
     pub(super) fn admit(
         &self,
         Applicant { invite, key, previous }: &Applicant,
@@ -75,59 +77,79 @@ impl Ca {
     ) -> Result<Enrolled, Refusal> {
         let write = self.begin()?;
         let last = last_issued(&write, key)?;
+
         // A key belongs to exactly one member, so enrolling with a second invite renews that
         // member's certificate.
-        let known = last.as_ref().map(CertificateRecord::id).transpose()?;
-        let id = known.or_else(|| previous.as_ref().map(|old| old.id)).unwrap_or_else(new_id);
+        let known_id = last.as_ref().map(CertificateRecord::id).transpose()?;
+        let id = known_id.or_else(|| previous.as_ref().map(|old| old.id)).unwrap_or_else(new_id);
         if is_revoked(&write, &id)? {
             return Err(Refusal::Revoked);
         }
+
         let mut invite_id = Some(id_from_hash(invite));
         let is_retry = last.as_ref().is_some_and(|last| last.invite == invite_id);
-        // Peers may still hold the old certificate, so an id keeps its grant while that is
-        // renewable.
-        let held = match (&last, previous) {
-            (Some(last), _) => Some((last.not_after()?, last.grant.clone())),
-            (None, previous) => previous.as_ref().map(|old| (old.not_after, old.grant())),
-        };
-        let kept = match held {
-            Some((_, grant)) if grant.scope.is_some() => return Err(Refusal::NeedsToken),
-            Some((until, grant)) if self.is_renewable(until, &grant, now)? => Some(grant),
-            Some(_) | None => None,
-        };
-        let grant = match (last, kept) {
-            (Some(last), _)
-                if is_retry
-                    && self.is_from_current_root(&last)?
-                    && !self.is_postdated(&last, now)
-                    && now < last.not_after()? =>
-            {
-                let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
-                return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
-            }
+        let kept_grant = self.kept_grant(last.as_ref(), previous.as_ref(), now)?;
+
+        // The response may have been lost, so a retry gets the same certificate if it is usable.
+        if let Some(last) = &last
+            && is_retry
+            && self.is_from_current_root(last)?
+            && !self.is_postdated(last, now)
+            && now < last.not_after()?
+        {
+            let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
+            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
+        }
+
+        let grant = match kept_grant {
             // Replacing a renewable certificate with the invite that admitted it consumes no use.
-            (_, Some(grant)) if is_retry => grant,
-            (last, Some(grant)) => {
+            Some(grant) if is_retry => grant,
+            Some(grant) => {
                 consume_invite(&write, invite, now)?;
                 // A second invite must not hide the one that gave the grant.
                 invite_id = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
                 grant
             }
-            (_, None) => consume_invite(&write, invite, now)?,
+            None => consume_invite(&write, invite, now)?,
         };
+
         // A restore reopens invites, whose name may have been taken since.
         self.check_grant(&write, &grant, Some(id), now).map_err(|error| match error {
             CaError::NameOfMember { .. } | CaError::NameOfInvite { .. } => Refusal::UsedUpInvite,
             error => error.into(),
         })?;
+
         let member = Subject { id, key, invite: invite_id, grant };
         let certificate = self.issue_in(&write, member, ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr.as_ref(), now)?;
         if let Some(addr) = addr {
             record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
+
         write.commit().map_err(CaError::from)?;
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
+    }
+
+    /// Returns the grant that an applicant keeps instead of its invite's. Peers may still hold its
+    /// old certificate, so an ID keeps its grant while that certificate is renewable.
+    ///
+    /// Fails for a workload, which cannot replace its token with an invite.
+    fn kept_grant(
+        &self,
+        last: Option<&CertificateRecord>,
+        previous: Option<&Certificate>,
+        now: Wall,
+    ) -> Result<Option<Grant>, Refusal> {
+        let (not_after, grant) = match (last, previous) {
+            (Some(last), _) => (last.not_after()?, last.grant.clone()),
+            (None, Some(previous)) => (previous.not_after, previous.grant()),
+            (None, None) => return Ok(None),
+        };
+        if grant.scope.is_some() {
+            return Err(Refusal::NeedsToken);
+        }
+
+        Ok(self.is_renewable(not_after, &grant, now)?.then_some(grant))
     }
 
     /// Issues a certificate for a new member with this key, without an invite, on behalf of the
@@ -150,14 +172,19 @@ impl Ca {
         now: Wall,
     ) -> Result<Enrolled, CaError> {
         let write = self.begin()?;
-        let id = last_issued(&write, key)?.map_or_else(|| Ok(new_id()), |last| last.id())?;
+        let id = match last_issued(&write, key)? {
+            Some(last) => last.id()?,
+            None => new_id(),
+        };
         if is_revoked(&write, &id)? {
             return Err(CaError::RevokedKey);
         }
         self.check_grant(&write, grant, Some(id), now)?;
+
         let member = Subject { id, key, invite: None, grant: grant.clone() };
         let certificate = self.issue_in(&write, member, ("issue", OPERATOR), now)?;
         let contacts = self.contacts(&write, Some(&id), None, now)?;
+
         write.commit()?;
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
@@ -177,9 +204,11 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
-        self.renew_for(&self.authenticate(old, csr, now)?, from, now)
+        let caller = self.authenticate(old, csr, now)?;
+        self.renew_for(&caller, from, now)
     }
 
+    /// Renews the certificate of a caller that has passed [`Ca::authenticate`].
     pub(super) fn renew_for(
         &self,
         caller: &Caller,
@@ -195,6 +224,7 @@ impl Ca {
             // The name may have been free under a shorter grace period.
             self.check_name(&write, &last.grant, caller.id, now)?;
         }
+
         let is_duplicate = self.is_recent(&last, now)?;
         let certificate = if is_duplicate {
             last.der()?
@@ -204,6 +234,7 @@ impl Ca {
             self.issue_in(&write, member, ("renew", from), now)?
         };
         let contacts = self.contacts(&write, Some(&caller.id), None, now)?;
+
         finish(write, is_recovered || !is_duplicate)?;
         Ok(Enrolled { certificate, contacts, is_duplicate })
     }
@@ -233,18 +264,25 @@ impl Ca {
         let write = self.begin()?;
         let (_, is_recovered) = self.recognise(&write, caller, now)?;
         let last = last_check_in(&write, &caller.id)?;
-        // The CA's clock may have been set back since.
+        let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref(), now)?;
+
+        // The CA's clock may have been set back since the last check-in.
         let is_recent = |at: Wall| at <= now && now.since(at) < CHECK_IN_INTERVAL_MIN;
         let is_early = last.as_ref().is_some_and(|last| is_recent(Wall(last.at_ms)));
-        let contacts = self.contacts(&write, Some(&caller.id), addr.as_ref(), now)?;
-        let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
-        let known = if interval.is_zero() { last.map(|last| last.addr) } else { None };
-        let addr = addr.or(known).filter(|_| !(is_early && is_same));
-        let is_changed = is_recovered || addr.is_some();
-        if let Some(addr) = addr {
+        // An early check-in is recorded only if the member leaves or returns.
+        let is_leaving = interval.is_zero();
+        let is_same_state = last.as_ref().is_none_or(|last| last.has_left() == is_leaving);
+        let is_redundant = is_early && is_same_state;
+
+        // A member that leaves need not repeat its address.
+        let last_addr = if is_leaving { last.map(|last| last.addr) } else { None };
+        let addr_to_record = if is_redundant { None } else { addr.or(last_addr) };
+        let has_changed = is_recovered || addr_to_record.is_some();
+        if let Some(addr) = addr_to_record {
             record_check_in(&write, &caller.id, addr, interval, now)?;
         }
-        finish(write, is_changed)?;
+
+        finish(write, has_changed)?;
         Ok((contacts, is_early))
     }
 
@@ -260,39 +298,61 @@ impl Ca {
         if is_revoked(write, id)? {
             return Err(Refusal::Revoked);
         }
+
+        // Another request may have recorded the certificate before the write lock was taken.
         let last = last_issued(write, key)?;
         let recorded_until = last.as_ref().map(CertificateRecord::not_after).transpose()?;
-        let Some(certificate) =
-            unrecorded.as_ref().filter(|new| Some(new.not_after) > recorded_until)
-        else {
-            return Ok((last.ok_or(Refusal::NotRenewable)?, false));
-        };
+        match unrecorded {
+            Some(certificate) if Some(certificate.not_after) > recorded_until => {
+                let recovered = self.recover(write, caller, certificate, last, now)?;
+                Ok((recovered, true))
+            }
+            _ => Ok((last.ok_or(Refusal::NotRenewable)?, false)),
+        }
+    }
+
+    /// Records a certificate that a restored database lacks. `last` is the key's latest record.
+    fn recover(
+        &self,
+        write: &WriteTransaction,
+        Caller { id, key, .. }: &Caller,
+        certificate: &Certificate,
+        last: Option<CertificateRecord>,
+        now: Wall,
+    ) -> Result<CertificateRecord, Refusal> {
         // A stolen former key must not bind a second key to an existing member.
         if certificate.is_issued_by_former() && !records(write, |row| row.is_of(id))?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
+
+        // Certificates are backdated by the max clock skew.
         let issued = (certificate.not_before + self.root().params.max_clock_skew()).min(now);
-        let (mut invite, mut grant) = (Some(UNKNOWN_INVITE.into()), certificate.grant());
+        let grant = certificate.grant();
         if grant.scope.is_some() && !bind(write, id, key, issued)? {
             return Err(Refusal::OtherKey);
         }
         if grant.scope.is_none() && grant.name.is_some() {
-            // A workload may have taken the name since the restore. Another workload reclaims it when it
-            // renews, because only its token shows that its rule still admits it.
+            // A workload may have taken the name since the restore. A recovered workload reclaims
+            // its name only when it renews, because only a token shows that its rule still applies.
             self.supersede(write, id, &grant, None, now)?;
         }
-        if let Some(last) = last {
+
+        let (invite, grant) = match last {
             // The operator may have changed the roles since the restore.
-            (invite, grant) =
-                (last.invite, std::cmp::max_by_key(last.grant, grant, |it| it.revision));
-        }
+            Some(last) if last.grant.revision > grant.revision => (last.invite, last.grant),
+            Some(last) => (last.invite, grant),
+            None => (Some(UNKNOWN_INVITE.into()), grant),
+        };
         let mut row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
         // The certificate may be from version 0.2.0.
         row.marks_added_roles = !row.grant.regranted.is_empty();
-        self.record(write, next_serial(write)?, key, &row, ("recover", "its certificate"), now)?;
-        Ok((row, true))
+
+        let serial = next_serial(write)?;
+        self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;
+        Ok(row)
     }
 
+    /// Like [`Ca::check_grant`], but reports a name that is in use as a [`Refusal`].
     pub(super) fn check_name(
         &self,
         write: &WriteTransaction,
@@ -310,10 +370,14 @@ impl Ca {
 
     /// Returns `true` if a renewal should return this certificate again.
     pub(super) fn is_recent(&self, last: &CertificateRecord, now: Wall) -> Result<bool, CaError> {
-        let is_current = |it: Certificate| {
-            !it.is_issued_by_former() && it.grant() == last.grant && now < it.not_after
+        let is_current = |certificate: Certificate| {
+            !certificate.is_issued_by_former()
+                && certificate.grant() == last.grant
+                && now < certificate.not_after
         };
-        Ok(now.since(Wall(last.at_ms)) < self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME
+
+        let interval_min = self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME;
+        Ok(now.since(Wall(last.at_ms)) < interval_min
             && !self.is_postdated(last, now)
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
@@ -332,6 +396,8 @@ impl Ca {
         }
     }
 
+    /// Signs a certificate and records it as part of `write`. `audit` is the action and the source
+    /// for the audit log.
     pub(super) fn issue_in(
         &self,
         write: &WriteTransaction,
@@ -341,34 +407,37 @@ impl Ca {
     ) -> Result<Vec<u8>, CaError> {
         let authority = self.authority();
         let root = authority.root();
-        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could
-        // control which peers see it expire first.
-        let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
-        let last_expiry = last.as_ref().map_or(Ok(now), |last| self.effective_expiry(last))?;
+
+        // A renewed certificate never expires before the old one. Otherwise, its owner could
+        // control which peers see it expire first (R14).
+        let last_der = last_issued(write, key)?.map(|last| last.der()).transpose()?;
+        let last_expiry = match &last_der {
+            Some(der) => self.effective_expiry(der)?,
+            None => now,
+        };
         let not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
-        let (mut not_before, serial) =
-            (backdated(now, root.params.max_clock_skew_s), next_serial(write)?);
+
+        let serial = next_serial(write)?;
         remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
-        // New roles must supersede the old ones, even within the same second.
-        if let Some(Ok(last)) = last.map(|der| Certificate::parse(&der, root))
+
+        // New roles must supersede the old ones, even within the same second. Peers prefer the
+        // certificate with the later start time (R14).
+        let mut not_before = backdated(now, root.params.max_clock_skew_s);
+        if let Some(Ok(last)) = last_der.map(|der| Certificate::parse(&der, root))
             && last.grant() != grant
         {
             not_before = not_before.max(now.min(last.not_before + Duration::from_secs(1)));
         }
+
         let der = authority
             .issue_with(key, id, (not_before, not_after), serial, &grant)
             .map_err(CaError::Grant)?;
-        self.record(
-            write,
-            serial,
-            key,
-            &CertificateRecord::new(id, now, invite, grant, &der),
-            audit,
-            now,
-        )?;
+        let row = CertificateRecord::new(id, now, invite, grant, &der);
+        self.record(write, serial, key, &row, audit, now)?;
         Ok(der)
     }
 
+    /// Stores `row` as the latest certificate for `key`, and logs it.
     fn record(
         &self,
         write: &WriteTransaction,
@@ -380,9 +449,12 @@ impl Ca {
     ) -> Result<(), CaError> {
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
         write.open_table(BY_KEY)?.insert(&key.0[..], serial)?;
-        let by =
+
+        let by_invite =
             row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
-        let entry = log(write, now, action, &format!("{} serial {serial}{by}", row.id()?), from)?;
+        let detail = format!("{} serial {serial}{by_invite}", row.id()?);
+        let entry = log(write, now, action, &detail, from)?;
+
         if row.grant.ephemeral {
             let end = row.not_after()? + self.root().params.max_clock_skew();
             ephemeral::forget_at(write, end, serial, key)?;
@@ -411,6 +483,7 @@ fn next_serial(write: &WriteTransaction) -> Result<u64, CaError> {
     let counted =
         meta.get("serial")?.and_then(|last| last.value().try_into().ok()).map(u64::from_be_bytes);
     let recorded = write.open_table(ISSUED)?.last()?.map(|(serial, _)| serial.value());
+
     let serial = counted.max(recorded).unwrap_or(1) + 1;
     meta.insert("serial", &serial.to_be_bytes()[..])?;
     Ok(serial)
@@ -424,6 +497,7 @@ fn new_id() -> MemberId {
     id
 }
 
+/// Returns the record of the latest certificate for `key`.
 pub(super) fn last_issued(
     write: &WriteTransaction,
     key: &PublicKey,

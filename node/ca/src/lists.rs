@@ -30,9 +30,8 @@ pub struct IssuedRow {
     /// Whether the certificate was issued by a root that has since been replaced.
     #[serde(default)]
     pub former: bool,
-    /// ID of the invite that the member used, `rule:ID` for a token,
-    /// `unknown` if a restore has lost it, or `None` if
-    /// the operator enrolled the member.
+    /// ID of the invite that the member used, `rule:ID` for a token, `unknown` if a restore has
+    /// lost it, or `None` if the operator enrolled the member.
     pub invite: Option<String>,
     /// Whether the member has checked in on schedule and has not left. A valid certificate counts
     /// towards the Byzantine share even if it is not in use.
@@ -95,14 +94,16 @@ impl Ca {
     ) -> Result<Vec<IssuedRow>, CaError> {
         let read = self.read()?;
         let table = read.open_table(ISSUED)?;
+
         let rows = table.range(after.saturating_add(1)..)?.take(count);
         rows.map(|entry| {
             let (serial, row) = entry?;
             let mut row = CertificateRecord::decode(row.value())?;
-            let (not_after, former) =
-                (self.effective_expiry(&row.der()?)?, !self.is_from_current_root(&row)?);
+            let not_after = self.effective_expiry(&row.der()?)?;
+            let former = !self.is_from_current_root(&row)?;
             let id = row.id()?;
             remove_withdrawn(&read.open_table(REVOKED)?, &id, &mut row.grant)?;
+
             Ok(IssuedRow {
                 state: self.certificate_state(&id, not_after, now)?,
                 id: id.to_string(),
@@ -139,10 +140,12 @@ impl Ca {
         not_after: Wall,
         now: Wall,
     ) -> Result<CertificateState, CaError> {
-        Ok(match (self.was_revoked(id)?, not_after < now) {
-            (true, _) => CertificateState::Revoked,
-            (false, true) => CertificateState::Expired,
-            (false, false) => CertificateState::Current,
+        Ok(if self.was_revoked(id)? {
+            CertificateState::Revoked
+        } else if not_after < now {
+            CertificateState::Expired
+        } else {
+            CertificateState::Current
         })
     }
 
@@ -152,6 +155,7 @@ impl Ca {
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn log(&self, before: Option<u64>, count: usize) -> Result<Vec<LogRow>, CaError> {
         let table = self.read()?.open_table(AUDIT)?;
+
         let entries = table.range(..before.unwrap_or(u64::MAX))?.rev().take(count);
         entries
             .map(|entry| {

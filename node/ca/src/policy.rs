@@ -41,18 +41,19 @@ pub(super) fn identity(
     workload: &Workload,
     key: &PublicKey,
 ) -> Result<Option<MemberId>, Refusal> {
-    let of_key = history.recorded.as_ref().or(history.presented.as_ref()).map(|issued| issued.id);
-    if of_key.is_some_and(|id| id.0[16..] != workload.tag) {
+    let key_owner =
+        history.recorded.as_ref().or(history.presented.as_ref()).map(|issued| issued.id);
+    if key_owner.is_some_and(|id| id.0[16..] != workload.tag) {
         return Err(Refusal::OtherWorkload);
     }
     if history.is_revoked {
         return Err(Refusal::Revoked);
     }
 
-    ifrit_core::planted!(TokenReused => return Ok(of_key));
+    ifrit_core::planted!(TokenReused => return Ok(key_owner));
     match history.bound {
-        None => Ok(of_key),
-        Some((id, bound_key)) if bound_key == *key && of_key.is_none_or(|it| it == id) => {
+        None => Ok(key_owner),
+        Some((id, bound_key)) if bound_key == *key && key_owner.is_none_or(|owner| owner == id) => {
             Ok(Some(id))
         }
         Some(_) => Err(Refusal::OtherKey),
@@ -65,7 +66,7 @@ pub(super) fn identity(
 /// A [contested](Workload::withheld) name is kept if the member has it already, so a new rule renames nobody.
 pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
     let mut grant = workload.grant.clone();
-    // Among equal revisions, the last one counts.
+    // Among equal revisions, `max_by_key` returns the last: the recorded certificate.
     let earlier = history.presented.iter().chain(&history.recorded).map(|issued| &issued.grant);
     let same_rule = earlier.filter(|earlier| earlier.scope == workload.grant.scope);
 
@@ -94,6 +95,7 @@ pub(super) enum NameClaim {
     MustBeFree,
 }
 
+/// Returns how the workload comes by the name in `grant`.
 pub(super) fn name_claim(
     history: &History,
     workload: &Workload,
@@ -104,10 +106,12 @@ pub(super) fn name_claim(
     let has_name = |issued: &&Issued| issued.grant.name == *name && now < issued.not_after;
     let recorded = history.recorded.as_ref().filter(has_name);
     let presented = history.presented.as_ref().filter(has_name);
+    let is_new =
+        history.recorded.is_none() && history.presented.is_none() && history.bound.is_none();
 
     if recorded.is_some_and(|issued| issued.rule.as_ref() == Some(&workload.rule)) {
         NameClaim::Held
-    } else if history.recorded.is_none() && history.presented.is_none() && history.bound.is_none() {
+    } else if is_new {
         NameClaim::Replaces(workload.issued)
     } else if presented.is_some_and(|issued| issued.grant.scope == *scope) {
         NameClaim::Reclaims

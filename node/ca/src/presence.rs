@@ -37,7 +37,9 @@ enum State {
     Enrolled,
     /// The member has reported that it has not joined.
     Joining,
+    /// The member has joined, or was told that it may do so alone.
     Joined {
+        /// Whether it has answered a probe.
         was_reached: bool,
     },
 }
@@ -74,7 +76,8 @@ pub(super) struct Survey {
 
 impl Presence {
     pub(super) fn on_request(&mut self, now: Mono) {
-        if self.last_request.replace(now).is_none_or(|last| now.since(last) > REQUEST_GAP_MAX) {
+        let previous = self.last_request.replace(now);
+        if previous.is_none_or(|last| now.since(last) > REQUEST_GAP_MAX) {
             self.silent_from = self.silent_from.max(now + SILENCE);
         }
     }
@@ -143,6 +146,7 @@ impl Presence {
         let is_new = |member: &&Member| is_silent && !matches!(member.state, State::Joined { .. });
         let taken: BTreeSet<&SocketAddr> =
             self.members.values().filter(is_new).flat_map(|member| member.addr.addrs()).collect();
+
         let joined = running.iter().filter(|(id, _)| state(id) != Some(State::Joining));
         let contacts = self.latest().into_iter().chain(joined.map(|(_, addr)| addr));
         let addrs = contacts.flat_map(Contact::addrs).filter(|addr| !taken.contains(addr));

@@ -30,6 +30,7 @@ pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
     let socket = bind_for(addr)?;
     socket.connect(addr)?;
     socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
+
     let probe = Probe::new();
     for _ in 0..ATTEMPTS {
         let mut response = [0; DATAGRAM_LEN];
@@ -58,6 +59,7 @@ pub(super) fn probe_any(addrs: &[SocketAddr]) -> io::Result<bool> {
         let Some(first) = family.first() else { continue };
         let socket = bind_for(*first)?;
         let probe = Probe::new();
+
         for attempt in 0..=ATTEMPTS {
             for addr in if attempt == 0 { &family[..1] } else { &family } {
                 // An address without a route does not respond.
@@ -86,13 +88,17 @@ struct Probe {
 
 impl Probe {
     fn new() -> Self {
-        let (to, from) = (random::<CID_LEN>(), random::<CID_LEN>());
+        let destination = random::<CID_LEN>();
+        let source = random::<CID_LEN>();
         let length = [CID_LEN as u8];
-        let mut request = [&[0xc0][..], &RESERVED_VERSION, &length, &to, &length, &from].concat();
+
+        // The first byte marks a long header (RFC 9000, 17.2).
+        let mut request =
+            [&[0xc0][..], &RESERVED_VERSION, &length, &destination, &length, &source].concat();
         request.resize(DATAGRAM_LEN, 0);
 
         // A version negotiation packet has version 0 and the connection IDs swapped.
-        let expected = [&[0; 4][..], &length, &from, &length, &to].concat();
+        let expected = [&[0; 4][..], &length, &source, &length, &destination].concat();
         Self { request, expected }
     }
 

@@ -8,7 +8,12 @@ use super::{
 };
 use ifrit_core::Wall;
 use redb::{ReadableTable, WriteTransaction};
-use std::{fs, sync::PoisonError, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::PoisonError,
+    time::Duration,
+};
 
 /// Time after a restore for which the number of members is reported as unknown, so that a newcomer
 /// does not found a second network. On average, at least two members check in every ten seconds.
@@ -30,18 +35,15 @@ impl Ca {
     /// Marks the database as restored if it is a copy of the file that was last opened, or is older
     /// than its directory. A rollback of the whole file system cannot be detected.
     pub(super) fn detect_restore(&self) -> Result<(), CaError> {
-        let mut markers = Vec::new();
-        for entry in fs::read_dir(&self.dir).map_err(CaError::io(&self.dir))?.flatten() {
-            let name = entry.file_name();
-            let number = name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse().ok());
-            markers.extend(number.map(|number: u64| (number, entry.path())));
-        }
-        let (file, generation) =
-            (file_identity(&self.dir.join(DATABASE_FILE)), self.read_number(GENERATION)?);
-        let is_restored = self.meta("file")?.as_deref() != Some(file.as_bytes())
-            || markers.iter().any(|(number, _)| Some(*number) > generation);
-        let next = markers.iter().map(|(number, _)| *number).chain(generation).max();
-        let next = next.map_or(0, |last| last.saturating_add(1));
+        let markers = read_markers(&self.dir)?;
+        let file = file_identity(&self.dir.join(DATABASE_FILE));
+        let generation = self.read_number(GENERATION)?;
+
+        let is_copy = self.meta("file")?.as_deref() != Some(file.as_bytes());
+        let dir_generation = markers.iter().map(|marker| marker.generation).max();
+        let is_restored = is_copy || dir_generation > generation;
+        let next = dir_generation.max(generation).map_or(0, |last| last.saturating_add(1));
+
         let write = self.begin()?;
         {
             let mut meta = write.open_table(META)?;
@@ -54,11 +56,16 @@ impl Ca {
             }
         }
         write.commit()?;
-        let marker = self.dir.join(format!("{MARKER}{next}"));
+
         // A stale marker is harmless, because its number is not above the database's.
-        markers.iter().for_each(|(_, path)| _ = fs::remove_file(path));
+        for marker in &markers {
+            _ = fs::remove_file(&marker.path);
+        }
+
         // Root may run this in a service user's directory, so it must not follow a symbolic link.
-        fs::File::create_new(&marker).map(drop).map_err(CaError::io(&marker))
+        let path = self.dir.join(format!("{MARKER}{next}"));
+        fs::File::create_new(&path).map_err(CaError::io(&path))?;
+        Ok(())
     }
 
     /// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not
@@ -71,9 +78,14 @@ impl Ca {
     ) -> Result<bool, CaError> {
         let reopened_at =
             *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(now);
+        let has_waited = now.since(serving_since.max(reopened_at)) >= WAIT;
+
         let mut meta = write.open_table(META)?;
-        if now.since(serving_since.max(reopened_at)) >= WAIT && meta.remove(RESTORED)?.is_some() {
-            meta.insert(SETTLED_AT, &now.0.to_be_bytes()[..])?;
+        if has_waited {
+            let was_restored = meta.remove(RESTORED)?.is_some();
+            if was_restored {
+                meta.insert(SETTLED_AT, &now.0.to_be_bytes()[..])?;
+            }
         }
         Ok(meta.get(RESTORED)?.is_none())
     }
@@ -83,21 +95,43 @@ impl Ca {
     /// stolen.
     pub(super) fn check_settled(&self, write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
         let serving_since = self.started_at.get().copied().unwrap_or(now);
-        self.settle(write, serving_since, now)?.then_some(()).ok_or(CaError::Restored)
+        let is_settled = self.settle(write, serving_since, now)?;
+        if is_settled { Ok(()) } else { Err(CaError::Restored) }
     }
 
     /// Returns `true` if the root was rotated so soon after a restore that the database may lack
     /// certificates of the former root.
     pub(super) fn may_lack_former_certificates(&self) -> Result<bool, CaError> {
         let root = self.root();
+        // The root is backdated by the max clock skew.
         let rotated_at = root.not_before + root.params.max_clock_skew();
-        Ok(self
-            .read_number(SETTLED_AT)?
-            .is_some_and(|at| rotated_at <= Wall(at) + RECOVERY && Wall(at) <= rotated_at + WAIT))
+
+        let Some(settled_at) = self.read_number(SETTLED_AT)?.map(Wall) else { return Ok(false) };
+        Ok(rotated_at <= settled_at + RECOVERY && settled_at <= rotated_at + WAIT)
     }
 
     fn read_number(&self, key: &'static str) -> Result<Option<u64>, CaError> {
-        let decode = |bytes: Vec<u8>| bytes.try_into().map_err(|_| CaError::Damaged(key));
-        self.meta(key)?.map(|bytes| decode(bytes).map(u64::from_be_bytes)).transpose()
+        let Some(bytes) = self.meta(key)? else { return Ok(None) };
+        let bytes = bytes.try_into().map_err(|_| CaError::Damaged(key))?;
+        Ok(Some(u64::from_be_bytes(bytes)))
     }
+}
+
+/// A file whose name starts with [`MARKER`].
+struct Marker {
+    generation: u64,
+    path: PathBuf,
+}
+
+fn read_markers(dir: &Path) -> Result<Vec<Marker>, CaError> {
+    let mut markers = Vec::new();
+    for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
+        let name = entry.file_name();
+        let generation =
+            name.to_str().and_then(|name| name.strip_prefix(MARKER)?.parse::<u64>().ok());
+        if let Some(generation) = generation {
+            markers.push(Marker { generation, path: entry.path() });
+        }
+    }
+    Ok(markers)
 }

@@ -19,6 +19,7 @@ use redb::{ReadableTable, TableDefinition, WriteTransaction};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 /// Sequence number and hash → signed revocation list.
@@ -78,16 +79,21 @@ impl Ca {
         reason: &str,
         now: Wall,
     ) -> Result<Vec<MemberId>, CaError> {
-        let withdrawn = self.uninvite(invite, now);
-        let (write, invite) = (self.begin()?, invite.trim());
+        // Withdraw the invite first, so that it admits no new member after the scan.
+        let withdrawal = self.uninvite(invite, now);
+
+        let write = self.begin()?;
+        let invite = invite.trim();
         let mut admitted = records(&write, |row| {
             row.invite.as_ref().is_some_and(|id| id.eq_ignore_ascii_case(invite))
         })?;
 
         // Certificates outlive the record of their invite, and a rule has no record.
         let is_known = !admitted.is_empty() || invite.to_ascii_lowercase().starts_with("rule:");
-        if !is_known || !matches!(withdrawn, Err(CaError::NoInvite(_))) {
-            withdrawn?;
+        match withdrawal {
+            Ok(_) => {}
+            Err(CaError::NoInvite(_)) if is_known => {}
+            Err(error) => return Err(error),
         }
 
         // The rule of a workload that was recovered from its certificate follows from its scope.
@@ -97,8 +103,8 @@ impl Ca {
             }
         }
 
-        let admitted = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
-        let revoked = self.revoke_all(&write, &admitted, (reason, OPERATOR), now)?;
+        let members = admitted.iter().map(|(_, row)| row.id()).collect::<Result<_, _>>()?;
+        let revoked = self.revoke_all(&write, &members, reason, OPERATOR, now)?;
         write.commit()?;
         Ok(revoked)
     }
@@ -110,6 +116,8 @@ impl Ca {
     /// Returns a [`CaError`] if the database cannot be read.
     pub fn workloads_without_rule(&self, now: Wall) -> Result<Vec<MemberId>, CaError> {
         let write = self.begin()?;
+
+        // Records are ordered oldest first, so each member's latest certificate decides.
         let mut unknown = BTreeSet::new();
         for (_, row) in records(&write, |row| row.grant.scope.is_some())? {
             let id = row.id()?;
@@ -121,6 +129,7 @@ impl Ca {
                 unknown.insert(id);
             }
         }
+
         Ok(unknown.into_iter().collect())
     }
 
@@ -129,17 +138,23 @@ impl Ca {
         &self,
         write: &WriteTransaction,
         members: &BTreeSet<MemberId>,
-        audit: (&str, &str),
+        reason: &str,
+        from: &str,
         now: Wall,
     ) -> Result<Vec<MemberId>, CaError> {
+        let is_by_operator = from == OPERATOR;
         let mut ends = BTreeMap::new();
         for (_, row) in records(write, |row| row.id().is_ok_and(|id| members.contains(&id)))? {
-            if !is_revoked(write, &row.id()?)? {
-                let end = ends.entry(row.id()?).or_insert(now);
-                *end = self.end_of(&row, audit.1 == OPERATOR, now)?.max(*end);
+            let id = row.id()?;
+            if !is_revoked(write, &id)? {
+                let end = ends.entry(id).or_insert(now);
+                *end = self.end_of(&row, is_by_operator, now)?.max(*end);
             }
         }
-        ends.iter().try_for_each(|(id, until)| record_revocation(write, id, *until, audit, now))?;
+
+        for (id, until) in &ends {
+            record_revocation(write, id, *until, reason, from, now)?;
+        }
         self.sign_lists(&self.authority(), write, now)?;
         Ok(ends.into_keys().collect())
     }
@@ -163,11 +178,14 @@ impl Ca {
                 }
                 None => return Err(CaError::NoMember(id.to_string())),
             };
-            record_revocation(&write, id, until, (reason, OPERATOR), now)?;
+
+            record_revocation(&write, id, until, reason, OPERATOR, now)?;
             let set = self.sign_lists(&self.authority(), &write, now)?;
             write.commit()?;
             set
         };
+
+        // The entry of an earlier revocation may have ended, and be missing from every list.
         let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
         list.cloned().ok_or(CaError::Damaged("lists"))
     }
@@ -183,36 +201,53 @@ impl Ca {
         if !list.signed().verify(&RingVerifier, &root.key) {
             return Ok(false);
         }
+
         let write = self.begin()?;
-        // The restored CA may have renewed a certificate in the meantime.
-        let mut ends = BTreeMap::new();
-        for (_, row) in records(&write, |_| true)? {
-            let end = ends.entry(row.id()?.suffix()).or_insert(0);
-            *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
-        }
-        for RevocationEntry { id, until } in list.entries() {
-            let (member, detail) = match RoleChange::from_key(&id) {
-                Some(change) => (change.member, "a role change".to_owned()),
-                None => (id.suffix(), format!("{id} is revoked")),
-            };
-            let known = write
-                .open_table(REVOKED)?
-                .get(&id.0[..])?
-                .map(|row| RevocationRecord::decode(row.value()));
-            let mut row = match known.transpose()? {
-                Some(row) => row,
-                None => {
-                    log(&write, now, "recover", &detail, from)?;
-                    RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
-                }
-            };
-            row.until_ms = row.until_ms.max(until.0).max(ends.get(&member).copied().unwrap_or(0));
-            insert(&write, &id, &row)?;
-        }
+        self.merge_entries(&write, &list, from, now)?;
         write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
         self.sign_lists(&self.authority(), &write, now)?;
         write.commit()?;
         Ok(true)
+    }
+
+    /// Records the revocations and role changes in `list`. An existing entry is never shortened.
+    fn merge_entries(
+        &self,
+        write: &WriteTransaction,
+        list: &Revocations,
+        from: &str,
+        now: Wall,
+    ) -> Result<(), CaError> {
+        // The restored CA may have renewed a certificate since, and the entry must outlast it.
+        let mut ends = BTreeMap::new();
+        for (_, row) in records(write, |_| true)? {
+            let end = ends.entry(row.id()?.suffix()).or_insert(0);
+            *end = (row.not_after()? + self.grace(&row.grant)?).0.max(*end);
+        }
+
+        for RevocationEntry { id, until } in list.entries() {
+            let (suffix, detail) = match RoleChange::from_key(&id) {
+                Some(change) => (change.member, "a role change".to_owned()),
+                None => (id.suffix(), format!("{id} is revoked")),
+            };
+
+            let stored = write
+                .open_table(REVOKED)?
+                .get(&id.0[..])?
+                .map(|row| RevocationRecord::decode(row.value()));
+            let mut row = match stored.transpose()? {
+                Some(row) => row,
+                None => {
+                    log(write, now, "recover", &detail, from)?;
+                    RevocationRecord { at_ms: now.0, until_ms: 0, reason: String::new() }
+                }
+            };
+
+            let renewable_until_ms = ends.get(&suffix).copied().unwrap_or(0);
+            row.until_ms = row.until_ms.max(until.0).max(renewable_until_ms);
+            insert(write, &id, &row)?;
+        }
+        Ok(())
     }
 
     /// Returns the revocation lists that the CA currently distributes.
@@ -231,11 +266,12 @@ impl Ca {
         &self,
         table: &impl ReadableTable<(u64, &'static [u8]), &'static [u8]>,
     ) -> Result<RevocationSet, CaError> {
-        let (params, mut set) = (self.root().params, RevocationSet::default());
+        let params = self.root().params;
+        let mut set = RevocationSet::default();
         for entry in table.iter()? {
             let list = Revocations::parse(entry?.1.value(), &params);
             let list = list.map_err(|_| CaError::Damaged("lists"))?;
-            // Lists were dropped when the set was saved, so no entry needs to end now.
+            // Redundant lists were dropped before the set was saved. At time 0, no entry has ended.
             set.insert(Arc::new(list), Wall(0), params.max_clock_skew());
         }
         Ok(set)
@@ -251,12 +287,14 @@ impl Ca {
         if let Ok(id) = text.parse() {
             return Ok(id);
         }
-        let not_found = || CaError::NoMember(text.to_owned());
+
         let lower = text.to_ascii_lowercase();
         let prefix = lower.strip_prefix("m-").unwrap_or(&lower);
         let read = self.read()?;
         let issued = read.open_table(ISSUED)?;
-        let (mut found, mut named) = (BTreeSet::new(), None);
+
+        let mut found = BTreeSet::new();
+        let mut named = None;
         for entry in issued.iter()? {
             let row = CertificateRecord::decode(entry?.1.value())?;
             let id = row.id()?;
@@ -269,10 +307,11 @@ impl Ca {
             }
         }
         found.extend(named);
-        match found.len() {
-            0 | 1 => found.pop_first().ok_or_else(not_found),
-            _ => Err(CaError::Ambiguous(text.to_owned())),
+
+        if found.len() > 1 {
+            return Err(CaError::Ambiguous(text.to_owned()));
         }
+        found.pop_first().ok_or_else(|| CaError::NoMember(text.to_owned()))
     }
 
     /// Returns the time until which a member could use or renew a certificate, assuming that it has
@@ -283,8 +322,11 @@ impl Ca {
         id: &MemberId,
         now: Wall,
     ) -> Result<Option<Wall>, CaError> {
-        let rows = records(write, |row| row.is_of(id))?;
-        rows.iter().try_fold(None, |end, (_, row)| Ok(Some(self.end_of(row, true, now)?).max(end)))
+        let mut until = None;
+        for (_, row) in records(write, |row| row.is_of(id))? {
+            until = until.max(Some(self.end_of(&row, true, now)?));
+        }
+        Ok(until)
     }
 
     /// Returns the time until which an entry against the holder of a certificate must be listed.
@@ -294,9 +336,13 @@ impl Ca {
         is_by_operator: bool,
         now: Wall,
     ) -> Result<Wall, CaError> {
-        // After a restore, the lifetime may be outdated, and a workload needs no certificate to enrol.
+        // The operator's entries last for at least the default lifetime, because the configured one
+        // may be outdated after a restore. Ephemeral members are exempt, unless they are workloads,
+        // which need no certificate to enrol again.
         let is_lasting = is_by_operator && (row.grant.scope.is_some() || !row.grant.ephemeral);
-        let lifetime = self.lifetime(&row.grant)?.max(MEMBER_VALIDITY * is_lasting.into());
+        let lifetime_min = if is_lasting { MEMBER_VALIDITY } else { Duration::ZERO };
+        let lifetime = self.lifetime(&row.grant)?.max(lifetime_min);
+
         Ok(row.not_after()?.max(now + lifetime) + self.grace(&row.grant)?)
     }
 
@@ -313,39 +359,34 @@ impl Ca {
         let skew = root.params.max_clock_skew();
         let mut table = write.open_table(LISTS)?;
         let mut set = self.load_lists(&table)?;
-        // The time makes the numbers increase across a restore.
-        let first = now.0.max(set.sequence().saturating_add(1));
+
+        // Using the time keeps sequence numbers increasing across a restore.
+        let first_sequence = now.0.max(set.sequence().saturating_add(1));
         if root.key != self.root().key {
             set = RevocationSet::default();
         }
-        let full: Vec<_> = set.lists().filter(|list| list.entries().len() == REVOKED_MAX).collect();
-        let mut entries = Vec::new();
-        for entry in write.open_table(REVOKED)?.iter()? {
-            let (id, row) = entry?;
-            let id = MemberId(
-                id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?,
-            );
-            let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
-            // Keep the entry until it has ended for every member, allowing for clock skew.
-            if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
-                entries.push(RevocationEntry { id, until });
-            }
-        }
+        let entries = entries_to_sign(write, &set, skew, now)?;
+
         let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
         let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
         let succession = if is_rotating || is_reissued { root.bundle() } else { Vec::new() };
+
+        // Without entries, one empty list is signed, which can still announce the root.
         let pages = entries.chunks(REVOKED_MAX).chain(entries.is_empty().then_some(&[][..]));
-        for (sequence, page) in (first..).zip(pages) {
+        for (sequence, page) in (first_sequence..).zip(pages) {
             let fields = RevocationFields {
                 sequence,
                 entries: page.to_vec(),
                 succession: succession.clone(),
             };
             let list = fields.sign(&root.params, &mut authority.key().clone());
-            set.insert(Arc::new(list.ok_or(CaError::Damaged("root"))?), now, skew);
+            let list = list.ok_or(CaError::Damaged("root"))?;
+            set.insert(Arc::new(list), now, skew);
         }
+
+        // The set has dropped the lists that the new ones make redundant.
         table.retain(|(_, hash), _| set.lists().any(|list| list.hash() == hash))?;
-        for list in set.lists().filter(|list| list.sequence() >= first) {
+        for list in set.lists().filter(|list| list.sequence() >= first_sequence) {
             table.insert((list.sequence(), &list.hash()[..]), list.signed().bytes())?;
         }
         Ok(set)
@@ -361,24 +402,52 @@ impl Ca {
     }
 }
 
+/// Returns the entries that must still be listed, except those that a full list in `set` covers.
+fn entries_to_sign(
+    write: &WriteTransaction,
+    set: &RevocationSet,
+    skew: Duration,
+    now: Wall,
+) -> Result<Vec<RevocationEntry>, CaError> {
+    let full: Vec<_> = set.lists().filter(|list| list.entries().len() == REVOKED_MAX).collect();
+
+    let mut entries = Vec::new();
+    for entry in write.open_table(REVOKED)?.iter()? {
+        let (id, row) = entry?;
+        let id =
+            MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
+        let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
+
+        // Keep the entry until it has ended for every member, allowing for clock skew.
+        if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
+            entries.push(RevocationEntry { id, until });
+        }
+    }
+    Ok(entries)
+}
+
 /// Records a revocation. The caller must sign the lists.
 fn record_revocation(
     write: &WriteTransaction,
     id: &MemberId,
     until: Wall,
-    (reason, from): (&str, &str),
+    reason: &str,
+    from: &str,
     now: Wall,
 ) -> Result<(), CaError> {
     let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
     let suffix = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+
     insert(write, id, &RevocationRecord { at_ms: now.0, until_ms: until.0, reason })?;
-    log(write, now, "revoke", &format!("{id}{suffix}"), from).map(drop)
+    log(write, now, "revoke", &format!("{id}{suffix}"), from)?;
+    Ok(())
 }
 
 pub(super) fn is_revoked(write: &WriteTransaction, id: &MemberId) -> Result<bool, CaError> {
     Ok(write.open_table(REVOKED)?.get(&id.0[..])?.is_some())
 }
 
+/// Stores an entry for the revocation lists, and stops handing out `id` as a contact.
 pub(super) fn insert(
     write: &WriteTransaction,
     id: &MemberId,
@@ -400,7 +469,9 @@ pub(super) fn records(
     for entry in write.open_table(ISSUED)?.iter()? {
         let (serial, row) = entry?;
         let row = CertificateRecord::decode(row.value())?;
-        found.extend(is_match(&row).then(|| (serial.value(), row)));
+        if is_match(&row) {
+            found.push((serial.value(), row));
+        }
     }
     Ok(found)
 }
@@ -411,17 +482,19 @@ pub(super) fn remove_withdrawn(
     id: &MemberId,
     grant: &mut Grant,
 ) -> Result<u64, CaError> {
-    let (keys, mut last) = (RoleChange::keys(id), grant.revision);
+    let keys = RoleChange::keys(id);
+    let mut last_revision = grant.revision;
     for entry in revoked.range(&keys.start().0[..]..=&keys.end().0[..])? {
         let key = entry?.0.value().try_into().ok().map(MemberId);
         let change = key
             .as_ref()
             .and_then(RoleChange::from_key)
             .ok_or(CaError::Damaged(RevocationRecord::NAME))?;
+
         change.apply(grant);
-        last = last.max(change.revision);
+        last_revision = last_revision.max(change.revision);
     }
-    Ok(last)
+    Ok(last_revision)
 }
 
 /// PEM label of a revocation list.
@@ -435,16 +508,15 @@ pub fn list_to_pem(list: &Revocations) -> String {
 /// Extracts the signed revocation lists from PEM without verifying them. Returns `None` if `text`
 /// contains no list, or a damaged one.
 pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
-    let (begin, end) = (format!("-----BEGIN {LABEL}-----"), format!("-----END {LABEL}-----"));
+    let begin = format!("-----BEGIN {LABEL}-----");
+    let end = format!("-----END {LABEL}-----");
     let decode = |block: &str| {
         let body: String = block.split_once(&end)?.0.split_whitespace().collect();
         BASE64.decode(body.as_bytes()).ok()
     };
-    text.split(&begin)
-        .skip(1)
-        .map(decode)
-        .collect::<Option<Vec<_>>>()
-        .filter(|lists| !lists.is_empty())
+
+    let lists = text.split(&begin).skip(1).map(decode).collect::<Option<Vec<_>>>()?;
+    (!lists.is_empty()).then_some(lists)
 }
 
 #[cfg(test)]

@@ -26,34 +26,46 @@ impl Ca {
         if is_revoked(&write, id)? {
             return Err(CaError::RevokedKey);
         }
+
         let last = records(&write, |row| row.is_of(id))?.pop();
-        let ((serial, mut row), until) = last
-            .zip(self.usable_until(&write, id, now)?)
-            .ok_or_else(|| CaError::NoMember(id.to_string()))?;
+        let until = self.usable_until(&write, id, now)?;
+        let (Some((serial, mut row)), Some(until)) = (last, until) else {
+            return Err(CaError::NoMember(id.to_string()));
+        };
         let grant = &mut row.grant;
+
         let revoked = write.open_table(REVOKED)?;
-        // The time makes revisions increase across a restore.
-        grant.revision = now.0.max(remove_withdrawn(&revoked, id, grant)? + 1);
+        let last_revision = remove_withdrawn(&revoked, id, grant)?;
+        // Using the time keeps revisions increasing across a restore.
+        grant.revision = now.0.max(last_revision + 1);
         let mut never_withdrawn = add.iter().fold(Grant::default(), Grant::with_role);
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
-        // A workload's other roles come from its rule, which may change.
-        let again =
+
+        // A withdrawn role is valid again only if it is marked as regranted (R14). All roles added
+        // to a workload are marked, because its other roles come from its rule, which may change.
+        let regranted =
             add.iter().filter(|role| grant.scope.is_some() || !never_withdrawn.has_role(role));
-        grant.regranted.extend(again.map(|role| (role.clone(), grant.revision)));
+        grant.regranted.extend(regranted.map(|role| (role.clone(), grant.revision)));
         grant.roles.extend(add.iter().cloned());
         if add.is_empty() && remove.is_empty() {
             return Ok(row.grant);
         }
+
+        // Encoding validates the roles.
         remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::Grant)?;
+
         // A role that the database lacks is withdrawn too: it may have been granted after a backup.
-        for role in remove.iter().map(String::as_str).chain(remove.is_empty().then_some("")) {
+        // A change that only adds roles withdraws the empty role, so that the lists announce it.
+        let placeholder = remove.is_empty().then_some("");
+        for role in remove.iter().map(String::as_str).chain(placeholder) {
             let change = RoleChange::new(id, grant.revision, role);
             change.apply(grant);
             let entry = RevocationRecord { at_ms: now.0, until_ms: until.0, reason: String::new() };
             insert(&write, &change.key(), &entry)?;
         }
         grant.encode().map_err(CaError::Grant)?;
+
         log(&write, now, "roles", &format!("{id} gains {add:?} and loses {remove:?}"), OPERATOR)?;
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
         self.sign_lists(&self.authority(), &write, now)?;

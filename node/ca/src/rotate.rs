@@ -65,21 +65,30 @@ impl Ca {
     ) -> Result<Rotated, CaError> {
         let write = self.begin()?;
         self.check_settled(&write, now)?;
+
+        // A root carries only one former root, so the previous overlap must have ended everywhere.
         let old = self.authority();
         let margin = old.root().params.max_clock_skew() * 2;
         if let Some(former) = old.root().former().filter(|former| former.until + margin >= now) {
             let remaining = Duration::from_secs((former.until + margin).since(now).as_secs());
             return Err(CaError::Rotating(remaining));
         }
+
         let until = (now + overlap).min(old.root().not_after);
         if until.since(now) < OVERLAP_MIN {
             return Err(CaError::ShortOverlap);
         }
+
         let params = old.root().params.with(change).map_err(AuthorityError::from)?;
-        let (from, to) = (backdated(now, params.max_clock_skew_s), now + ROOT_VALIDITY);
-        let authority = old.successor_with(&params, generate_key(), from, to, until)?;
+        let not_before = backdated(now, params.max_clock_skew_s);
+        let not_after = now + ROOT_VALIDITY;
+        let authority =
+            old.successor_with(&params, generate_key(), not_before, not_after, until)?;
+
         let mut lineage = self.lineage()?;
-        lineage.extend(old.root().former().map(|_| old.root().bundle()));
+        if old.root().former().is_some() {
+            lineage.push(old.root().bundle());
+        }
         lineage.drain(..lineage.len().saturating_sub(LINEAGE_MAX));
         {
             let mut meta = write.open_table(META)?;
@@ -87,6 +96,7 @@ impl Ca {
             meta.insert("lineage", &Lineage(lineage).encode()[..])?;
             meta.remove(REISSUED)?;
         }
+
         let root = authority.root().clone();
         let changed = if params == old.root().params {
             String::new()
@@ -98,8 +108,9 @@ impl Ca {
             root.generation,
             until.since(now).as_secs()
         );
-        let until = root.former().map_or(until, |former| former.until);
         log(&write, now, "rotate", &detail, OPERATOR)?;
+
+        let until = root.former().map_or(until, |former| former.until);
         let list = self.install(write, authority, now)?;
         Ok(Rotated { root, until, list })
     }
@@ -117,6 +128,7 @@ impl Ca {
         let params = self.root().params.with(change).map_err(AuthorityError::from)?;
         let authority =
             self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
+
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
@@ -128,13 +140,16 @@ impl Ca {
         if self.root().reissue(der, &RingVerifier).is_none() {
             return Ok(());
         }
+
         let write = self.begin()?;
         // The root may have changed before the lock was taken.
         let Some(root) = self.root().reissue(der, &RingVerifier) else { return Ok(()) };
         let authority = Authority::open(self.authority().key().clone(), &root.bundle())?;
+
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "recover", &describe(&root.params), from)?;
-        self.install(write, authority, now).map(drop)
+        self.install(write, authority, now)?;
+        Ok(())
     }
 
     /// Returns the bundles of the roots between the first and the current one, oldest first. They
@@ -154,16 +169,20 @@ impl Ca {
         write.open_table(META)?.insert("root", &authority.root().bundle()[..])?;
         let list = self.sign_lists(&authority, &write, now)?.lists().next().cloned();
         let list = list.ok_or(CaError::Damaged("lists"))?;
+
         {
             // Hold the lock across the commit, so that readers never see the old signer afterwards.
             let mut signer = self.authority.write().unwrap_or_else(PoisonError::into_inner);
             write.commit()?;
             *signer = Arc::new(authority);
         }
-        self.write_root().map(|()| list)
+
+        self.write_root()?;
+        Ok(list)
     }
 }
 
+/// Describes the parameters that can change, for the audit log.
 fn describe(params: &NetworkParams) -> String {
     let NetworkParams { patience_ms, preset, .. } = params;
     let audits = if params.audits { "on" } else { "off" };

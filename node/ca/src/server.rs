@@ -184,6 +184,7 @@ impl Builder {
 
     pub(crate) fn start_blocking(self) -> Result<Server, ServeError> {
         let Self { dir, network, listen, advertise, trust, contacts } = self;
+
         let bound =
             TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (local_addr, listener) =
@@ -191,9 +192,11 @@ impl Builder {
         if local_addr.ip().is_unspecified() && advertise.is_none() {
             return Err(ServeError::NoAddress(local_addr));
         }
+
         let address = advertise.unwrap_or_else(|| local_addr.to_string());
         let ca = open(&dir, network.as_ref())?;
         ca.set_address(&address)?;
+
         let shared = Arc::new(Shared {
             service: HttpApi::new(Arc::new(ca)).with_contacts(contacts).with_probing(),
             address,
@@ -205,6 +208,7 @@ impl Builder {
         });
         shared.service.ca().started_at.get_or_init(wall);
         shared.service.set_trust(trust);
+
         let accepting = shared.clone();
         let thread = thread::spawn(move || accept(listener, &accepting));
         Ok(Server { shared, local_addr, thread: Some(thread) })
@@ -331,10 +335,10 @@ impl Server {
         grant: Grant,
     ) -> Result<String, CaError> {
         let shared = self.shared.clone();
-        let invite = move || {
+        let create = move || {
             shared.service.ca().invite_with(&shared.address, uses, lifetime, &grant, wall())
         };
-        let invite = unblock(invite).await?;
+        let invite = unblock(create).await?;
         Ok(invite.to_string())
     }
 
@@ -398,6 +402,7 @@ impl Shared {
         {
             return Ok(config.clone());
         }
+
         let lineage = self
             .service
             .ca()
@@ -416,15 +421,18 @@ impl Shared {
     /// trigger rejections, and members can renew repeatedly, so both kinds of message are
     /// rate-limited. The audit log records every granted request.
     fn log(&self, from: IpAddr, response: &super::api::Response, is_check_in: bool) {
-        let (status, is_rejected) = (response.status, response.status != 200);
+        let status = response.status;
+        let is_rejected = status != 200;
         let body = if is_rejected { serde_json::from_slice(&response.body).ok() } else { None };
         let why = body.as_ref().and_then(|body: &serde_json::Value| body["error"].as_str());
+
         let mut log_throttles = self.log_throttles.lock().unwrap_or_else(PoisonError::into_inner);
         let suppressed = if is_check_in && !is_rejected {
             None
         } else {
             log_throttles[usize::from(is_rejected)].check(Instant::now())
         };
+
         match suppressed {
             Some(suppressed) => tracing::info!(%from, status, why, suppressed, "request"),
             None => tracing::debug!(%from, status, why, "request"),
@@ -444,6 +452,7 @@ async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     result.await.expect("blocking task does not panic")
 }
 
+/// Accepts connections until the server is stopped, then waits for their threads to exit.
 fn accept(listener: TcpListener, shared: &Arc<Shared>) {
     // Each connection thread holds a sender until it exits.
     let (alive, ended) = sync_channel::<()>(0);
@@ -452,13 +461,15 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>) {
         if shared.is_stopped.load(Ordering::Relaxed) {
             break;
         }
-        if let Err(error) =
-            accepted.and_then(|(stream, from)| spawn(stream, from.ip(), shared, alive.clone()))
-        {
+
+        let spawned =
+            accepted.and_then(|(stream, from)| spawn(stream, from.ip(), shared, alive.clone()));
+        if let Err(error) = spawned {
             tracing::debug!(%error, "failed to accept a connection");
             thread::park_timeout(ACCEPT_RETRY);
         }
     }
+
     drop(listener);
     shared.limiter.drain(STOP_TIMEOUT);
     drop(alive);
@@ -477,10 +488,13 @@ fn spawn(
     if Arc::strong_count(shared) > THREADS_MAX {
         return Ok(());
     }
-    let (stream, shared) = (Arc::new(stream), shared.clone());
+
+    let stream = Arc::new(stream);
+    let shared = shared.clone();
     let closing = stream.clone();
     let close = move || _ = closing.shutdown(Shutdown::Both);
     let Some(permit) = shared.limiter.admit(from, close) else { return Ok(()) };
+
     let serve = move || {
         let _alive = alive;
         // `shared` is dropped before `alive`, so that the database can be closed once all threads
@@ -502,6 +516,7 @@ fn handle_connection(
     let mut socket = TimedStream::new(stream.clone(), CONNECTION_TIMEOUT);
     let mut tls = shared.tls().and_then(ServerConnection::new).map_err(io::Error::other)?;
     let mut tls = rustls::Stream::new(&mut tls, &mut socket);
+
     let (is_check_in, response) = match http::read(&mut tls)? {
         Ok(request) => {
             let Some(_work) = permit.mark_busy() else { return Ok(()) };
@@ -517,9 +532,13 @@ fn handle_connection(
         Err(response) => (false, response),
     };
     shared.log(from, &response, is_check_in);
+
     http::write(&mut tls, &response)?;
     tls.conn.send_close_notify();
     tls.flush()?;
     stream.shutdown(Shutdown::Write)?;
-    io::copy(&mut socket.take(UNREAD_MAX), &mut io::sink()).map(drop)
+
+    // Closing the socket with unread data would make TCP discard the response.
+    io::copy(&mut socket.take(UNREAD_MAX), &mut io::sink())?;
+    Ok(())
 }

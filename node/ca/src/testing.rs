@@ -111,19 +111,23 @@ pub async fn network<R: Runtime>(
     };
     let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
-    let mut starts = (0..count).map(|n| {
+
+    let mut starts = (0..count).map(|index| {
         let builder = Builder::new(runtime.clone())
-            .data_dir(dir.path().join(n.to_string()))
+            .data_dir(dir.path().join(index.to_string()))
             .invite(&invite)
-            .single_runtime(true);
-        with(n, builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).start()
+            .single_runtime(true)
+            .bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        with(index, builder).start()
     });
+
     let mut members = Vec::new();
     // Start the first member on its own, so that the CA can hand it out as a contact to the rest.
     if let Some(first) = starts.next() {
         members.push(first.await?);
     }
     members.extend(try_join_all(starts).await?);
+
     wait_for_convergence(&runtime, &members).await?;
     Ok(Network { members, ca, _dir: dir })
 }
@@ -136,9 +140,10 @@ async fn wait_for_convergence(
     let waits = members
         .iter()
         .map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
-    let all = pin!(try_join_all(waits));
+    let converged = pin!(try_join_all(waits));
     let timeout = pin!(runtime.sleep_until(runtime.now() + JOIN_TIMEOUT));
-    match select(all, timeout).await {
+
+    match select(converged, timeout).await {
         Either::Left((result, _)) => Ok(result.map(drop)?),
         Either::Right(_) => Err(NetworkError::JoinTimeout),
     }
@@ -161,8 +166,7 @@ impl Network {
     /// If cancelled, everything that was started stops in the background.
     pub async fn stop(self) {
         // Ignore errors: some members may already have been stopped.
-        join_all(self.members.iter().map(|member| member.stop_with(std::time::Duration::ZERO)))
-            .await;
+        join_all(self.members.iter().map(|member| member.stop_with(Duration::ZERO))).await;
         self.ca.stop().await;
     }
 }

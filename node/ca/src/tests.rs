@@ -235,21 +235,26 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
         check_in(host.addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
             .expect("failed to check in")
     };
+
     let before = fetch_updates();
     assert!(
         before.revocations.is_empty() && before.contacts.is_some(),
         "no member has been revoked yet"
     );
+
     let signed = ca.revoke(&identity.id(), "stolen", *NOW).expect("failed to revoke");
     let after = fetch_updates();
     assert_eq!(after.revocations, [signed.signed().bytes()]);
     assert_eq!(after.contacts, None, "revoked member should get no contacts");
+
     let error = renew(host.addr(), &identity, *NOW + HOUR)
         .expect_err("renewal should fail after revocation");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
+
     let error = request(&host.invite(1), &identity.signer, None, *NOW)
         .expect_err("enrolment with a revoked key should fail");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
+
     let error = check_in(TestCa::start().addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
         .expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
@@ -259,9 +264,11 @@ fn r14_revoked_member_gets_revocations_but_cannot_renew() {
 fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     let host = TestCa::start();
     let ca = host.server.ca();
-    let (old_invite, old_root) = (host.invite(3), ca.root());
+    let old_invite = host.invite(3);
+    let old_root = ca.root();
     let (dir, mut store) = empty_store();
     let identity = enrol(&old_invite.to_string(), &mut store, &[], *NOW).expect("failed to enrol");
+
     let rotated = ca.rotate(HOUR, *NOW).expect("failed to rotate root");
     assert!(rotated.root == ca.root() && rotated.root.matches_fingerprint(&old_root.fingerprint));
     assert_eq!(rotated.until, *NOW + HOUR);
@@ -270,25 +277,30 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     let updates = check_in(host.addr(), &identity, Some(addr(1).into()), HOUR, *NOW)
         .expect("failed to check in");
     assert_eq!(updates.revocations, [rotated.list.signed().bytes()]);
+
     let renewed =
         renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;
     assert_eq!((renewed.id(), &renewed.root), (identity.id(), &ca.root()));
     assert!(
         !renewed.certificate.is_issued_by_former() && renewed.certificate.not_after > *NOW + HOUR
     );
+
     let again =
         renew(host.addr(), &renewed, *NOW).expect("failed to renew under the new root").identity;
     assert_eq!(again.certificate, renewed.certificate, "certificate should not be reissued");
+
     let late = request(&old_invite, &generate_key(), None, *NOW)
         .expect("old invite should remain valid")
         .identity;
     assert!(late.root == ca.root() && !late.certificate.is_issued_by_former());
+
     // Retrying after a lost response does not consume another use of the invite.
     let lost = request(&old_invite, &identity.signer, None, *NOW)
         .expect("retry with the same key should succeed")
         .identity;
     assert_eq!((lost.id(), lost.certificate.is_issued_by_former()), (identity.id(), false));
     assert_eq!(ca.invites(0, 9, *NOW).expect("failed to list invites")[0].left, 1);
+
     let new_invite = host.invite(1);
     assert_eq!(new_invite.fingerprint, ca.root().fingerprint);
     request(&new_invite, &generate_key(), None, *NOW).expect("new invite should be valid");
@@ -303,8 +315,10 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     assert!(
         stored.certificate.is_issued_by_former() && stored.certificate.not_after == *NOW + HOUR
     );
+
     save_identity(&renewed, dir.path()).expect("failed to save identity");
     assert_eq!(load_identity(dir.path()).expect("failed to load renewed identity").root, ca.root());
+
     write_root(&old_root);
     assert!(
         matches!(load_identity(dir.path()), Err(IdentityError::Certificate(_))),
@@ -314,9 +328,11 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
 
 #[test]
 fn r14_rotated_foreign_ca_is_not_accepted_as_successor() {
-    let (host, impostor) = (TestCa::start(), TestCa::start());
+    let host = TestCa::start();
+    let impostor = TestCa::start();
     let identity =
         request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+
     impostor.server.ca().rotate(HOUR, *NOW).expect("failed to rotate root");
     let error = renew(impostor.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");

@@ -25,6 +25,7 @@ pub(super) fn server_config(
     let root = authority.root();
     let mut serial = [0; 8];
     fill_random(&mut serial);
+
     // The leaf is valid for as long as the root. Its key is never persisted, so it does not outlive
     // this process.
     let leaf = authority.issue_service(
@@ -33,6 +34,7 @@ pub(super) fn server_config(
         root.not_after,
         u64::from_be_bytes(serial),
     );
+
     // Members that trust an earlier root follow the cross certificates. Other members ignore them.
     let mut chain = vec![CertificateDer::from(leaf), root.der().to_vec().into()];
     let earlier =
@@ -41,12 +43,14 @@ pub(super) fn server_config(
     for former in roots.iter().filter_map(Root::former) {
         chain.extend([former.cross(), former.root.der()].map(|der| der.to_vec().into()));
     }
+
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8(&key)));
     let provider = Arc::new(ifrit_node::internals::suites::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_single_cert(chain, key)?;
+
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -125,6 +125,7 @@ pub(super) struct Workload {
     pub(super) withheld: Option<Withheld>,
 }
 
+/// A name that a workload does not get, because another namespace has a claim to it.
 #[derive(Debug)]
 pub(super) struct Withheld {
     pub(super) name: String,
@@ -140,22 +141,12 @@ impl Trust {
     /// # Errors
     /// Fails without a change if a rule is invalid.
     pub fn set_rules(&mut self, rules: Vec<TrustRule>) -> Result<(), RuleError> {
-        for (at, rule) in rules.iter().enumerate() {
-            let problem = match rule.grant(&|_| Ok("x")) {
-                Err(error) => error.to_string(),
-                _ if rules[..at].iter().any(|other| other.id.eq_ignore_ascii_case(&rule.id)) => {
-                    "it is defined twice".into()
-                }
-                _ if rule.claims.is_empty() => {
-                    "without `claims`, it admits every workload of the issuer".into()
-                }
-                _ if rule.claims.keys().any(|key| !key.starts_with('/')) => {
-                    "claims are JSON pointers, such as \"/sub\"".into()
-                }
-                _ => continue,
-            };
-            return Err(RuleError { rule: rule.id.clone(), problem });
+        for (index, rule) in rules.iter().enumerate() {
+            if let Some(problem) = rule.problem(&rules[..index]) {
+                return Err(RuleError { rule: rule.id.clone(), problem });
+            }
         }
+
         self.rules = rules;
         Ok(())
     }
@@ -169,36 +160,22 @@ impl Trust {
         if crypto::CryptoProvider::try_get_default().is_none() {
             _ = crypto::rust_crypto::DEFAULT_PROVIDER.install_default();
         }
+
         self.keys.insert(issuer.into(), serde_json::from_slice(json)?);
         Ok(())
     }
 
+    /// Verifies a token, and applies the first rule that matches it.
     pub(super) fn verify(&self, token: &str, now: Wall) -> Result<Workload, TokenError> {
         let claims = self.verify_signature(token)?;
-        let time = |name: &str| {
-            claims[name]
-                .as_f64()
-                .map(|s| Wall((s * 1e3) as u64))
-                .ok_or_else(|| TokenError::Claim(name.into()))
-        };
-        let issued = time("iat")?;
-        if issued.max(claims.get("nbf").map_or(Ok(issued), |_| time("nbf"))?) > now + LEEWAY {
-            return Err(TokenError::Early);
+        let issued = check_validity(&claims, now)?;
+
+        let mut rules =
+            self.rules.iter().filter(|rule| rule.has_issuer_and_audience(&claims)).peekable();
+        if rules.peek().is_none() {
+            return Err(TokenError::Audience);
         }
-        if time("exp")?.min(issued + AGE_MAX) + LEEWAY < now {
-            return Err(TokenError::Expired);
-        }
-        let audience = &claims["aud"];
-        let audiences =
-            audience.as_array().map_or_else(|| std::slice::from_ref(audience), Vec::as_slice);
-        let mut rules = self
-            .rules
-            .iter()
-            .filter(|rule| {
-                claims["iss"] == rule.issuer && audiences.iter().any(|it| *it == rule.audience)
-            })
-            .peekable();
-        rules.peek().ok_or(TokenError::Audience)?;
+
         let claim = |pointer: &str| {
             let text = claims.pointer(pointer).and_then(Value::as_str);
             text.filter(|text| !text.is_empty()).ok_or_else(|| TokenError::Claim(pointer.into()))
@@ -211,7 +188,10 @@ impl Trust {
         let mut grant = rule.grant(&claim)?;
         let namespace = claim(rule.namespace_claim())?;
         let withheld = grant.name.as_ref().and_then(|name| self.withhold(name, rule, namespace));
-        grant.name.take_if(|_| withheld.is_some());
+        if withheld.is_some() {
+            grant.name = None;
+        }
+
         Ok(Workload {
             tag: digest(&[&rule.issuer, workload]),
             issued,
@@ -221,15 +201,17 @@ impl Trust {
         })
     }
 
-    /// Returns why `name` is withheld from a workload of the namespace `own`, if it is.
-    fn withhold(&self, name: &str, own_rule: &TrustRule, own: &str) -> Option<Withheld> {
+    /// Returns why `name` is withheld from a workload of `own_namespace`, if it is.
+    fn withhold(&self, name: &str, own_rule: &TrustRule, own_namespace: &str) -> Option<Withheld> {
         let patterns = self.rules.iter().filter_map(|rule| {
-            rule.names(if rule.id == own_rule.id { own } else { rule.fixed_namespace()? })
+            let namespace =
+                if rule.id == own_rule.id { own_namespace } else { rule.fixed_namespace()? };
+            rule.names(namespace)
         });
         let patterns: Vec<Names<'_>> = patterns.collect();
 
         let owners = name_owners(name, &patterns);
-        let is_own = |names: &&Names<'_>| names.namespace == (&own_rule.issuer, own);
+        let is_own = |names: &&Names<'_>| names.namespace == (&own_rule.issuer, own_namespace);
         let (issuer, namespace) = owners.iter().find(|names| !is_own(names))?.namespace;
         Some(Withheld {
             name: name.into(),
@@ -247,8 +229,9 @@ impl Trust {
     fn verify_signature(&self, token: &str) -> Result<Value, TokenError> {
         let unverified = insecure_decode::<Value>(token)
             .ok()
-            .filter(|it| matches!(it.header.alg, Algorithm::RS256 | Algorithm::ES256))
+            .filter(|decoded| matches!(decoded.header.alg, Algorithm::RS256 | Algorithm::ES256))
             .ok_or(TokenError::Malformed)?;
+
         // An issuer's URL may be discovered only together with its keys.
         let is_complete = self.rules.iter().all(|rule| self.keys.contains_key(&rule.issuer));
         let rule = self
@@ -256,20 +239,45 @@ impl Trust {
             .iter()
             .find(|rule| unverified.claims["iss"] == rule.issuer)
             .ok_or(if is_complete { TokenError::Issuer } else { TokenError::UnknownKey })?;
+
         let is_named = |key: &&Jwk| key.common.key_id == unverified.header.kid;
         let key = self
             .keys
             .get(&rule.issuer)
             .and_then(|set| set.keys.iter().find(is_named))
             .ok_or(TokenError::UnknownKey)?;
+
         // The caller checks the claims, because the library would read the system clock.
         let mut validation = Validation::new(unverified.header.alg);
         validation.required_spec_claims.clear();
-        (validation.validate_exp, validation.validate_aud) = (false, false);
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+
         let verified = DecodingKey::from_jwk(key)
             .and_then(|key| jsonwebtoken::decode(token, &key, &validation));
         Ok(verified.map_err(|_| TokenError::Signature)?.claims)
     }
+}
+
+/// Checks that a token is valid and fresh at `now`. Returns its issue time.
+fn check_validity(claims: &Value, now: Wall) -> Result<Wall, TokenError> {
+    let issued = time_claim(claims, "iat")?;
+    let not_before = if claims.get("nbf").is_some() { time_claim(claims, "nbf")? } else { issued };
+    if issued.max(not_before) > now + LEEWAY {
+        return Err(TokenError::Early);
+    }
+
+    let not_after = time_claim(claims, "exp")?.min(issued + AGE_MAX);
+    if not_after + LEEWAY < now {
+        return Err(TokenError::Expired);
+    }
+    Ok(issued)
+}
+
+/// Reads a claim that is given in seconds since the Unix epoch.
+fn time_claim(claims: &Value, name: &str) -> Result<Wall, TokenError> {
+    let seconds = claims[name].as_f64().ok_or_else(|| TokenError::Claim(name.into()))?;
+    Ok(Wall((seconds * 1e3) as u64))
 }
 
 /// Replaces each `{POINTER}` in `template` with that claim.
@@ -289,6 +297,30 @@ fn expand<'a>(
 }
 
 impl TrustRule {
+    /// Returns what is wrong with this rule, which follows the `earlier` ones.
+    fn problem(&self, earlier: &[Self]) -> Option<String> {
+        // A placeholder for every claim is enough to check the templates.
+        if let Err(error) = self.grant(&|_| Ok("x")) {
+            Some(error.to_string())
+        } else if earlier.iter().any(|other| other.id.eq_ignore_ascii_case(&self.id)) {
+            Some("it is defined twice".into())
+        } else if self.claims.is_empty() {
+            Some("without `claims`, it admits every workload of the issuer".into())
+        } else if self.claims.keys().any(|key| !key.starts_with('/')) {
+            Some("claims are JSON pointers, such as \"/sub\"".into())
+        } else {
+            None
+        }
+    }
+
+    /// Returns `true` if a token with these claims is from this rule's issuer and for its audience.
+    fn has_issuer_and_audience(&self, claims: &Value) -> bool {
+        // The claim is either one audience or an array of them.
+        let claim = &claims["aud"];
+        let audiences = claim.as_array().map_or_else(|| std::slice::from_ref(claim), Vec::as_slice);
+        claims["iss"] == self.issuer && audiences.iter().any(|audience| *audience == self.audience)
+    }
+
     fn namespace_claim(&self) -> &str {
         self.namespace.as_deref().unwrap_or("/kubernetes.io/namespace")
     }
@@ -312,11 +344,12 @@ impl TrustRule {
             required => Ok(required.map_or(ANY, String::as_str)),
         };
 
-        let parts =
-            expand(self.name.as_ref()?, &claim).ok()?.split(ANY).map(String::from).collect();
+        let pattern = expand(self.name.as_ref()?, &claim).ok()?;
+        let parts = pattern.split(ANY).map(String::from).collect();
         Some(Names { namespace: (&self.issuer, namespace), parts })
     }
 
+    /// Returns what this rule grants to a workload whose claims `claim` looks up.
     fn grant<'a>(
         &self,
         claim: &dyn Fn(&str) -> Result<&'a str, TokenError>,
@@ -324,15 +357,19 @@ impl TrustRule {
         let mut grant = Grant::default();
         for template in &self.roles {
             let role = expand(template, claim)?;
+            // Only the rule itself may grant these roles, never a claim.
             if role != *template && ["*", ROUTES_ROLE].contains(&&*role) {
                 return Err(TokenError::Claim(template.clone()));
             }
             grant.roles.insert(role);
         }
+
         grant.name = self.name.as_deref().map(|name| expand(name, claim)).transpose()?;
         grant.ephemeral = self.ephemeral.unwrap_or(true);
         let namespace = claim(self.namespace_claim())?;
         grant.scope = Some(u64::from_be_bytes(digest(&[&self.issuer, &self.id, namespace])));
+
+        // Encoding validates the name and the roles.
         grant.encode()?;
         Ok(grant)
     }

@@ -18,12 +18,21 @@ use std::collections::BTreeSet;
 
 /// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates, or a workload
 /// could wait for other ring positions.
-const WORKLOADS: TableDefinition<'_, &[u8], Binding> = TableDefinition::new("workloads");
+const WORKLOADS: TableDefinition<'_, &[u8], StoredBinding> = TableDefinition::new("workloads");
 
 /// Scope → the rule that has it. A certificate shows only its scope, and may outlive its record.
 const RULES: TableDefinition<'_, u64, &str> = TableDefinition::new("rules");
 
-type Binding = ([u8; 32], [u8; 65], u64);
+/// The fields of a [`Binding`], in order.
+type StoredBinding = ([u8; 32], [u8; 65], u64);
+
+/// The identity to which a workload is bound.
+struct Binding {
+    id: MemberId,
+    key: PublicKey,
+    /// Issue time of the workload's latest token.
+    issued: Wall,
+}
 
 impl Ca {
     /// Enrols a workload, or renews its certificate.
@@ -35,7 +44,8 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
-        let (write, key) = (self.begin()?, &holder.key);
+        let write = self.begin()?;
+        let key = &holder.key;
         let last = last_issued(&write, key)?;
         let history = load_history(&write, workload, holder, last.as_ref())?;
 
@@ -55,7 +65,8 @@ impl Ca {
         if let Some(last) = &last
             && self.is_recent(last, now)?
         {
-            write.commit().map_err(CaError::from)?; // the time of the token
+            // Commit even without a new certificate, to store the time of the token.
+            write.commit().map_err(CaError::from)?;
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
 
@@ -92,6 +103,8 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
+    /// Generates an ID that ends in the workload's tag. Fails shortly after a restore, because the
+    /// workload may have an identity or a revocation that the database lacks.
     fn new_id(
         &self,
         write: &WriteTransaction,
@@ -105,8 +118,11 @@ impl Ca {
         Ok(id)
     }
 
-    /// Revokes other workloads that hold the grant's name. Given the time of a new workload's token, these are the
-    /// earlier ones of its scope. For a member that a restored CA has recovered, they are those of all other scopes.
+    /// Revokes other workloads that hold the grant's name.
+    ///
+    /// For a new workload, `issued` is the time of its token, and it supersedes the holders in its
+    /// own scope whose tokens are older. For a member that a restored CA has recovered, `issued` is
+    /// `None`, and it supersedes the holders in all other scopes.
     pub(super) fn supersede(
         &self,
         write: &WriteTransaction,
@@ -115,24 +131,28 @@ impl Ca {
         issued: Option<Wall>,
         now: Wall,
     ) -> Result<(), CaError> {
-        let is_holder = |row: &CertificateRecord| {
+        let is_rival = |row: &CertificateRecord| {
             let names = row.grant.name.as_ref().zip(grant.name.as_ref());
-            names.is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
-                && (row.grant.scope == grant.scope) == issued.is_some()
+            let is_same_name =
+                names.is_some_and(|(theirs, ours)| theirs.eq_ignore_ascii_case(ours));
+            let is_same_scope = row.grant.scope == grant.scope;
+            is_same_name && if issued.is_some() { is_same_scope } else { !is_same_scope }
         };
-        let (mut earlier, issued) = (BTreeSet::new(), issued.unwrap_or(Wall(u64::MAX)));
-        for (_, row) in records(write, is_holder)? {
-            let holder = row.id()?;
-            let is_earlier = binding(write, tag(&holder))?.is_some_and(|(.., at)| at < issued.0);
-            if is_earlier
-                && holder != *id
-                && self.is_renewable(row.not_after()?, &row.grant, now)?
-            {
-                earlier.insert(holder);
+        let cutoff = issued.unwrap_or(Wall(u64::MAX));
+
+        let mut superseded = BTreeSet::new();
+        for (_, row) in records(write, is_rival)? {
+            let rival = row.id()?;
+            // Only workloads have a binding, so no other member is ever superseded.
+            let is_earlier =
+                binding(write, tag(&rival))?.is_some_and(|bound| bound.issued < cutoff);
+            if is_earlier && rival != *id && self.is_renewable(row.not_after()?, &row.grant, now)? {
+                superseded.insert(rival);
             }
         }
-        if !earlier.is_empty() {
-            self.revoke_all(write, &earlier, ("superseded", &id.to_string()), now)?;
+
+        if !superseded.is_empty() {
+            self.revoke_all(write, &superseded, "superseded", &id.to_string(), now)?;
         }
         Ok(())
     }
@@ -144,16 +164,7 @@ fn load_history(
     holder: &Holder,
     last: Option<&CertificateRecord>,
 ) -> Result<History, CaError> {
-    let recorded = last.map(|row| {
-        let (id, not_after) = (row.id()?, row.not_after()?);
-        let mut grant = row.grant.clone();
-        if !row.marks_added_roles && grant.revision > 0 {
-            let added = grant.roles.difference(&workload.grant.roles);
-            grant.regranted.extend(added.map(|role| (role.clone(), row.grant.revision)));
-        }
-        Ok::<_, CaError>(Issued { id, grant, not_after, rule: row.invite.clone() })
-    });
-
+    let recorded = last.map(|row| load_issued(row, workload)).transpose()?;
     let presented = holder.previous.as_ref().map(|certificate| Issued {
         id: certificate.id,
         grant: certificate.grant(),
@@ -162,11 +173,27 @@ fn load_history(
     });
 
     Ok(History {
-        recorded: recorded.transpose()?,
+        recorded,
         presented,
-        bound: binding(write, &workload.tag)?.map(|(id, key, _)| (MemberId(id), PublicKey(key))),
+        bound: binding(write, &workload.tag)?.map(|bound| (bound.id, bound.key)),
         is_revoked: is_tag_revoked(write, &workload.tag)?,
     })
+}
+
+/// Converts the record of a workload's certificate for the [`policy`].
+fn load_issued(row: &CertificateRecord, workload: &Workload) -> Result<Issued, CaError> {
+    let id = row.id()?;
+    let not_after = row.not_after()?;
+
+    // Version 0.2.0 did not mark the roles that the operator had added. If the operator has changed
+    // the roles, all that the rule does not grant count as added.
+    let mut grant = row.grant.clone();
+    if !row.marks_added_roles && grant.revision > 0 {
+        let added = grant.roles.difference(&workload.grant.roles);
+        grant.regranted.extend(added.map(|role| (role.clone(), row.grant.revision)));
+    }
+
+    Ok(Issued { id, grant, not_after, rule: row.invite.clone() })
 }
 
 /// Records a workload's identity and token. Returns `false` if it has another identity.
@@ -176,12 +203,14 @@ pub(super) fn bind(
     key: &PublicKey,
     issued: Wall,
 ) -> Result<bool, CaError> {
-    let (bound_id, bound_key, at) = binding(write, tag(id))?.unwrap_or((id.0, key.0, 0));
-    let is_same = (bound_id, bound_key) == (id.0, key.0);
-    if is_same {
-        write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, at.max(issued.0)))?;
-    }
-    Ok(is_same)
+    let latest = match binding(write, tag(id))? {
+        Some(bound) if bound.id != *id || bound.key != *key => return Ok(false),
+        Some(bound) => bound.issued.max(issued),
+        None => issued,
+    };
+
+    write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, latest.0))?;
+    Ok(true)
 }
 
 fn record_rule(write: &WriteTransaction, workload: &Workload) -> Result<(), CaError> {
@@ -198,13 +227,19 @@ pub(super) fn rule_of(write: &WriteTransaction, grant: &Grant) -> Result<Option<
 }
 
 fn binding(write: &WriteTransaction, tag: &[u8]) -> Result<Option<Binding>, CaError> {
-    Ok(write.open_table(WORKLOADS)?.get(tag)?.map(|row| row.value()))
+    let stored = write.open_table(WORKLOADS)?.get(tag)?.map(|row| row.value());
+    Ok(stored.map(|(id, key, issued_ms)| Binding {
+        id: MemberId(id),
+        key: PublicKey(key),
+        issued: Wall(issued_ms),
+    }))
 }
 
 fn is_tag_revoked(write: &WriteTransaction, tag: &[u8]) -> Result<bool, CaError> {
     Ok(write.open_table(REVOKED_TAGS)?.get(tag)?.is_some())
 }
 
+/// Returns the second half of an ID, which for a workload is its [tag](Workload::tag).
 fn tag(id: &MemberId) -> &[u8] {
     &id.0[16..]
 }

@@ -288,6 +288,7 @@ fn r14_renewal_never_shortens_expiry() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
     let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+
     ca.set_lifetime(HOUR).expect("write succeeds");
     let new = ca
         .renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
@@ -301,6 +302,7 @@ fn r14_renewal_keeps_id_and_key() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
     let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+
     let immediate = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW).expect("renewal succeeds");
     assert_eq!(immediate.certificate, old, "immediate renewal should return the same certificate");
     let soon = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 9);
@@ -308,11 +310,13 @@ fn r14_renewal_keeps_id_and_key() {
         soon.expect("renewal succeeds").is_duplicate,
         "early renewal should return the same certificate"
     );
+
     let new = ca
         .renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
         .expect("renewal succeeds")
         .certificate;
-    let (old_parsed, new_parsed) = (parse(&ca, &old), parse(&ca, &new));
+    let old_parsed = parse(&ca, &old);
+    let new_parsed = parse(&ca, &new);
     assert_eq!((old_parsed.id, old_parsed.key()), (new_parsed.id, new_parsed.key()));
     assert!(new_parsed.supersedes(&old_parsed) && new_parsed.not_after > old_parsed.not_after);
 
@@ -327,6 +331,7 @@ fn r14_renewal_keeps_id_and_key() {
         "expired"
     );
     assert!(is_rejected(ca.renew(b"garbage", &generate_csr(&key), "10.0.0.9", NOW)));
+
     let (_other_dir, other) = temp_ca();
     let foreign =
         enrol(&other, &invite(&other, 1), &key, NOW).expect("enrolment succeeds").certificate;
@@ -463,15 +468,14 @@ fn departed_members_serve_only_as_fallback_contacts() {
 #[test]
 fn r14_revoked_member_is_listed_until_certificates_expire() {
     let (dir, ca) = temp_ca();
-    let (invite, key) = (invite(&ca, 9), generate_key());
+    let invite = invite(&ca, 9);
+    let key = generate_key();
     let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
     let id = parse(&ca, &old).id;
-    let other = parse(
-        &ca,
-        &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
-    )
-    .id;
+    let other = enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds");
+    let other = parse(&ca, &other.certificate).id;
     ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
+
     assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError::NoMember(_))));
     assert_eq!(ca.find(&id.to_string()[..12]).expect("prefix is unique"), id);
     assert!(matches!(ca.find("m-77"), Err(CaError::NoMember(_))));
@@ -485,6 +489,7 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
         [(id, until)],
         "entry should last for the grace period of the renewed certificate"
     );
+
     assert_eq!(ca.revoke(&id, "again", NOW + HOUR * 2).expect("revocation is idempotent"), list);
     assert!(matches!(enrol(&ca, &invite, &key, NOW), Err(Refusal::Revoked)));
     assert!(matches!(
@@ -503,6 +508,7 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
         [CertificateState::Revoked, CertificateState::Current, CertificateState::Revoked]
     );
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].detail, format!("{id}: stolenlaptop"));
+
     let later = ca.revoke(&other, "", until + HOUR).expect("revocation succeeds");
     assert!(later.sequence() > list.sequence() && !later.contains(&id) && later.contains(&other));
     let row = ca.certificates(0, 1, until + HOUR).expect("read succeeds");
@@ -518,9 +524,10 @@ fn r14_restored_ca_can_revoke_unknown_member() {
     let (_dir, ca) = temp_ca();
     let unknown = MemberId([7; 32]);
     assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError::NoMember(_))));
+
     let list = ca.revoke_unknown(&unknown, "", NOW).expect("unknown ID is accepted");
-    let until: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
-    assert_eq!(until, [(unknown, NOW + MEMBER_VALIDITY + RENEWAL_GRACE)]);
+    let entries: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
+    assert_eq!(entries, [(unknown, NOW + MEMBER_VALIDITY + RENEWAL_GRACE)]);
 }
 
 #[test]
@@ -528,27 +535,30 @@ fn r14_sequence_increases_when_clock_goes_backwards() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
     let member = || {
-        parse(
-            &ca,
-            &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
-        )
-        .id
+        let enrolled = enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds");
+        parse(&ca, &enrolled.certificate).id
     };
-    let [first, second] = [member(), member()];
-    let first = ca.revoke(&first, "", NOW + HOUR).expect("revocation succeeds").sequence();
-    assert_eq!(ca.revoke(&second, "", NOW).expect("revocation succeeds").sequence(), first + 1);
+    let first = member();
+    let second = member();
+
+    let sequence = ca.revoke(&first, "", NOW + HOUR).expect("revocation succeeds").sequence();
+    assert_eq!(ca.revoke(&second, "", NOW).expect("revocation succeeds").sequence(), sequence + 1);
 }
 
 #[test]
 fn r14_rotations_do_not_overlap_and_survive_restart() {
     let (dir, ca) = temp_ca();
-    let (invite, old) = (invite(&ca, 9), ca.root());
+    let invite = invite(&ca, 9);
+    let old = ca.root();
     let member =
         |ca: &Ca| enrol(ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate;
-    let (first, second) = (member(&ca), member(&ca));
+    let first = member(&ca);
+    let second = member(&ca);
     let id = parse(&ca, &first).id;
+
     assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError::ShortOverlap)));
     assert_eq!(ca.root(), old);
+
     let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("revocation succeeds");
     let rotated = ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let root = ca.root();
@@ -557,6 +567,7 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
     assert!(rotated.list.signed().verify(&P256Verifier, &root.key));
     assert_eq!(rotated.list.entries().len(), 1, "list should keep existing revocations");
     assert_eq!(rotated.list.succession(), root.bundle());
+
     let margin = old.params.max_clock_skew() * 2;
     assert!(matches!(ca.rotate(HOUR, NOW + HOUR + margin), Err(CaError::Rotating(_))));
     drop(ca);
@@ -570,14 +581,16 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
         [&rotated.list]
     );
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].what, "rotate");
+
     let rows = ca.certificates(0, 9, NOW).expect("read succeeds");
     assert!(rows.iter().all(|row| row.former && row.not_after_ms == (NOW + HOUR).0), "{rows:?}");
     let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("read succeeds");
     assert_eq!(late[0].state, CertificateState::Expired, "certificate should expire with its root");
 
     let key = generate_key();
-    let mine = ca.issue(&key.public_key(), NOW).expect("certificate is issued").certificate;
-    assert!(!parse(&ca, &mine).is_issued_by_former());
+    let third = ca.issue(&key.public_key(), NOW).expect("certificate is issued").certificate;
+    assert!(!parse(&ca, &third).is_issued_by_former());
+
     let end = NOW + HOUR + margin + HOUR;
     let later = ca.rotate(HOUR, end).expect("the overlap is over");
     assert_eq!(later.root.generation, 3);
@@ -592,18 +605,21 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
             (CertificateState::Current, true)
         ]
     );
+
     let list = ca.revoke(&id, "", end).expect("revocation succeeds");
     assert_eq!(list.succession(), ca.root().bundle());
-    let quiet = ca.revoke(&parse(&ca, &mine).id, "", end + HOUR * 3).expect("revocation succeeds");
+    let quiet = ca.revoke(&parse(&ca, &third).id, "", end + HOUR * 3).expect("revocation succeeds");
     assert!(quiet.succession().is_empty(), "new root should no longer be announced");
 }
 
 #[test]
 fn r14_used_invite_is_rejected_after_the_grace_period() {
     let (_dir, ca) = temp_ca();
-    let (invite, key) = (invite(&ca, 1), generate_key());
+    let invite = invite(&ca, 1);
+    let key = generate_key();
     enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
     ca.rotate(HOUR, NOW).expect("first rotation succeeds");
+
     let max_clock_skew = ca.root().params.max_clock_skew();
     let late =
         enrol(&ca, &invite, &key, NOW + MEMBER_VALIDITY + RENEWAL_GRACE + max_clock_skew * 2);
@@ -611,6 +627,7 @@ fn r14_used_invite_is_rejected_after_the_grace_period() {
         matches!(late, Err(Refusal::ExpiredInvite)),
         "certificate should have expired: {late:?}"
     );
+
     let new =
         enrol(&ca, &invite, &key, NOW + HOUR).expect("certificate is still renewable").certificate;
     assert!(!parse(&ca, &new).is_issued_by_former());

@@ -77,13 +77,16 @@ fn name_is_unique_until_its_holder_is_gone() {
 fn r14_expired_certificate_renews_only_within_the_grace_period() {
     let (_dir, ca) = temp_ca();
     ca.set_grace(DAY).expect("write succeeds");
-    let (lasting, ephemeral) =
-        (member(&ca, &Grant::default(), NOW), member(&ca, &Grant::default().ephemeral(), NOW));
+    let lasting = member(&ca, &Grant::default(), NOW);
+    let ephemeral = member(&ca, &Grant::default().ephemeral(), NOW);
+
     assert_eq!(ephemeral.1.not_after, NOW + MINUTE * 50);
     assert!(matches!(renew(&ca, &ephemeral, NOW + MINUTE * 61), Err(Refusal::NotRenewable)));
+
     let end = lasting.1.not_after + DAY;
     assert!(matches!(renew(&ca, &lasting, end + HOUR), Err(Refusal::NotRenewable)));
     renew(&ca, &lasting, end).expect("grace period has not ended");
+
     // A read-only directory keeps presenting its first certificate.
     renew(&ca, &lasting, end + DAY * 200).expect("latest certificate is valid");
 }
@@ -100,11 +103,14 @@ fn r14_restored_ca_recognises_its_certificates_and_merges_its_revocations() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let grant = Grant::default().with_role("db");
-    let (good, bad) = (member(&ca, &grant, NOW), member(&ca, &grant, NOW));
+    let good = member(&ca, &grant, NOW);
+    let bad = member(&ca, &grant, NOW);
     let list = ca.revoke(&bad.1.id, "", NOW).expect("revocation succeeds");
+
     let later = NOW + DAY * 200;
     let renewed = renew(&restored, &good, later).expect("certificate is recognised");
     assert_eq!((renewed.id, renewed.grant()), (good.1.id, grant));
+
     // The revoked member is faster than the members that hold the list.
     let sneaked = renew(&restored, &bad, later).expect("revocation is not known yet");
     assert!(restored.merge(list.signed().bytes(), "", later).expect("write succeeds"));
@@ -133,9 +139,11 @@ fn r16_restore_over_the_existing_file_is_detected() {
     drop(ca);
     let path = dir.path().join(DATABASE_FILE);
     let saved = fs::read(&path).expect("read succeeds");
+
     let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, Some(0));
     drop(ca);
+
     fs::write(&path, saved).expect("write succeeds");
     let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(join(&ca, &invite(&ca, 1), 1, NOW).1.contacts.others, None);
@@ -145,11 +153,14 @@ fn r16_restore_over_the_existing_file_is_detected() {
 fn r14_restored_ca_rotates_only_after_check_ins_and_keeps_later_members() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
-    let [online, offline] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
+    let online = member(&ca, &Grant::default(), NOW);
+    let offline = member(&ca, &Grant::default(), NOW);
+
     renew(&restored, &online, NOW).expect("member is recognised");
     assert!(matches!(restored.rotate(HOUR, NOW), Err(CaError::Restored)));
     let named = restored.invite_with("ca:1", 1, HOUR, &Grant::default().with_name("db-1"), NOW);
     assert!(matches!(named, Err(CaError::Restored)));
+
     restored.rotate(HOUR, NOW + MINUTE).expect("rotation succeeds");
     assert!(matches!(renew(&restored, &offline, NOW + DAY), Err(Refusal::NotRenewable)));
     assert!(renew(&restored, &offline, NOW + MINUTE * 2).is_ok());
@@ -173,10 +184,12 @@ fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
     let (_copy, thief) = backup(&dir);
     let known = member(&ca, &Grant::default(), NOW);
     ca.rotate(HOUR, NOW).expect("rotation succeeds");
+
     let forged = member(&thief, &Grant::default(), NOW);
     for now in [NOW, NOW + DAY] {
         assert!(matches!(renew(&ca, &forged, now), Err(Refusal::NotRenewable)));
     }
+
     // Even during the overlap, the former key can neither take over an id nor add a role.
     let admin = Grant::default().with_role("admin");
     let forge = |key: P256Signer| {
@@ -194,6 +207,7 @@ fn r14_former_root_certificate_renews_after_the_overlap_only_with_its_record() {
         renew(&ca, &forge(known.0.clone()), NOW).expect("key is known").grant(),
         Grant::default()
     );
+
     ca.rotate(HOUR, NOW + DAY).expect("rotation succeeds");
     let renewed = renew(&ca, &known, NOW + DAY * 2).expect("member is in the database");
     assert!(renewed.id == known.1.id && !renewed.is_issued_by_former());
@@ -204,12 +218,15 @@ fn r14_timing_change_keeps_certificates_and_blocks_no_rotation() {
     let (dir, ca) = temp_ca();
     let (_copy, restored) = backup(&dir);
     let (_, certificate) = member(&ca, &Grant::default(), NOW);
+
     let to_wan = ParamsChange { preset: Some(Preset::Wan), ..ParamsChange::default() };
     let list = ca.change_params(to_wan, NOW).expect("timing is valid");
     assert_eq!((list.succession(), ca.root().params.patience_ms), (&ca.root().bundle()[..], 8_000));
     assert_eq!(parse(&ca, certificate.der()), certificate);
+
     restored.recover_root(ca.root().der(), "", NOW).expect("write succeeds");
     assert_eq!(restored.root(), ca.root());
+
     ca.rotate(HOUR, NOW).expect("rotation is not blocked");
     let slower = ParamsChange { patience: Some(Duration::from_secs(9)), ..ParamsChange::default() };
     ca.change_params(slower, NOW).expect("change is not blocked");
@@ -231,9 +248,11 @@ fn r14_revocations_are_unlimited_and_survive_a_rotation() {
                 .sign(&ca.root().params, &mut ca.authority().key().clone());
         ca.merge(list.expect("list is full").signed().bytes(), "", NOW).expect("write succeeds");
     }
+
     let (_, stolen) = member(&ca, &Grant::default(), NOW);
     let list = ca.revoke(&stolen.id, "", NOW).expect("revocation succeeds");
     assert_eq!(list.entries().len(), 1, "full lists should not be signed again");
+
     ca.rotate(HOUR, NOW).expect("rotation succeeds");
     let set = ca.revocations().expect("read succeeds");
     assert_eq!(set.entries().len(), 2 * REVOKED_MAX + 1);
@@ -321,7 +340,9 @@ fn r14_repeated_revocation_outlasts_a_lifetime_that_was_raised_after_the_backup(
 -> Result<(), Refusal> {
     let (dir, ca) = temp_ca();
     ca.set_lifetime(DAY)?;
-    let (holder, (_copy, restored)) = (member(&ca, &Grant::default(), NOW), backup(&dir));
+    let holder = member(&ca, &Grant::default(), NOW);
+    let (_copy, restored) = backup(&dir);
+
     ca.set_lifetime(DAY * 365)?;
     let renewed = renew(&ca, &holder, NOW + DAY)?;
     assert!(
