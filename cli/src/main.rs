@@ -28,12 +28,15 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     let cli = Cli::read();
     let out = Out::new(cli.json);
+
     if let Some(level) = cli.command.log_level() {
-        let wanted =
-            std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<LogFilter>().ok());
-        let filter = wanted.unwrap_or_else(|| level.parse().expect("default log level is valid"));
+        let filter = std::env::var("RUST_LOG")
+            .ok()
+            .and_then(|filter| filter.parse::<LogFilter>().ok())
+            .unwrap_or_else(|| level.parse().expect("default log level is valid"));
         Logging::start(&filter, LogFormat::Text);
     }
+
     let code = match cli.command.run(out) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error::is_broken_pipe(&error) => ExitCode::SUCCESS,
@@ -43,6 +46,7 @@ fn main() -> ExitCode {
             ExitCode::from(code)
         }
     };
+
     output::stream::flush();
     code
 }

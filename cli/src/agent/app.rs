@@ -39,6 +39,7 @@ pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
         log: Mutex::default(),
         has_warned: AtomicBool::new(false),
     });
+
     let shared = app.clone();
     Handlers::new()
         .on_request(move |context, body| shared.clone().request(context, body))
@@ -60,6 +61,7 @@ impl App {
             // The details describe this host, so they stay in its log.
             Failure::new(StatusCode::BAD_GATEWAY.as_u16().into(), text)
         };
+
         let stream = self
             .connect()
             .await
@@ -78,36 +80,39 @@ impl App {
     /// Delivers a broadcast at most once. While the application is not listening, broadcasts queue
     /// up to the agent's limit, and it is then told how many it has missed.
     async fn broadcast(self: Arc<Self>, client: WeakClient, broadcast: Broadcast) {
-        let missed = |count: u64, author: Option<MemberId>| {
-            let headers = [("ifrit-kind", "missed".into()), ("ifrit-missed", count.to_string())];
-            let from = author.map(|id| ("ifrit-from", id.to_string()));
-            (headers.into_iter().chain(from).collect(), Bytes::new())
-        };
         let (headers, body) = match broadcast {
             Broadcast::Message { author, run, sequence, timestamp, body, .. } => {
                 let Ok(client) = client.upgrade() else { return };
                 let Ok(grant) = client.query(move |node| node.view().grant(&author)).await else {
                     return;
                 };
-                let position = [
+
+                let mut headers = sender("broadcast", author, &grant);
+                headers.extend([
                     ("ifrit-run", run.to_string()),
                     ("ifrit-sequence", sequence.to_string()),
                     ("ifrit-timestamp", timestamp.0.to_string()),
-                ];
-                ([&sender("broadcast", author, &grant)[..], &position].concat(), body)
+                ]);
+                (headers, body)
             }
             Broadcast::Missed { author, from, to, .. } => {
-                missed(to.saturating_sub(from), Some(author))
+                (missed(to.saturating_sub(from), Some(author)), Bytes::new())
             }
-            Broadcast::Lagged { author, missed: count } => missed(count, author),
+            Broadcast::Lagged { author, missed: count } => (missed(count, author), Bytes::new()),
             // The signed messages are large and chosen by the peer, so they stay out of the log.
             Broadcast::Equivocation { author, .. } => {
                 let error =
                     anyhow::anyhow!("{author} signed two messages with one sequence number");
-                return self.warn("broadcast", &error);
+                self.warn("broadcast", &error);
+                return;
             }
-            _ => return self.warn("broadcast", &anyhow::anyhow!("unsupported notification")),
+            _ => {
+                self.warn("broadcast", &anyhow::anyhow!("unsupported notification"));
+                return;
+            }
         };
+
+        // Only connecting is retried: after a failed post, the application may have the broadcast.
         let stream = loop {
             match self.connect().await {
                 Ok(stream) => break stream,
@@ -115,6 +120,7 @@ impl App {
             }
             sleep(RETRY).await;
         };
+
         match timeout(HANDLER_TIMEOUT, self.post(stream, headers, body)).await {
             Ok(Ok((status, _))) if status.is_success() => {}
             Ok(Ok((status, _))) => self.warn("broadcast", &anyhow::anyhow!("{status}")),
@@ -144,7 +150,9 @@ impl App {
         for (name, value) in headers {
             request = request.header(HeaderName::from_static(name), value);
         }
-        let (head, body) = client::send(stream, request.body(Full::new(body))?).await?.into_parts();
+        let request = request.body(Full::new(body))?;
+
+        let (head, body) = client::send(stream, request).await?.into_parts();
         let body = client::read(body, REQUEST_MAX).await?;
 
         if head.status.is_success() && self.has_warned.swap(false, Ordering::Relaxed) {
@@ -165,7 +173,23 @@ impl App {
 /// Returns the headers that identify a sender. All of them come from its certificate.
 fn sender(kind: &str, id: MemberId, grant: &Grant) -> Headers {
     let roles = Vec::from_iter(grant.roles.iter().map(String::as_str)).join(",");
-    let headers =
-        [("ifrit-kind", kind.to_owned()), ("ifrit-from", id.to_string()), ("ifrit-roles", roles)];
-    headers.into_iter().chain(grant.name.clone().map(|name| ("ifrit-name", name))).collect()
+    let mut headers = vec![
+        ("ifrit-kind", kind.to_owned()),
+        ("ifrit-from", id.to_string()),
+        ("ifrit-roles", roles),
+    ];
+    if let Some(name) = &grant.name {
+        headers.push(("ifrit-name", name.clone()));
+    }
+    headers
+}
+
+/// Returns the headers that tell the application how many broadcasts it has missed.
+fn missed(count: u64, author: Option<MemberId>) -> Headers {
+    let mut headers =
+        vec![("ifrit-kind", "missed".to_owned()), ("ifrit-missed", count.to_string())];
+    if let Some(author) = author {
+        headers.push(("ifrit-from", author.to_string()));
+    }
+    headers
 }

@@ -6,10 +6,11 @@ use crate::{
 };
 use anyhow::{Context, bail, ensure};
 use axum::http::{
-    Request, StatusCode,
+    Request, Response, StatusCode,
     header::{ACCEPT, CONNECTION, HOST, LOCATION, USER_AGENT},
 };
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use ifrit_tokio::{Client, ServiceDefinition};
 use iri_string::types::{UriAbsoluteStr, UriReferenceStr};
 use serde::{Deserialize, Serialize};
@@ -42,24 +43,19 @@ impl Outcome {
     }
 }
 
-/// Performs a check once. Also returns whether a connection was refused, which proves that no server
-/// is listening.
+/// Performs a check once. Also returns whether a connection was refused, which proves that no
+/// server is listening.
 pub(super) async fn run(
     probe: &Probe,
     service: &ServiceDefinition,
     client: &Client,
 ) -> (Outcome, bool) {
-    let (advertised, mut targets) = (advertised(client).await, vec![probe.target.clone()]);
-    if probe.target.authority.is_none() {
-        let at = |addr: &SocketAddr| Target {
-            authority: Some(SocketAddr::new(addr.ip(), probe.target.port).to_string()),
-            host: addr.ip().to_string(),
-            ..probe.target.clone()
-        };
-        targets = service.addrs(&advertised).iter().map(at).collect();
-    }
-    let mut outcome = Outcome::failed("the agent does not advertise the instance's address");
+    let advertised = advertised(client).await;
+    let targets = targets(probe, service, &advertised);
     let deadline = Instant::now() + probe.timeout;
+
+    // Every target must pass, and there must be at least one.
+    let mut outcome = Outcome::failed("the agent does not advertise the instance's address");
     for target in targets {
         let result =
             timeout_at(deadline, attempt(probe, target.clone(), &advertised, deadline)).await;
@@ -69,14 +65,27 @@ pub(super) async fn run(
             }
             Err(error) => {
                 let kind = error.downcast_ref().map(io::Error::kind);
-                return (
-                    Outcome::failed(format!("{target}: {error:#}")),
-                    kind == Some(io::ErrorKind::ConnectionRefused),
-                );
+                let is_refused = kind == Some(io::ErrorKind::ConnectionRefused);
+                return (Outcome::failed(format!("{target}: {error:#}")), is_refused);
             }
         }
     }
     (outcome, false)
+}
+
+/// Returns the check's target if it names a host, or else a target for each of the instance's
+/// addresses.
+fn targets(probe: &Probe, service: &ServiceDefinition, advertised: &[SocketAddr]) -> Vec<Target> {
+    if probe.target.authority.is_some() {
+        return vec![probe.target.clone()];
+    }
+
+    let target_at = |addr: &SocketAddr| Target {
+        authority: Some(SocketAddr::new(addr.ip(), probe.target.port).to_string()),
+        host: addr.ip().to_string(),
+        ..probe.target.clone()
+    };
+    service.addrs(advertised).iter().map(target_at).collect()
 }
 
 /// Fails if the check targets another host.
@@ -93,13 +102,14 @@ async fn advertised(client: &Client) -> Vec<SocketAddr> {
     client.member(client.id()).await.ok().flatten().map(|me| me.addrs).unwrap_or_default()
 }
 
-/// Returns the target's addresses on this host. A client of the API must not reach other hosts through
-/// the agent.
+/// Returns the target's addresses on this host. A client of the API must not reach other hosts
+/// through the agent.
 async fn resolve(target: &Target, advertised: &[SocketAddr]) -> anyhow::Result<Vec<SocketAddr>> {
     let host = &target.host;
     let addrs = lookup_host((&**host, target.port))
         .await
         .with_context(|| format!("cannot resolve {host}"))?;
+
     let addrs = Vec::from_iter(
         addrs.filter(|addr| is_local(*addr) || advertised.iter().any(|own| own.ip() == addr.ip())),
     );
@@ -108,12 +118,17 @@ async fn resolve(target: &Target, advertised: &[SocketAddr]) -> anyhow::Result<V
 }
 
 fn is_local(addr: SocketAddr) -> bool {
+    addr.ip().is_loopback() || source_for(addr).is_ok_and(|source| source.ip() == addr.ip())
+}
+
+/// Returns the source address that the kernel selects for `addr`, without sending anything. A local
+/// address is its own source.
+fn source_for(addr: SocketAddr) -> io::Result<SocketAddr> {
     let any: IpAddr =
         if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    // This sends nothing. The kernel selects a local address as its own source.
-    let source =
-        || UdpSocket::bind((any, 0)).and_then(|it| it.connect(addr).and_then(|()| it.local_addr()));
-    addr.ip().is_loopback() || source().is_ok_and(|source| source.ip() == addr.ip())
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(addr)?;
+    socket.local_addr()
 }
 
 /// Connects from loopback if possible. MySQL and MariaDB ban any other client address after 100
@@ -127,12 +142,14 @@ async fn connect_bare(addr: SocketAddr) -> io::Result<TcpStream> {
         socket.bind((source, 0).into())?;
         socket.connect(addr).await
     };
+
     match timeout(LOOPBACK_TIMEOUT, from_loopback).await {
         Ok(Ok(stream)) => Ok(stream),
         _ => TcpStream::connect(addr).await,
     }
 }
 
+/// Checks one target, following redirects. Returns a description of the success.
 async fn attempt(
     probe: &Probe,
     mut target: Target,
@@ -146,42 +163,51 @@ async fn attempt(
                 .await?;
             return Ok("connected".into());
         }
+
         let stream = TcpStream::connect(&*addrs).await?;
-        let request = Request::builder()
-            .method(&probe.method)
-            .uri(&target.path)
-            .header(HOST, target.authority.as_deref().unwrap_or_default())
-            .header(USER_AGENT, "ifrit-health-check")
-            .header(ACCEPT, "*/*")
-            .header(CONNECTION, "close")
-            .body(Full::default())?;
-        let response = if target.scheme == "https" {
-            let name = probe.tls_server_name.as_ref().unwrap_or(&target.host);
-            let roots = (!probe.tls_skip_verify).then(tls::roots);
-            let stream = tls::connect(stream, name, roots).await;
-            client::send(
-                stream.context("TLS failed (see tls_server_name and tls_skip_verify)")?,
-                request,
-            )
-            .await
-        } else {
-            client::send(stream, request).await
-        };
-        let (head, mut body) = response?.into_parts();
-        // Servers log a reset connection as an error, so read the body, although it does not count.
-        tokio::spawn(timeout_at(
-            deadline,
-            async move { while let Some(Ok(_)) = body.frame().await {} },
-        ));
+        let (head, mut body) = send_request(probe, &target, stream).await?.into_parts();
+
+        // The body does not affect the result, but servers log a reset connection as an error.
+        let drain = async move { while let Some(Ok(_)) = body.frame().await {} };
+        tokio::spawn(timeout_at(deadline, drain));
+
         // Removing an instance that sheds load would overload the others.
         if head.status.is_success() || head.status == StatusCode::TOO_MANY_REQUESTS {
             return Ok(head.status.to_string());
         }
+
         let location = head.headers.get(LOCATION).filter(|_| head.status.is_redirection());
-        target =
-            location.and_then(|it| redirect(&target, it.to_str().ok()?)).context(head.status)?;
+        target = location
+            .and_then(|location| redirect(&target, location.to_str().ok()?))
+            .context(head.status)?;
     }
     bail!("more than {REDIRECTS_MAX} redirects")
+}
+
+/// Sends the request of an HTTP check, over TLS if the target requires it.
+async fn send_request(
+    probe: &Probe,
+    target: &Target,
+    stream: TcpStream,
+) -> anyhow::Result<Response<Incoming>> {
+    let request = Request::builder()
+        .method(&probe.method)
+        .uri(&target.path)
+        .header(HOST, target.authority.as_deref().unwrap_or_default())
+        .header(USER_AGENT, "ifrit-health-check")
+        .header(ACCEPT, "*/*")
+        .header(CONNECTION, "close")
+        .body(Full::default())?;
+    if target.scheme != "https" {
+        return Ok(client::send(stream, request).await?);
+    }
+
+    let name = probe.tls_server_name.as_ref().unwrap_or(&target.host);
+    let roots = (!probe.tls_skip_verify).then(tls::roots);
+    let stream = tls::connect(stream, name, roots)
+        .await
+        .context("TLS failed (see tls_server_name and tls_skip_verify)")?;
+    Ok(client::send(stream, request).await?)
 }
 
 /// Resolves a `Location` header (RFC 3986, section 5.2).

@@ -24,6 +24,7 @@ impl Logging {
             LogFormat::Text => lines.boxed(),
             LogFormat::Json => lines.json().with_span_list(false).boxed(),
         };
+
         tracing_subscriber::registry().with(filter).with(lines).init();
         Self(handle)
     }

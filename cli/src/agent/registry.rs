@@ -81,11 +81,33 @@ pub(crate) enum Change {
 
 struct Entry {
     own: Own,
-    /// Whether the settings have moved the service to another port. This one stays until that passes.
+    /// Whether the settings have moved the service to another port. The instance on the old port
+    /// stays listed until the new one passes.
     is_obsolete: bool,
     /// Runs the check, or waits for the TTL to expire.
     task: Option<Task>,
     log: LogThrottle,
+}
+
+impl Entry {
+    fn is_passing(&self) -> bool {
+        self.own.is_passing() == Some(true)
+    }
+
+    /// Returns `true` if the settings have moved the service, and the old port is not passing.
+    fn is_abandoned(&self) -> bool {
+        self.is_obsolete && !self.is_passing()
+    }
+
+    /// Returns `true` if this is a current, passing instance of the same service as `old`.
+    fn can_replace(&self, old: &Self) -> bool {
+        !self.is_obsolete && self.own.name == old.own.name && self.is_passing()
+    }
+
+    /// Returns `true` if the calling task is the one that checks this instance.
+    fn is_checked_by_current_task(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.0.id() == tokio::task::id())
+    }
 }
 
 /// A task that is aborted on drop.
@@ -101,8 +123,8 @@ impl Drop for Task {
 struct State {
     /// Oldest first.
     entries: Vec<Entry>,
-    /// The names of the services in maintenance. An application may deregister while it restarts, so they
-    /// need not have an instance.
+    /// The names of the services in maintenance. They need not have an instance, because an
+    /// application may deregister while it restarts.
     maintenance: BTreeSet<String>,
     /// Whether the agent is about to leave.
     is_withdrawn: bool,
@@ -119,22 +141,68 @@ impl State {
         self.entries.iter().position(|entry| is_match(&entry.own))
     }
 
+    fn has_service(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.own.name == name)
+    }
+
     /// Finds the instance `NAME:PORT`, or the only one of `NAME` that is not being replaced.
     fn find(&self, id: &str) -> Result<usize, ApiError> {
-        let full_id = |at: usize| {
-            let (name, port) = self.entries[at].own.key();
+        let full_id = |index: usize| {
+            let (name, port) = self.entries[index].own.key();
             format!("{name}:{port}")
         };
         let is_current = |entry: &Entry| entry.own.name == id && !entry.is_obsolete;
-        let found = (0..self.entries.len())
-            .filter(|at| is_current(&self.entries[*at]) || full_id(*at) == id);
-        match found.collect::<Vec<_>>()[..] {
+        let found: Vec<_> = (0..self.entries.len())
+            .filter(|&index| is_current(&self.entries[index]) || full_id(index) == id)
+            .collect();
+
+        match found[..] {
             [] => Err(unknown(id)),
-            [at] => Ok(at),
-            [at, ..] => Err(conflict(format!(
+            [index] => Ok(index),
+            [first, ..] => Err(conflict(format!(
                 "{id} has several instances: add the port, as in {}",
-                full_id(at)
+                full_id(first)
             ))),
+        }
+    }
+
+    /// Finds the oldest failed instance whose service also has a newer instance.
+    fn find_superseded(&self) -> Option<usize> {
+        self.entries.iter().enumerate().position(|(index, old)| {
+            let newer = &self.entries[index + 1..];
+            old.own.is_passing() == Some(false)
+                && newer.iter().any(|new| new.own.name == old.own.name)
+        })
+    }
+
+    /// Finds an obsolete instance that is not passing, or whose successor is.
+    fn find_replaced(&self) -> Option<usize> {
+        self.entries.iter().position(|old| {
+            old.is_obsolete
+                && (!old.is_passing() || self.entries.iter().any(|new| new.can_replace(old)))
+        })
+    }
+
+    /// Marks the configured instances of a service as obsolete, except the one on `port`.
+    fn mark_obsolete(&mut self, name: &str, port: u16) {
+        for entry in &mut self.entries {
+            if entry.own.is_configured && entry.own.name == name {
+                entry.is_obsolete = entry.own.registration.port != port;
+            }
+        }
+    }
+
+    /// Returns the contents of the file. An outcome is included only if another run may use it.
+    fn to_saved(&self) -> Saved {
+        let instance = |Entry { own, .. }: &Entry| Own {
+            outcome: own.valid_until.and_then(|_| own.outcome.clone()),
+            ..own.clone()
+        };
+        Saved {
+            instances: self.entries.iter().map(instance).collect(),
+            maintenance: self.maintenance.clone(),
+            providers: self.providers.clone(),
+            ..Saved::default()
         }
     }
 }
@@ -156,37 +224,42 @@ pub(crate) struct Registry {
 type CheckCounts = BTreeMap<(String, &'static str), u64>;
 
 impl Registry {
-    /// Resumes the saved instances, and then applies the settings as in a reload. A service that fails is logged: its
-    /// address or role may arrive later, and the others must be offered meanwhile.
+    /// Resumes the saved instances, and then applies the settings as in a reload.
+    ///
+    /// A service that fails is only logged: its address or role may arrive later, and the others
+    /// must be offered meanwhile.
     pub(crate) async fn start(
         client: Client,
         dir: &Path,
         saved: Saved,
         configured: &[ServiceSetting],
     ) -> Arc<Self> {
-        let (dir, instances, changed) = (dir.to_owned(), saved.instances.clone(), Notify::new());
-        let state =
-            Mutex::new(State { maintenance: saved.maintenance.clone(), ..State::default() });
-        let saved = Mutex::new(saved);
+        let instances = saved.instances.clone();
+        let state = State { maintenance: saved.maintenance.clone(), ..State::default() };
         let registry = Arc::new(Self {
             client,
-            dir,
-            state,
-            saved,
+            dir: dir.to_owned(),
+            state: Mutex::new(state),
+            saved: Mutex::new(saved),
             is_unsaved: AtomicBool::new(false),
-            changed,
+            changed: Notify::new(),
             checks: Default::default(),
         });
+
         for own in instances {
             let name = own.name.clone();
-            if let Err(error) = registry.insert(&mut *registry.state.lock().await, own).await {
+            let mut state = registry.state.lock().await;
+            if let Err(error) = registry.insert(&mut state, own).await {
                 tracing::error!("failed to restore the service {name}: {error}");
             }
         }
-        // Targets are not validated, because names may not resolve yet. The checks report such errors.
+
+        // Targets are not validated, because names may not resolve yet. The checks report such
+        // errors.
         if let Err(error) = registry.configure(configured, BTreeMap::new()).await {
             tracing::error!("not offering every service yet: {error}");
         }
+
         tokio::spawn(registry.clone().maintain());
         registry
     }
@@ -199,67 +272,79 @@ impl Registry {
     ) -> Result<(), ApiError> {
         let mut invalid = BTreeMap::new();
         for ServiceSetting { name, registration } in configured {
-            invalid.extend(self.validate(registration).await.err().map(|error| (name, error)));
+            if let Err(error) = self.validate(registration).await {
+                invalid.insert(name, error);
+            }
         }
+
         self.configure(configured, invalid).await
     }
 
     /// Fails if the check targets another host. May wait for DNS, so the state must not be locked.
     async fn validate(&self, registration: &Registration) -> Result<(), ApiError> {
         let Ok(Some(Plan::Probe(probe))) = registration.plan() else { return Ok(()) };
-        let valid = check::validate(&probe, &self.client).await;
-        valid.map_err(|error| ApiError::bad_request(format!("{error:#}")))
+        check::validate(&probe, &self.client)
+            .await
+            .map_err(|error| ApiError::bad_request(format!("{error:#}")))
     }
 
+    /// Applies the settings. The services in `invalid` fail with the given error. If several
+    /// services fail, returns the last error.
     async fn configure(
         self: &Arc<Self>,
         configured: &[ServiceSetting],
         mut invalid: BTreeMap<&String, ApiError>,
     ) -> Result<(), ApiError> {
-        let names: BTreeSet<_> = configured.iter().map(|service| &service.name).collect();
         let mut state = self.state.lock().await;
-        while let Some(at) = state.position(|own| own.is_configured && !names.contains(&own.name)) {
-            let name = state.entries[at].own.name.clone();
-            state.maintenance.remove(&name);
-            self.remove(&mut state, at).await?;
-        }
+        self.remove_unconfigured(&mut state, configured).await?;
+
         let mut result = Ok(());
         for ServiceSetting { name, registration } in configured {
-            let key = (&**name, registration.port);
-            if state.position(|own| own.key() == key && !own.is_configured).is_some() {
+            let own = Own::new(name.clone(), registration.clone(), true);
+            if state.position(|known| known.key() == own.key() && !known.is_configured).is_some() {
                 tracing::warn!("the settings replace the API's registration of the service {name}");
             }
-            let own = Own::new(name.clone(), registration.clone(), true);
+
             let inserted = match invalid.remove(name) {
                 Some(error) => Err(error),
                 None => self.insert(&mut state, own).await,
             };
             match inserted {
-                Ok(_) => {}
-                // The CA can grant the role at any time, and withdrawing one must not stop the agent.
+                Ok(_) => state.mark_obsolete(name, registration.port),
+                // The CA can grant the role at any time, and its loss must not stop the agent.
                 Err(error) if error.status == StatusCode::FORBIDDEN => {
                     tracing::error!("not offering the service {name} yet: {error}");
-                    continue;
                 }
                 Err(error) => {
                     result = Err(ApiError::new(error.status, format!("service {name}: {error}")));
-                    continue;
                 }
             }
-            for entry in
-                state.entries.iter_mut().filter(|it| it.own.is_configured && it.own.name == *name)
-            {
-                entry.is_obsolete = entry.own.key() != key;
-            }
         }
-        // Such a port could otherwise pass later, and be listed as the newest.
-        while let Some(at) =
-            state.entries.iter().position(|it| it.is_obsolete && it.own.is_passing() != Some(true))
-        {
-            self.remove(&mut state, at).await?;
+
+        // An abandoned port could otherwise pass later, and be listed as the newest instance.
+        while let Some(index) = state.entries.iter().position(Entry::is_abandoned) {
+            self.remove(&mut state, index).await?;
         }
+
         self.changed.notify_one();
         result
+    }
+
+    /// Removes the services that came from the settings, but are no longer in them.
+    async fn remove_unconfigured(
+        &self,
+        state: &mut State,
+        configured: &[ServiceSetting],
+    ) -> Result<(), ApiError> {
+        let names: BTreeSet<_> = configured.iter().map(|service| &service.name).collect();
+        while let Some(index) =
+            state.position(|own| own.is_configured && !names.contains(&own.name))
+        {
+            let name = state.entries[index].own.name.clone();
+            state.maintenance.remove(&name);
+            self.remove(state, index).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn list(&self) -> Vec<LocalService> {
@@ -269,7 +354,11 @@ impl Registry {
             registration: own.registration.clone(),
             configured: own.is_configured,
             health: state.health(own),
-            output: own.outcome.as_ref().map_or("no result yet", |it| &it.output).to_owned(),
+            output: own
+                .outcome
+                .as_ref()
+                .map_or("no result yet", |outcome| &outcome.output)
+                .to_owned(),
         };
         state.entries.iter().map(row).collect()
     }
@@ -283,13 +372,16 @@ impl Registry {
     }
 
     fn count_check(&self, service: &str, is_passing: bool) {
+        // Both counters are created at once, so that the metrics report the other one as zero.
         let mut checks = self.checks();
         for (result, is_match) in [("passed", is_passing), ("failed", !is_passing)] {
             *checks.entry((service.to_owned(), result)).or_default() += u64::from(is_match);
         }
     }
 
-    /// Applies and saves a change. `id` is a name, or to deregister also `NAME:PORT`. Not cancel safe.
+    /// Applies and saves a change. Not cancel safe.
+    ///
+    /// `id` is the name of a service. [`Change::Deregister`] also accepts `NAME:PORT`.
     pub(crate) async fn apply(
         self: Arc<Self>,
         id: String,
@@ -298,40 +390,55 @@ impl Registry {
         if let Change::Register(registration) = &change {
             self.validate(registration).await?;
         }
+
         let mut state = self.state.lock().await;
         let delay = match change {
-            Change::Maintenance(is_on) => {
-                if state.position(|own| own.name == id).is_none()
-                    && !state.maintenance.contains(&id)
-                {
-                    return Err(unknown(&id));
-                }
-                let before = state.maintenance.clone();
-                state.maintenance.remove(&id);
-                state.maintenance.extend(is_on.then_some(id));
-                let published = self.publish_all(&state).await;
-                if published.is_err() {
-                    // Some instances may have changed.
-                    state.maintenance = before;
-                    self.publish_all(&state).await?;
-                }
-                published?
-            }
+            Change::Maintenance(is_on) => self.set_maintenance(&mut state, id, is_on).await?,
             Change::Register(registration) => {
                 self.register(&mut state, Own::new(id, *registration, false)).await?
             }
             Change::Deregister => {
-                let at = state.find(&id)?;
-                check_mutable(&state.entries[at].own)?;
-                self.remove(&mut state, at).await?
+                let index = state.find(&id)?;
+                check_mutable(&state.entries[index].own)?;
+                self.remove(&mut state, index).await?
             }
         };
         drop(state);
-        Ok(Applied { persisted: self.save().await, delay_ms: delay.as_millis() as u64 })
+
+        let persisted = self.save().await;
+        Ok(Applied { persisted, delay_ms: delay.as_millis() as u64 })
+    }
+
+    /// Starts or ends the maintenance of a service. Undoes the change if it cannot be published.
+    async fn set_maintenance(
+        &self,
+        state: &mut State,
+        name: String,
+        is_on: bool,
+    ) -> Result<Duration, ApiError> {
+        if !state.has_service(&name) && !state.maintenance.contains(&name) {
+            return Err(unknown(&name));
+        }
+
+        let before = state.maintenance.clone();
+        if is_on {
+            state.maintenance.insert(name);
+        } else {
+            state.maintenance.remove(&name);
+        }
+
+        let published = self.publish_all(state).await;
+        if published.is_err() {
+            // Some instances may already have been published with the new health.
+            state.maintenance = before;
+            self.publish_all(state).await?;
+        }
+        published
     }
 
     async fn register(self: &Arc<Self>, state: &mut State, new: Own) -> Result<Duration, ApiError> {
-        for known in state.entries.iter().map(|it| &it.own).filter(|it| it.name == new.name) {
+        for known in state.entries.iter().map(|entry| &entry.own).filter(|own| own.name == new.name)
+        {
             check_mutable(known)?;
             if known.key() == new.key() && known.definition().ips != new.definition().ips {
                 return Err(conflict(
@@ -339,6 +446,7 @@ impl Registry {
                 ));
             }
         }
+
         self.insert(state, new).await
     }
 
@@ -350,20 +458,25 @@ impl Registry {
         output: String,
     ) -> Result<(), ApiError> {
         let mut state = self.state.lock().await;
-        let at = state.find(&id)?;
-        let Entry { own, task, .. } = &mut state.entries[at];
+        let index = state.find(&id)?;
+        let Entry { own, task, .. } = &mut state.entries[index];
         let Ok(Some(Plan::Ttl(ttl))) = own.registration.plan() else {
             return Err(conflict(format!(
                 r#"{id} has no TTL check: register it with "check": {{"ttl": "10s"}}"#
             )));
         };
+
+        // `spawn` reads the new deadline. Replacing the task cancels the previous expiry.
         own.valid_until = Some(SystemTime::now() + ttl);
         *task = is_passing.then(|| self.spawn(Plan::Ttl(ttl), own));
+
         let has_changed = own.is_passing() != Some(is_passing);
         self.count_check(&own.name, is_passing);
-        self.record(&mut state, at, Outcome { is_passing, output }).await?;
+        self.record(&mut state, index, Outcome { is_passing, output }).await?;
         drop(state);
-        // A crash must not undo a failure. A later deadline alone can wait.
+
+        // A new result is saved at once, because a crash must not undo a failure. If only the
+        // deadline has moved, `maintain` saves it later.
         if has_changed {
             self.save().await;
         }
@@ -381,16 +494,18 @@ impl Registry {
         !state.entries.is_empty()
     }
 
-    /// Stops the checks and saves the TTL deadlines. For a restart in place, also saves the other results
-    /// and the [`Saved::providers`].
+    /// Stops the checks and saves the TTL deadlines. For a restart in place, also saves the other
+    /// results and the [`Saved::providers`].
     pub(crate) async fn close(&self, restart: Option<BTreeSet<MemberId>>) {
         let mut state = self.state.lock().await;
         let valid_until = restart.as_ref().map(|_| SystemTime::now() + RESULT_LIFETIME);
         for Entry { own, task, .. } in &mut state.entries {
-            (*task, own.valid_until) = (None, own.valid_until.or(valid_until));
+            *task = None;
+            own.valid_until = own.valid_until.or(valid_until);
         }
         state.providers = restart.unwrap_or_default();
         drop(state);
+
         if timeout(CLOSE_TIMEOUT, self.save()).await.is_err() {
             tracing::warn!("timed out saving the services");
         }
@@ -403,64 +518,71 @@ impl Registry {
         mut own: Own,
     ) -> Result<Duration, ApiError> {
         let plan = own.registration.plan().map_err(ApiError::bad_request)?;
-        let at = state.position(|known| known.key() == own.key());
-        let known = at.map(|at| &state.entries[at].own);
+        let index = state.position(|known| known.key() == own.key());
+        let known = index.map(|index| &state.entries[index].own);
         let is_repeated = known.is_some_and(|known| known.registration == own.registration);
+
         if let Some(known) = known {
-            (own.outcome, own.valid_until) = (known.outcome.clone(), known.valid_until);
+            own.outcome = known.outcome.clone();
+            own.valid_until = known.valid_until;
         }
         own.valid_until = match plan {
+            // Registering again may shorten the TTL, but only a report extends it.
             Some(Plan::Ttl(ttl)) => {
-                own.valid_until.into_iter().chain([SystemTime::now() + ttl]).min()
+                let latest = SystemTime::now() + ttl;
+                Some(own.valid_until.map_or(latest, |deadline| deadline.min(latest)))
             }
             _ => None,
         };
         if plan.is_none() {
             own.outcome = Some(Outcome { is_passing: true, output: "no check".into() });
         }
+
+        // Publish first, so that a refusal leaves the entries unchanged.
         let delay = self.publish(&own, state.health(&own)).await?;
-        let task = match at {
-            Some(at) if is_repeated => state.entries[at].task.take(),
+
+        let task = match index {
+            Some(index) if is_repeated => state.entries[index].task.take(),
             _ => plan.map(|plan| self.spawn(plan, &own)),
         };
         let entry = Entry { own, is_obsolete: false, task, log: LogThrottle::default() };
-        match at {
-            Some(at) => state.entries[at] = entry,
+        match index {
+            Some(index) => state.entries[index] = entry,
             None => state.entries.push(entry),
         }
+
         // Processes that crash never deregister, so keep a slot free for their next successor.
-        let is_superseded = |(at, old): &(usize, &Entry)| {
-            old.own.is_passing() == Some(false)
-                && state.entries[at + 1..].iter().any(|new| new.own.name == old.own.name)
-        };
         if state.entries.len() >= SERVICES_MAX
-            && let Some((at, _)) = state.entries.iter().enumerate().find(is_superseded)
+            && let Some(superseded) = state.find_superseded()
         {
-            self.remove(state, at).await?;
+            self.remove(state, superseded).await?;
         }
         Ok(delay)
     }
 
-    async fn remove(&self, state: &mut State, at: usize) -> Result<Duration, ApiError> {
-        let Own { name, registration, .. } = state.entries.remove(at).own;
-        if state.position(|own| own.name == name).is_none() {
+    async fn remove(&self, state: &mut State, index: usize) -> Result<Duration, ApiError> {
+        let Own { name, registration, .. } = state.entries.remove(index).own;
+        if !state.has_service(&name) {
             self.checks().retain(|(service, _), _| *service != name);
         }
 
         Ok(self.client.services().deregister(name, registration.port).await?.delay)
     }
 
+    /// Starts the task that runs an instance's check, or waits for its TTL to expire.
     fn spawn(self: &Arc<Self>, plan: Plan, own: &Own) -> Task {
-        let (registry, service) = (self.clone(), own.definition());
-        let remaining = own.valid_until.and_then(|at| at.duration_since(SystemTime::now()).ok());
+        let registry = self.clone();
+        let service = own.definition();
+        let remaining =
+            own.valid_until.and_then(|deadline| deadline.duration_since(SystemTime::now()).ok());
+
         let task = async move {
             match plan {
                 Plan::Probe(probe) => registry.probe(&probe, &service).await,
                 Plan::Ttl(ttl) => {
                     sleep(remaining.unwrap_or_default()).await;
-                    registry
-                        .on_checked(Outcome::failed(format!("no report within {ttl:?}")), true)
-                        .await;
+                    let outcome = Outcome::failed(format!("no report within {ttl:?}"));
+                    registry.on_checked(outcome, true).await;
                 }
             }
         };
@@ -468,13 +590,17 @@ impl Registry {
     }
 
     async fn probe(&self, probe: &Probe, service: &ServiceDefinition) {
-        let (mut ticks, mut failures) = (interval(probe.interval), 0u8);
+        let mut ticks = interval(probe.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut failures = 0u8;
+
         loop {
             ticks.tick().await;
             let (outcome, is_refused) = check::run(probe, service, &self.client).await;
+
             failures = if outcome.is_passing { 0 } else { failures.saturating_add(1) };
-            self.on_checked(outcome, is_refused || failures >= probe.failures).await;
+            let is_conclusive = is_refused || failures >= probe.failures;
+            self.on_checked(outcome, is_conclusive).await;
         }
     }
 
@@ -482,47 +608,60 @@ impl Registry {
     async fn on_checked(&self, mut outcome: Outcome, is_conclusive: bool) {
         let mut state = self.state.lock().await;
         // A task that was replaced while it was running may still get here.
-        let is_own = |entry: &Entry| {
-            entry.task.as_ref().is_some_and(|task| task.0.id() == tokio::task::id())
+        let Some(index) = state.entries.iter().position(Entry::is_checked_by_current_task) else {
+            return;
         };
-        let Some(at) = state.entries.iter().position(is_own) else { return };
-        self.count_check(&state.entries[at].own.name, outcome.is_passing);
+        self.count_check(&state.entries[index].own.name, outcome.is_passing);
 
-        outcome.is_passing |= !is_conclusive && state.entries[at].own.is_passing() == Some(true);
-        if let Err(error) = self.record(&mut state, at, outcome).await
-            && error.status != StatusCode::SERVICE_UNAVAILABLE
-            && state.entries[at].log.check(Instant::now().into_std()).is_some()
-        {
-            tracing::error!(
-                "failed to publish the health of {}: {error}",
-                state.entries[at].own.name
-            );
+        if !is_conclusive && state.entries[index].is_passing() {
+            outcome.is_passing = true;
+        }
+
+        let Err(error) = self.record(&mut state, index, outcome).await else { return };
+        let is_stopping = error.status == StatusCode::SERVICE_UNAVAILABLE;
+        let Entry { own, log, .. } = &mut state.entries[index];
+        if !is_stopping && log.check(Instant::now().into_std()).is_some() {
+            tracing::error!("failed to publish the health of {}: {error}", own.name);
         }
     }
 
-    async fn record(&self, state: &mut State, at: usize, outcome: Outcome) -> Result<(), ApiError> {
-        let own = Own { outcome: Some(outcome.clone()), ..state.entries[at].own.clone() };
-        if own.is_passing() != state.entries[at].own.is_passing() {
-            // A failure keeps the previous outcome, so that the next check publishes again.
+    /// Stores an outcome, and publishes the instance's health if the result has changed.
+    async fn record(
+        &self,
+        state: &mut State,
+        index: usize,
+        outcome: Outcome,
+    ) -> Result<(), ApiError> {
+        let own = Own { outcome: Some(outcome.clone()), ..state.entries[index].own.clone() };
+
+        if own.is_passing() != state.entries[index].own.is_passing() {
+            // If this fails, the previous outcome stays, so that the next check publishes again.
             self.publish(&own, state.health(&own)).await?;
             self.changed.notify_one();
 
-            // Every change is logged, so that the last line is true. Only local settings decide their rate.
-            let ((service, port), output) = (own.key(), outcome.output);
-            match outcome.is_passing {
-                true => tracing::info!(service, port, ?output, "check passed"),
-                false => tracing::warn!(service, port, ?output, "check failed"),
+            // Every change is logged, so that the last line is true. This needs no throttle,
+            // because only local settings determine the rate.
+            let (service, port) = own.key();
+            let output = outcome.output;
+            if outcome.is_passing {
+                tracing::info!(service, port, ?output, "check passed");
+            } else {
+                tracing::warn!(service, port, ?output, "check failed");
             }
         }
-        state.entries[at].own = own;
+
+        state.entries[index].own = own;
         Ok(())
     }
 
-    /// Publishes the oldest instance first, so that readers never fall back on it during a withdrawal.
+    /// Publishes every instance, even after an error. Returns the first error or the last delay.
+    ///
+    /// The oldest goes first, so that readers never fall back on it during a withdrawal.
     async fn publish_all(&self, state: &State) -> Result<Duration, ApiError> {
         let mut result = Ok(Duration::ZERO);
         for Entry { own, .. } in &state.entries {
-            result = result.and(self.publish(own, state.health(own)).await);
+            let published = self.publish(own, state.health(own)).await;
+            result = result.and(published);
         }
         result
     }
@@ -537,69 +676,57 @@ impl Registry {
         }
     }
 
-    /// Saves the results, and removes obsolete instances once their successors are published. Ends with
-    /// the member.
+    /// Saves the results, and removes obsolete instances once their successors are published. Ends
+    /// with the member.
     async fn maintain(self: Arc<Self>) -> Result<(), ApiError> {
         loop {
             self.changed.notified().await;
+
             let mut state = self.state.lock().await;
-            let is_replaced = |old: &Entry| {
-                let is_successor = |new: &Entry| {
-                    !new.is_obsolete
-                        && new.own.name == old.own.name
-                        && new.own.is_passing() == Some(true)
-                };
-                old.is_obsolete
-                    && (old.own.is_passing() != Some(true)
-                        || state.entries.iter().any(is_successor))
-            };
-            if let Some(at) = state.entries.iter().position(is_replaced) {
-                if self.client.query(|node| node.view().values_delay()).await?.is_zero() {
-                    self.remove(&mut state, at).await?;
+            if let Some(index) = state.find_replaced() {
+                let delay = self.client.query(|node| node.view().values_delay()).await?;
+                if delay.is_zero() {
+                    self.remove(&mut state, index).await?;
                 }
+                // Run again, to retry this instance or to find the next one.
                 self.changed.notify_one();
             }
             drop(state);
+
             let is_saved = self.save().await;
             sleep(if is_saved { SAVE_INTERVAL } else { LOG_INTERVAL }).await;
         }
     }
 
     /// Writes the file if it has changed. Returns `false` after logging a failure.
+    ///
+    /// Locks the state, so the caller must have released it.
     async fn save(&self) -> bool {
-        let (mut saved, state) = (self.saved.lock().await, self.state.lock().await);
-        let own = |Entry { own, .. }: &Entry| Own {
-            outcome: own.valid_until.and_then(|_| own.outcome.clone()),
-            ..own.clone()
-        };
-        let new = Saved {
-            instances: state.entries.iter().map(own).collect(),
-            maintenance: state.maintenance.clone(),
-            providers: state.providers.clone(),
-            ..Saved::default()
-        };
-        drop(state);
+        // The file is locked first, so that an older state never overwrites a newer one.
+        let mut saved = self.saved.lock().await;
+        let new = self.state.lock().await.to_saved();
         if new == *saved {
             self.on_saved();
             return true;
         }
-        let (dir, contents) = (self.dir.clone(), new.clone());
+
+        let dir = self.dir.clone();
+        let contents = new.clone();
         let result = spawn_blocking(move || contents.write(&dir))
             .await
             .unwrap_or_else(|error| Err(error.into()));
-        match &result {
-            Ok(()) => {
-                *saved = new;
-                self.on_saved();
-            }
-            Err(error) => {
-                self.is_unsaved.store(true, Ordering::Relaxed);
-                tracing::warn!("failed to save the services in {}: {error}", self.dir.display());
-                // This makes `maintain` try again.
-                self.changed.notify_one();
-            }
+
+        if let Err(error) = result {
+            self.is_unsaved.store(true, Ordering::Relaxed);
+            tracing::warn!("failed to save the services in {}: {error}", self.dir.display());
+            // This makes `maintain` try again.
+            self.changed.notify_one();
+            return false;
         }
-        result.is_ok()
+
+        *saved = new;
+        self.on_saved();
+        true
     }
 
     fn on_saved(&self) {
@@ -609,6 +736,7 @@ impl Registry {
     }
 }
 
+/// Fails if the instance comes from the settings, which the API cannot change.
 fn check_mutable(Own { name, is_configured, .. }: &Own) -> Result<(), ApiError> {
     if *is_configured {
         return Err(conflict(format!(

@@ -56,12 +56,15 @@ impl Own {
     }
 
     pub(super) fn is_passing(&self) -> Option<bool> {
-        self.outcome.as_ref().map(|it| it.is_passing)
+        self.outcome.as_ref().map(|outcome| outcome.is_passing)
     }
 
     pub(super) fn health(&self, is_in_maintenance: bool) -> Health {
+        if is_in_maintenance {
+            return Health::Maintenance;
+        }
+
         match self.is_passing() {
-            _ if is_in_maintenance => Health::Maintenance,
             Some(true) => Health::Passing,
             Some(false) => Health::Critical,
             None => Health::Pending,
@@ -84,19 +87,25 @@ impl Saved {
             }
             Self::default()
         });
-        let old = std::mem::take(&mut saved.services).into_iter();
-        saved.instances.extend(old.map(|(name, registration)| Own::new(name, registration, false)));
+
+        for (name, registration) in std::mem::take(&mut saved.services) {
+            saved.instances.push(Own::new(name, registration, false));
+        }
+
         let has_rebooted = saved.boot != boot_id();
         for own in &mut saved.instances {
-            let is_expired = own.valid_until < Some(SystemTime::now());
+            let is_expired = own.valid_until.is_none_or(|deadline| deadline < SystemTime::now());
             // A failed TTL check stays failed until the next report.
             let is_final = own.is_passing() == Some(false)
                 && matches!(own.registration.plan(), Ok(Some(Plan::Ttl(_))));
-            if has_rebooted || is_expired && !is_final {
-                (own.outcome, own.valid_until) = (None, None);
+            if has_rebooted || (is_expired && !is_final) {
+                own.outcome = None;
+                own.valid_until = None;
             }
         }
-        // The settings may have changed, so only an instance that is still listed precedes them.
+
+        // The settings may have changed, so a configured instance is resumed only if it is still
+        // listed. The others wait until the settings are applied.
         saved.instances.retain(|own| !own.is_configured || own.valid_until.is_some());
         saved
     }

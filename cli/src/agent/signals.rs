@@ -35,6 +35,7 @@ impl Signals {
                 _ = self.interrupt.recv() => {}
                 _ = self.terminate.recv() => {}
             }
+
             if self.last.is_none_or(|last| last.elapsed() > DEBOUNCE) {
                 self.last = Some(Instant::now());
                 return;
@@ -47,17 +48,20 @@ impl Signals {
 /// nor report a fault. Log rotation sends SIGUSR1, for example. Must be called within a runtime.
 pub(crate) fn ignore_stray_signals() -> std::io::Result<()> {
     use rustix::process::Signal as S;
+
     let named = [S::USR1, S::USR2, S::ALARM, S::VTALARM, S::PROF, S::IO, S::XCPU, S::XFSZ];
     for number in named.map(S::as_raw) {
         // The handler stays installed after its listener is dropped.
         drop(signal(SignalKind::from_raw(number))?);
     }
+
     #[cfg(target_os = "linux")]
     for number in libc::SIGRTMIN()..=libc::SIGRTMAX() {
         drop(signal(SignalKind::from_raw(number))?);
     }
     #[cfg(target_os = "linux")]
     drop(signal(SignalKind::from_raw(libc::SIGPWR))?);
+
     Ok(())
 }
 

@@ -57,6 +57,7 @@ pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
             return None;
         }
     };
+
     let cause = match exit_cause(status) {
         Some(Cause::Signal(9)) if oom_kills() > oom_kills_before => Some(Cause::OutOfMemory),
         cause => cause,
@@ -70,6 +71,7 @@ pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
             }
         }
     }
+
     Some(exit_code(status))
 }
 
@@ -88,6 +90,7 @@ fn run_child() -> anyhow::Result<(u32, ExitStatus)> {
         let systemd = Relay::new()?;
         let mut child = start(systemd.as_ref())?;
         let pid = child.id();
+
         let mut exit = spawn_blocking(move || child.wait());
         loop {
             select! {
@@ -106,6 +109,7 @@ fn start(systemd: Option<&Relay>) -> io::Result<Child> {
         .arg0(args.next().unwrap_or_default())
         .args(args)
         .env(SUPERVISOR_PID_VAR, std::process::id().to_string());
+
     if let Some(systemd) = systemd {
         // WATCHDOG_PID refers to the supervisor, not to the agent.
         command.env("NOTIFY_SOCKET", systemd.path()).env_remove("WATCHDOG_PID");
@@ -115,12 +119,17 @@ fn start(systemd: Option<&Relay>) -> io::Result<Child> {
 
 fn listen_for_signals() -> io::Result<mpsc::Receiver<Signal>> {
     super::signals::ignore_stray_signals()?;
+
     let (sender, received) = mpsc::channel(FORWARDED_SIGNALS.len());
     for number in FORWARDED_SIGNALS {
-        let (mut signals, sender) =
-            (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
+        let mut signals = signal(SignalKind::from_raw(number.as_raw()))?;
+        let sender = sender.clone();
         tokio::spawn(async move {
-            while signals.recv().await.is_some() && sender.send(number).await.is_ok() {}
+            while signals.recv().await.is_some() {
+                if sender.send(number).await.is_err() {
+                    break;
+                }
+            }
         });
     }
     Ok(received)
@@ -146,6 +155,7 @@ impl Relay {
         if env::var_os("NOTIFY_SOCKET").is_none() {
             return Ok(None);
         }
+
         let dir = tempfile::tempdir()?;
         let socket = UnixDatagram::bind(Self::path_in(dir.path()))?;
         Ok(Some(Self { socket, dir }))
@@ -162,9 +172,11 @@ impl Relay {
     /// Forwards a single notification.
     async fn forward(relay: Option<&Self>) {
         let Some(Self { socket, .. }) = relay else { return pending().await };
+
         let mut buffer = [0; NOTIFICATION_MAX];
         let received = socket.recv(&mut buffer).await;
         let text = received.ok().and_then(|len| std::str::from_utf8(&buffer[..len]).ok());
+
         if let Some(text) = text
             && let Err(error) = sd_notify::notify(&[NotifyState::Custom(text.trim_end())])
         {
@@ -184,6 +196,7 @@ fn oom_kills() -> Option<u64> {
             "memory" => format!("/sys/fs/cgroup/memory{path}/memory.oom_control"),
             _ => return None,
         };
+
         let text = std::fs::read_to_string(file).ok()?;
         text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
     })
@@ -194,12 +207,15 @@ pub(crate) struct Watch(Option<(Signals, u32)>);
 
 impl Watch {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let Some(supervisor_pid) = env::var(SUPERVISOR_PID_VAR).ok() else { return Ok(Self(None)) };
+        let Ok(supervisor_pid) = env::var(SUPERVISOR_PID_VAR) else { return Ok(Self(None)) };
+
         let signals = signal(PARENT_DEATH_SIGNAL.1)
             .context("failed to listen for the parent death signal")?;
         // On other platforms, the agent keeps running if its supervisor is killed.
         #[cfg(any(target_os = "linux", target_os = "freebsd"))]
         rustix::process::set_parent_process_death_signal(Some(PARENT_DEATH_SIGNAL.0))?;
+
+        // No signal arrives if the supervisor has exited before this point.
         let parent = parent_id();
         anyhow::ensure!(supervisor_pid == parent.to_string(), "the supervisor has exited");
         Ok(Self(Some((signals, parent))))
@@ -208,8 +224,9 @@ impl Watch {
     /// Completes when the supervisor is killed, which is the only way it can exit before the agent.
     pub(crate) async fn killed(&mut self) {
         let Some((signals, supervisor)) = &mut self.0 else { return pending().await };
-        // Anyone may send the signal. The kernel also sends it whenever the supervisor's thread
-        // that is the current parent exits, and only the last of those changes the parent's PID.
+
+        // The signal alone proves nothing. Anyone may send it, and the kernel sends it whenever the
+        // agent's parent thread exits. The parent's PID changes only with the last such thread.
         while parent_id() == *supervisor {
             signals.recv().await;
         }

@@ -64,7 +64,9 @@ pub(crate) async fn reloading<T>(reload: impl Future<Output = T>) -> T {
         let states: Vec<_> = [NotifyState::Reloading].into_iter().chain(now).collect();
         send(&states);
     }
+
     let result = reload.await;
+
     let stage = stage();
     if should_notify && *stage == Stage::Ready {
         send(&[NotifyState::Ready]);
@@ -79,15 +81,18 @@ fn send(states: &[NotifyState<'_>]) {
     }
 }
 
-/// Sends readiness, status and watchdog notifications to systemd until the member stops. The agent is
-/// ready once lookups work, so that a rolling restart waits for that.
+/// Sends readiness, status and watchdog notifications to systemd until the member stops. The agent
+/// is ready once lookups work, so that a rolling restart waits for that.
 pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<Catalog>) {
     if !is_listening() {
         return;
     }
+
     let interval = sd_notify::watchdog_enabled()
         .map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3));
-    let (started, mut last) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut last_status = String::new();
+
     // The query runs on the member's event loop, so the watchdog detects a hung loop.
     while let Ok(snapshot) = client.query(|node| Snapshot::new(&node.view())).await {
         let status = snapshot.status();
@@ -95,11 +100,13 @@ pub(crate) async fn report_status(client: Client, mut catalog: watch::Receiver<C
         let has_catalog = can_answer(&catalog.borrow());
         let is_ready = snapshot.is_ready(started.elapsed())
             && (has_catalog || started.elapsed() >= JOIN_TIMEOUT);
+
         {
             let mut stage = stage();
-            send(&notifications(&mut stage, is_ready, &status, status != last));
+            send(&notifications(&mut stage, is_ready, &status, status != last_status));
         }
-        last = status;
+        last_status = status;
+
         if has_catalog {
             sleep(interval).await;
         } else {

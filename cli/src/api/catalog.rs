@@ -24,8 +24,8 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 /// Maximum duration of a blocking query, which frees the connections of vanished clients.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// Duration of a query with a higher index than this agent's. Each agent has its own, so a client behind a
-/// load balancer would otherwise spin.
+/// Duration of a query with a higher index than this agent's. Each agent has its own index, so a
+/// client behind a load balancer would otherwise spin.
 const WAIT_FOREIGN: Duration = Duration::from_secs(1);
 
 /// Returns the instances of `service`, or of all services, that match `filter`.
@@ -77,8 +77,11 @@ impl Answer {
 pub(crate) struct Feed(watch::Sender<Catalog>);
 
 impl Feed {
-    /// Publishes every catalog until the member stops. The first waits for the instances of the previous
-    /// run's `providers`, which may be restarting too: one `patience` to start, and one to rejoin.
+    /// Publishes every catalog until the member stops.
+    ///
+    /// The first usable catalog is held back until it has instances of all of the previous run's
+    /// `providers`, which may be restarting too. They get one `patience` to start, and one to
+    /// rejoin.
     pub(crate) async fn run(
         self,
         mut watch: ServiceWatch,
@@ -88,12 +91,16 @@ impl Feed {
     ) {
         let mut deadline = None;
         let mut served = None;
+
         while let Some(mut catalog) = watch.next().await {
             while !providers.is_empty() && catalog.completeness() != Completeness::Incomplete {
-                catalog.all().for_each(|instance| _ = providers.remove(&instance.member));
+                for instance in catalog.all() {
+                    providers.remove(&instance.member);
+                }
                 if providers.is_empty() {
                     break;
                 }
+
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience * 2);
                 match timeout_at(deadline, watch.next()).await {
                     Ok(Some(next)) => catalog = next,
@@ -111,6 +118,7 @@ impl Feed {
                 report_instances(&served, &catalog, &events);
             }
         }
+
         self.0.send_replace(Catalog::default());
     }
 }
@@ -183,7 +191,8 @@ impl Snapshots {
     }
 
     /// Returns the catalog for a lookup of `service`, or of all services, and the index of the
-    /// result. While that index equals `known`, waits for up to `wait`, or until the connection is evicted.
+    /// result. While that index equals `known`, waits for up to `wait`, or until the connection is
+    /// evicted.
     pub(crate) async fn lookup(
         &self,
         service: Option<&str>,
@@ -191,22 +200,26 @@ impl Snapshots {
         wait: Option<Duration>,
         connection: &Connection,
     ) -> Result<(Catalog, u64), ApiError> {
-        let index = |catalog: &Catalog| {
+        let index_of = |catalog: &Catalog| {
             service.map_or_else(|| catalog.version(), |name| catalog.version_of(name))
         };
-        let current = index(&self.latest());
-        if known >= Some(current) {
+
+        let current = index_of(&self.latest());
+        if known.is_some_and(|known| known >= current) {
             let mut receiver = self.subscribe();
             let has_changed = |catalog: &Catalog| {
-                index(catalog) != current || catalog.completeness() == Completeness::Incomplete
+                index_of(catalog) != current || catalog.completeness() == Completeness::Incomplete
             };
             let limit = if known == Some(current) { WAIT_MAX } else { WAIT_FOREIGN };
+            let wait = wait.unwrap_or(WAIT_DEFAULT).min(limit);
+
             // After the timeout, the response repeats the current state.
             tokio::select! {
-                _ = timeout(wait.unwrap_or(WAIT_DEFAULT).min(limit), receiver.wait_for(has_changed)) => {}
+                _ = timeout(wait, receiver.wait_for(has_changed)) => {}
                 () = connection.evicted() => {}
             }
         }
+
         let catalog = self.latest();
         // Clients keep their routes after an error, but drop them after an empty list.
         if catalog.completeness() == Completeness::Incomplete {
@@ -223,7 +236,7 @@ impl Snapshots {
         };
         self.count_lookup(Interface::Http, if is_found { Answer::Found } else { Answer::Empty });
 
-        let index = index(&catalog);
+        let index = index_of(&catalog);
         Ok((catalog, index))
     }
 }

@@ -11,9 +11,9 @@ use axum::http::Method;
 use serde::de::DeserializeOwned;
 use std::{fmt::Write, io::ErrorKind, os::unix::net::UnixStream, path::Path, time::Duration};
 
-/// An agent that does not respond in this time hangs.
+/// Timeout after which an unresponsive agent is considered hung.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between events after which the agent hangs: it sends a keep-alive every 15 s.
+/// The same timeout for an event stream, on which the agent sends a keep-alive every 15 s.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The API of the agent that has this directory or control socket.
@@ -45,14 +45,18 @@ impl Api<'_> {
     }
 
     fn connect(self) -> anyhow::Result<UnixStream> {
-        let (dir, at) = (self.0, self.0.display());
-        // Only root can see the directory of the packaged agent, which the error below explains.
+        let dir = self.0;
+        let at = dir.display();
+
+        // Only root can see the directory of the packaged agent. For other users this check is
+        // inconclusive, and the permission error below explains why.
         if dir.try_exists().is_ok_and(|exists| !exists) {
             return Err(bad_input(format!(
                 "there is no directory {at}: use --dir to give the directory of a running agent, or its control socket"
             )));
         }
         check_no_ca(dir)?;
+
         connect_socket(&control_socket_path(dir)).map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
                 anyhow::anyhow!(
@@ -70,13 +74,15 @@ impl Api<'_> {
 
 /// Percent-encodes a path segment or a query value.
 pub(crate) fn escape(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut escaped, byte| {
-        match byte {
-            byte if byte.is_ascii_alphanumeric() || byte == b'-' => escaped.push(byte.into()),
-            byte => _ = write!(escaped, "%{byte:02X}"),
+    let mut escaped = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || byte == b'-' {
+            escaped.push(byte.into());
+        } else {
+            _ = write!(escaped, "%{byte:02X}");
         }
-        escaped
-    })
+    }
+    escaped
 }
 
 /// Returns the path of the member with this name, id or id prefix.
@@ -104,6 +110,7 @@ impl EventStream {
                         .context("invalid event: is the agent another version of ifrit?");
                 }
             }
+
             let Some(chunk) = self.response.chunk()? else { return Ok(None) };
             self.buffer.extend_from_slice(&chunk);
         }

@@ -51,13 +51,14 @@ pub(crate) fn router(shared: Shared, token: Option<Token>) -> Router {
         .fallback(unsupported)
         .method_not_allowed_fallback(unsupported)
         .with_state(shared);
+
     match token {
         Some(token) => router.layer(from_fn_with_state(Arc::new(token), authorise)),
         None => router,
     }
 }
 
-/// Not 404, which Consul's clients take for an absent key, and not 5xx, which they retry.
+/// Responds with 400. Consul's clients would take 404 for an absent key, and would retry after 5xx.
 async fn unsupported(method: Method, uri: Uri) -> ApiError {
     ApiError::bad_request(format!(
         "{method} {} is not supported: Ifrit serves only Consul's service lookups. Register services through the agent's own API",
@@ -77,6 +78,7 @@ async fn authorise(
         .and_then(|token| token.to_str().ok())
         .or_else(|| bearer(headers))
         .or_else(|| query.get("token").map(String::as_str));
+
     if !token.matches(given.unwrap_or_default()) {
         let message = "missing or invalid token: send the agent's read token as X-Consul-Token";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
@@ -103,6 +105,7 @@ impl FromRequestParts<Shared> for Lookup {
             Params::from_request_parts(parts, shared).await?;
         let Extension(connection) =
             Extension::from_request_parts(parts, shared).await.map_err(anyhow::Error::from)?;
+
         let mut lookup = Self {
             connection,
             is_near: false,
@@ -182,25 +185,32 @@ impl Lookup {
     ) -> Result<Response, ApiError> {
         // Consul's names are case-insensitive.
         let name = name.map(str::to_ascii_lowercase);
-        let body = |catalog: &Catalog, index| {
-            let mut found = select(catalog, name.as_deref(), |it| self.has_tags(it));
+
+        let response = |catalog: &Catalog, index| {
+            let mut found = select(catalog, name.as_deref(), |instance| self.has_tags(instance));
             // Consul has no state for an instance that is neither healthy nor failed.
-            found.retain(|it| {
-                it.health != Health::Pending && (!self.only_passing || it.is_passing())
+            found.retain(|instance| {
+                instance.health != Health::Pending && (!self.only_passing || instance.is_passing())
             });
-            if let Some(agent) = self.shared.running.get().filter(|_| self.is_near) {
-                // There are no coordinates. Each agent has its own order, which spreads the clients.
-                let (me, hasher) = (agent.client.id(), BuildHasherDefault::<DefaultHasher>::new());
-                found.sort_by_key(|it| (it.member != me, hasher.hash_one((me, it.member))));
+
+            if self.is_near
+                && let Some(agent) = self.shared.running.get()
+            {
+                // There are no coordinates, so this agent comes first. Each agent has its own order
+                // for the rest, which spreads the clients.
+                let me = agent.client.id();
+                let hasher = BuildHasherDefault::<DefaultHasher>::new();
+                found.sort_by_key(|instance| {
+                    (instance.member != me, hasher.hash_one((me, instance.member)))
+                });
             }
-            body(
-                found
-                    .into_iter()
-                    .map(|it| Entry::new(it, &self.shared.datacenter, index))
-                    .collect(),
-            )
+
+            let entries = found
+                .into_iter()
+                .map(|instance| Entry::new(instance, &self.shared.datacenter, index));
+            body(entries.collect())
         };
-        self.respond(name.as_deref(), body).await
+        self.respond(name.as_deref(), response).await
     }
 
     /// Drops `passing` and `tag`, for the endpoints on which Consul ignores them.
@@ -292,10 +302,12 @@ struct Entry<'a> {
 impl<'a> Entry<'a> {
     fn new(instance: &'a Instance, datacenter: &'a str, index: u64) -> Self {
         let Instance { service, node, tags, .. } = instance;
-        let (address, port) = (instance.addr().ip(), instance.addr().port());
+        let address = instance.addr().ip();
+        let port = instance.addr().port();
         let indexes = Indexes { create_index: 1, modify_index: index };
         // Proxies normalise punctuation in names, so only the full id keeps instances apart.
         let id = format!("{service}-{}", instance.member);
+
         let check = Check {
             node,
             check_id: format!("service:{id}"),
@@ -312,15 +324,24 @@ impl<'a> Entry<'a> {
             definition: Empty {},
             indexes,
         };
+
         let mut tagged_addresses = BTreeMap::from([("lan", address), ("wan", address)]);
         for ip in instance.addrs.iter().map(SocketAddr::ip) {
             let keys =
                 if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
             tagged_addresses.extend(keys.map(|key| (key, ip)));
         }
+
         let service = Service { id, service, tags, address, port, defaults: &DEFAULTS, indexes };
-        let (id, meta) = (node_id(instance.member), Empty {});
-        let node = Node { id, node, address, datacenter, tagged_addresses, meta, indexes };
+        let node = Node {
+            id: node_id(instance.member),
+            node,
+            address,
+            datacenter,
+            tagged_addresses,
+            meta: Empty {},
+            indexes,
+        };
         Self { node, service, checks: [check] }
     }
 }
@@ -331,7 +352,11 @@ fn node_id(member: MemberId) -> String {
 }
 
 async fn agent(agent: Agent, State(shared): State<Shared>) -> Response {
-    let config = json!({ "Datacenter": *shared.datacenter, "NodeName": agent.node_name, "NodeID": node_id(agent.client.id()) });
+    let config = json!({
+        "Datacenter": *shared.datacenter,
+        "NodeName": agent.node_name,
+        "NodeID": node_id(agent.client.id()),
+    });
     Json(json!({ "Config": config })).into_response()
 }
 
@@ -356,7 +381,8 @@ async fn services(lookup: Lookup) -> Result<Response, ApiError> {
 async fn nodes(lookup: Lookup) -> Result<Response, ApiError> {
     let body = |found: Vec<Entry<'_>>| {
         let mut seen = BTreeSet::new();
-        list(found.into_iter().map(|it| it.node).filter(|node| seen.insert(node.id.clone())))
+        let nodes = found.into_iter().map(|entry| entry.node);
+        list(nodes.filter(|node| seen.insert(node.id.clone())))
     };
     lookup.unfiltered().entries(None, body).await
 }
@@ -375,6 +401,7 @@ async fn catalog_service(Segment(name): Segment, lookup: Lookup) -> Result<Respo
         }
         row
     };
+
     let lookup = Lookup { only_passing: false, ..lookup };
     lookup.entries(Some(&name), |found| list(found.into_iter().map(row))).await
 }
@@ -384,15 +411,13 @@ async fn health_service(Segment(name): Segment, lookup: Lookup) -> Result<Respon
 }
 
 async fn health_checks(Segment(name): Segment, lookup: Lookup) -> Result<Response, ApiError> {
-    lookup
-        .unfiltered()
-        .entries(Some(&name), |found| list(found.into_iter().flat_map(|it| it.checks)))
-        .await
+    let body = |found: Vec<Entry<'_>>| list(found.into_iter().flat_map(|entry| entry.checks));
+    lookup.unfiltered().entries(Some(&name), body).await
 }
 
 async fn health_state(Segment(state): Segment, lookup: Lookup) -> Result<Response, ApiError> {
     let body = |found: Vec<Entry<'_>>| {
-        let checks = found.into_iter().flat_map(|it| it.checks);
+        let checks = found.into_iter().flat_map(|entry| entry.checks);
         list(checks.filter(|check| state == "any" || state == check.status))
     };
     lookup.unfiltered().entries(None, body).await

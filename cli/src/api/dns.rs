@@ -5,7 +5,8 @@
 //! | `[TAG.]NAME.service.ifrit`, `_NAME._TAG[.service].ifrit` | A, AAAA and SRV (RFC 2782); `_tcp` means any tag |
 //! | `HEX.addr.ifrit` | A or AAAA with that address; the target of SRV and NS records |
 //!
-//! As in Consul, the data centre may precede the domain. Nothing may be cached, including negative answers (RFC 2308).
+//! As in Consul, the data centre may precede the domain. Nothing may be cached, including negative
+//! answers (RFC 2308).
 
 use super::catalog::{Answer, Interface, Snapshots};
 use crate::{
@@ -64,10 +65,15 @@ pub(crate) struct Zones {
 
 impl Zones {
     pub(crate) fn new(catalog: Snapshots, settings: &AgentSettings) -> Arc<Self> {
-        let domains =
-            settings.dns_domain.iter().map(|it| it.0.clone()).chain([ZONE.into()]).collect();
+        let domains = settings
+            .dns_domain
+            .iter()
+            .map(|domain| domain.0.clone())
+            .chain([ZONE.into()])
+            .collect();
         let addresses_max =
             settings.dns_address_limit.map_or(usize::MAX, |limit| limit.get().into());
+
         Arc::new(Self {
             catalog,
             domains,
@@ -87,6 +93,8 @@ pub(crate) struct Dns {
 impl Dns {
     pub(crate) async fn bind(addr: SocketAddr) -> anyhow::Result<Self> {
         let tcp = bind(addr, "--dns").await?;
+
+        // With port 0, UDP must use the port that the kernel has chosen for TCP.
         let addr = tcp.local_addr()?;
         let udp = UdpSocket::bind(addr).await.with_context(|| cannot_listen(addr, "--dns"))?;
         let udp_state = UdpSocketState::new((&udp).into())?;
@@ -109,6 +117,7 @@ impl Dns {
                 }
             }
         });
+
         let udp = async {
             // The kernel may coalesce datagrams.
             let mut buffer = vec![0; u16::MAX.into()];
@@ -120,6 +129,7 @@ impl Dns {
                 }
             }
         };
+
         tokio::join!(tcp, udp);
     }
 }
@@ -135,14 +145,15 @@ async fn exchange(
     let mut metas = [RecvMeta::default()];
     let receive = || state.recv(socket.into(), &mut [IoSliceMut::new(buffer)], &mut metas);
     socket.async_io(Interest::READABLE, receive).await?;
+
     let [meta] = metas;
     let local = match meta.dst_ip {
         Some(ip) => ip,
         None => socket.local_addr()?.ip(),
     };
-    for query in
-        buffer[..meta.len].chunks(meta.stride.max(1)).filter(|query| query.len() <= UDP_MAX.into())
-    {
+
+    let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
+    for query in datagrams.filter(|query| query.len() <= UDP_MAX.into()) {
         let Some(contents) = &respond(query, zones, local, false) else { continue };
         let response = Transmit {
             destination: meta.addr,
@@ -156,17 +167,20 @@ async fn exchange(
     Ok(())
 }
 
+/// Answers the queries on a TCP connection. Each message is preceded by its length.
 async fn converse(mut stream: TcpStream, zones: &Zones) -> io::Result<()> {
-    let (mut buffer, local) = ([0; UDP_MAX as usize], stream.local_addr()?.ip());
+    let mut buffer = [0; UDP_MAX as usize];
+    let local = stream.local_addr()?.ip();
+
     loop {
         let exchange = async {
             let len = stream.read_u16().await?;
             let query = buffer.get_mut(..len.into()).ok_or(io::ErrorKind::InvalidData)?;
             stream.read_exact(query).await?;
+
             let response = respond(query, zones, local, true).ok_or(io::ErrorKind::InvalidData)?;
-            stream
-                .write_all(&[&(response.len() as u16).to_be_bytes(), &response[..]].concat())
-                .await
+            let framed = [&(response.len() as u16).to_be_bytes(), &response[..]].concat();
+            stream.write_all(&framed).await
         };
         timeout(TCP_TIMEOUT, exchange).await??;
     }
@@ -186,8 +200,10 @@ struct Found {
 /// Returns the response to a message sent to `local`, or `None` if it is not a query.
 fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<Vec<u8>> {
     let query = Message::from_octets(query).ok().filter(|query| !query.header().qr())?;
-    let (question, opt) = (query.sole_question().ok(), query.opt());
+    let question = query.sole_question().ok();
+    let opt = query.opt();
     let is_bad_version = opt.as_ref().is_some_and(|opt| opt.version() != 0);
+
     let labels = question
         .iter()
         .flat_map(|question| question.qname().iter())
@@ -196,9 +212,12 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
         labels.map(|label| String::from_utf8_lossy(label.as_slice()).to_ascii_lowercase()),
     );
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
+
     let (zone, labels) =
         zones.domains.iter().find_map(|zone| Some((&**zone, strip(&labels, zone)?))).unzip();
-    let (zone, catalog) = (zone.unwrap_or(ZONE), &zones.catalog.latest());
+    let zone = zone.unwrap_or(ZONE);
+    let catalog = &zones.catalog.latest();
+
     let found = match &question {
         _ if query.header().opcode() != Opcode::QUERY => Err(Rcode::NOTIMP),
         None => Err(Rcode::FORMERR),
@@ -215,18 +234,17 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
                     targets: vec![local],
                 })
             }
-            (Some(labels), rtype) => find(
-                strip(labels, &zones.datacenter).unwrap_or(labels),
-                rtype,
-                zone,
-                catalog,
-                zones.addresses_max,
-            ),
+            (Some(labels), rtype) => {
+                let labels = strip(labels, &zones.datacenter).unwrap_or(labels);
+                find(labels, rtype, zone, catalog, zones.addresses_max)
+            }
         },
     };
+
     let rcode = found.as_ref().err().copied().unwrap_or(Rcode::NOERROR);
     let is_authoritative = [Rcode::NOERROR, Rcode::NXDOMAIN].contains(&rcode);
     let Found { answers, targets } = found.unwrap_or_default();
+
     if is_authoritative || rcode == Rcode::SERVFAIL {
         let answer = match (is_authoritative, answers.is_empty()) {
             (false, _) => Answer::Unavailable,
@@ -236,12 +254,13 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
         zones.catalog.count_lookup(Interface::Dns, answer);
     }
 
+    // Space is reserved for the OPT record, which comes last and must always fit.
     let offered =
         opt.as_ref().map_or(UDP_PLAIN, |opt| opt.udp_payload_size().clamp(UDP_PLAIN, UDP_MAX));
     let limit = usize::from(if is_tcp { u16::MAX } else { offered });
-
     let mut builder = MessageBuilder::from_target(StaticCompressor::new(Vec::new())).ok()?;
     builder.set_push_limit(limit - OPT_SIZE);
+
     let header = builder.header_mut();
     header.set_id(query.header().id());
     header.set_qr(true);
@@ -250,27 +269,37 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
     header.set_cd(query.header().cd());
     header.set_aa(is_authoritative);
     header.set_rcode(rcode);
+
     let mut builder = builder.question();
-    question.iter().try_for_each(|question| builder.push(question)).ok()?;
-    let mut builder = builder.answer();
+    if let Some(question) = &question {
+        builder.push(question).ok()?;
+    }
+
     // A truncated response keeps the answers that fit: some clients never retry over TCP.
-    let fits = |data: &&Data| {
-        question
-            .as_ref()
-            .is_some_and(|question| builder.push((question.qname(), Ttl::ZERO, *data)).is_ok())
-    };
-    let count = answers.iter().take_while(fits).count();
+    let mut builder = builder.answer();
+    let mut count = 0;
+    if let Some(question) = &question {
+        for data in &answers {
+            if builder.push((question.qname(), Ttl::ZERO, data)).is_err() {
+                break;
+            }
+            count += 1;
+        }
+    }
     builder.header_mut().set_tc(count < answers.len() && !is_tcp);
+
     let mut builder = builder.authority();
     if is_authoritative && answers.is_empty() {
         builder.push((name(zone), Ttl::ZERO, soa(catalog, zone))).ok()?;
     }
+
     let mut builder = builder.additional();
     for ip in BTreeSet::from_iter(targets.into_iter().take(count)) {
         if builder.push((target(ip, zone), Ttl::ZERO, address(ip))).is_err() {
             break;
         }
     }
+
     builder.clear_push_limit();
     if let Some(asked) = opt {
         let pushed = builder.opt(|opt| {
@@ -283,6 +312,7 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
         });
         pushed.ok()?;
     }
+
     Some(builder.finish().into_target())
 }
 
@@ -291,6 +321,7 @@ fn strip<'a>(labels: &'a [&'a str], suffix: &'a str) -> Option<&'a [&'a str]> {
     suffix.rsplit('.').try_fold(labels, |labels, last| labels.strip_suffix(&[last]))
 }
 
+/// Returns the records for a name in `zone`. `labels` excludes the zone and the data centre.
 fn find(
     labels: &[&str],
     rtype: Rtype,
@@ -298,47 +329,45 @@ fn find(
     catalog: &Catalog,
     addresses_max: usize,
 ) -> Result<Found, Rcode> {
-    // RFC 8482 allows any subset of the records for ANY.
-    let matches = |ip: &IpAddr| {
-        rtype == Rtype::ANY || rtype == if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA }
-    };
     let (service, tag) = match labels {
         // These exist, because names below them do (RFC 8020).
         [] | ["service" | "addr"] => return Ok(Found::default()),
         [tag] | [tag, "service"] if tag.starts_with('_') => return Ok(Found::default()),
         [digits, "addr"] => {
             let ip = parse_target(digits).ok_or(Rcode::NXDOMAIN)?;
-            return Ok(Found {
-                answers: Some(ip).filter(matches).map(address).into_iter().collect(),
-                ..Found::default()
-            });
+            let answers = if is_requested(ip, rtype) { vec![address(ip)] } else { Vec::new() };
+            return Ok(Found { answers, ..Found::default() });
         }
         [service, tag] | [service, tag, "service"]
             if service.starts_with('_') && tag.starts_with('_') =>
         {
-            (&service[1..], if *tag == "_tcp" { "" } else { &tag[1..] }.to_owned())
+            let tag = if *tag == "_tcp" { "" } else { &tag[1..] };
+            (&service[1..], tag.to_owned())
         }
         [tag @ .., service, "service"] => (*service, tag.join(".")),
         _ => return Err(Rcode::NXDOMAIN),
     };
+
     if catalog.completeness() == Completeness::Incomplete {
         return Err(Rcode::SERVFAIL);
     }
-    let has_tag =
-        |it: &Instance| tag.is_empty() || it.tags.iter().any(|own| own.eq_ignore_ascii_case(&tag));
-    let instances = Vec::from_iter(catalog.select(service, has_tag).filter(|it| it.is_passing()));
+
+    let has_tag = |instance: &Instance| {
+        tag.is_empty() || instance.tags.iter().any(|own| own.eq_ignore_ascii_case(&tag))
+    };
+    let instances =
+        Vec::from_iter(catalog.select(service, has_tag).filter(|instance| instance.is_passing()));
     if instances.is_empty() {
-        // A resolver may ask for `2.web` before `v1.2.web`. Otherwise NXDOMAIN, as in Consul: HAProxy
-        // could not tell an empty answer from SERVFAIL.
+        // A resolver may ask for `2.web` before `v1.2.web`, so that name must exist. Any other gets
+        // NXDOMAIN, as in Consul, because HAProxy cannot tell an empty answer from SERVFAIL.
         let suffix = format!(".{tag}");
-        let has_longer_tag =
-            |it: &Instance| it.tags.iter().any(|own| own.to_ascii_lowercase().ends_with(&suffix));
-        return catalog
-            .select(service, has_longer_tag)
-            .any(Instance::is_passing)
-            .then(Found::default)
-            .ok_or(Rcode::NXDOMAIN);
+        let has_longer_tag = |instance: &Instance| {
+            instance.tags.iter().any(|own| own.to_ascii_lowercase().ends_with(&suffix))
+        };
+        let exists = catalog.select(service, has_longer_tag).any(Instance::is_passing);
+        return if exists { Ok(Found::default()) } else { Err(Rcode::NXDOMAIN) };
     }
+
     if rtype == Rtype::SRV {
         let addrs = rotated(instances.iter().map(|instance| instance.addr()));
         let srv = |addr: &SocketAddr| Srv::new(1, 1, addr.port(), target(addr.ip(), zone)).into();
@@ -347,23 +376,42 @@ fn find(
             targets: addrs.iter().map(SocketAddr::ip).collect(),
         });
     }
-    let of_family = |it: &&Instance| it.addrs.iter().map(SocketAddr::ip).find(matches);
-    let ips = Vec::from_iter(instances.iter().filter_map(of_family));
-    // Clients prefer one family, so a minority in it would get all the traffic. This agent's own family
-    // wins a tie.
-    let is_own = matches(&catalog.local_ip().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
-    let is_served = 2 * ips.len() + usize::from(is_own) > instances.len();
-    let ips = rotated(ips.into_iter().filter(|_| is_served));
+
+    let ips = rotated(served_ips(&instances, rtype, catalog).into_iter());
     Ok(Found {
         answers: ips.into_iter().take(addresses_max).map(address).collect(),
         ..Found::default()
     })
 }
 
+/// Returns each instance's address of the requested family, or none if only a minority has one.
+///
+/// Clients prefer one family, so a minority in it would get all the traffic. This agent's own
+/// family wins a tie.
+fn served_ips(instances: &[&Instance], rtype: Rtype, catalog: &Catalog) -> Vec<IpAddr> {
+    let requested_ip = |instance: &&Instance| {
+        instance.addrs.iter().map(SocketAddr::ip).find(|ip| is_requested(*ip, rtype))
+    };
+    let ips = Vec::from_iter(instances.iter().filter_map(requested_ip));
+
+    let own_ip = catalog.local_ip().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let is_own_family = is_requested(own_ip, rtype);
+    let is_served = 2 * ips.len() + usize::from(is_own_family) > instances.len();
+    if is_served { ips } else { Vec::new() }
+}
+
+/// Returns `true` if the address record for `ip` answers a question of this type.
+fn is_requested(ip: IpAddr, rtype: Rtype) -> bool {
+    let record_type = if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA };
+    // RFC 8482 allows any subset of the records for ANY.
+    rtype == Rtype::ANY || rtype == record_type
+}
+
 /// Removes duplicates and starts at a pseudo-random item, because many clients use only the first.
 fn rotated<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
     static QUERIES: AtomicUsize = AtomicUsize::new(0);
     let mut items = Vec::from_iter(BTreeSet::from_iter(items));
+
     // A plain counter would fall into step with clients that alternate between two queries.
     let random = BuildHasherDefault::<DefaultHasher>::new()
         .hash_one(QUERIES.fetch_add(1, Ordering::Relaxed));
@@ -376,6 +424,7 @@ fn name(text: &str) -> OwnedName {
     text.parse().expect("the labels are short and alphanumeric")
 }
 
+/// Returns the name `HEX.addr.ZONE`, which resolves to `ip`.
 fn target(ip: IpAddr, zone: &str) -> OwnedName {
     let digits = match ip {
         IpAddr::V4(ip) => hex(&ip.octets()),

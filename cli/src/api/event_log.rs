@@ -53,8 +53,10 @@ impl EventLog {
     pub(crate) fn cursor(&self, last: Option<&str>) -> Cursor {
         let end = self.ring.borrow().end;
         let parse = |id: &str| {
-            id.strip_prefix(&*self.run)?.strip_prefix('-')?.parse().ok().filter(|at| *at <= end)
+            let position = id.strip_prefix(&*self.run)?.strip_prefix('-')?;
+            position.parse().ok().filter(|position| *position <= end)
         };
+
         Cursor {
             run: self.run.clone(),
             ring: self.ring.subscribe(),
@@ -74,19 +76,19 @@ impl Cursor {
         let known = self.position;
         let ring = self.ring.wait_for(|ring| Some(ring.end) != known).await.ok()?;
         let start = ring.end - ring.events.len() as u64;
+
         let (event, position) = match known {
             None => {
                 (EventRow::gap("the agent has restarted, or the event id is invalid".into()), start)
             }
-            Some(known) if known < start => (
-                EventRow::gap(format!(
-                    "dropped {} events because the subscriber was too slow",
-                    start - known
-                )),
-                start,
-            ),
+            Some(known) if known < start => {
+                let missed = start - known;
+                let detail = format!("dropped {missed} events because the subscriber was too slow");
+                (EventRow::gap(detail), start)
+            }
             Some(known) => (ring.events[(known - start) as usize].clone(), known + 1),
         };
+
         self.position = Some(position);
         Some(event)
     }

@@ -62,6 +62,7 @@ pub(crate) async fn sample(agent: &Running) -> Result<MetricsSample, Stopped> {
     let catalog = agent.catalog.latest();
     let problems = CatalogProblem::open_in(&catalog);
     sample.problems.extend(problems.map(|problem| (problem.as_str(), String::new())));
+
     sample.services = ServiceStats {
         instances: count_instances(&catalog),
         checks: agent.registry.check_counts(),
@@ -87,6 +88,7 @@ async fn metrics(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
     };
+
     match timeout(RESPONSE_TIMEOUT, sample(agent)).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
             Ok(body) => ([(CONTENT_TYPE, OPEN_METRICS)], body).into_response(),
@@ -99,6 +101,7 @@ async fn metrics(State(shared): State<Shared>) -> Response {
 fn open_metrics(sample: MetricsSample) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(sample));
+
     let mut out = String::new();
     encoding::text::encode(&mut out, &registry)?;
     Ok(out)
@@ -116,6 +119,7 @@ async fn ready(State(shared): State<Shared>) -> Response {
     let Some(agent) = shared.running.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "starting");
     };
+
     match timeout(RESPONSE_TIMEOUT, agent.client.readiness()).await {
         Ok(Ok(Readiness::Ready))
             if shared.catalog.latest().completeness() == Completeness::Incomplete =>

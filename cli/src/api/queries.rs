@@ -22,10 +22,10 @@ use std::time::{Duration, Instant};
 /// The longest timeout of `ifrit ping`.
 const PING_LIMIT: Duration = Duration::from_secs(60);
 
-/// Characters that the beginning of a member id needs. Fewer would often fit several members.
+/// Minimum length of an id prefix. A shorter one would often match several members.
 const PREFIX_MIN: usize = 4;
 
-/// How many ids an error lists, if a beginning fits several members.
+/// Maximum number of ids that an error lists if several members match.
 const NAMED_MAX: usize = 5;
 
 /// Returns `true` if a member has been gone for so long that it is omitted by default.
@@ -54,15 +54,17 @@ pub(super) async fn members(
 
 pub(super) async fn explain(client: &Client, member: &str) -> Result<ExplainRow, ApiError> {
     let id = resolve(client, member).await?;
-    let (why, now) = (client.explain(id).await?, client.now().mono);
+    let report = client.explain(id).await?;
+    let now = client.now().mono;
+
     let row = move |node: &Node| {
         let view = node.view();
         if view.state_of(&id) == Some(State::Revoked) {
             let summary = node.summary(id);
-            let why = why.unwrap_or(MemberReport { now: None, summary, history: Vec::new() });
-            return Some(ExplainRow::new(id, &why, &view, now).revoked());
+            let report = report.unwrap_or(MemberReport { now: None, summary, history: Vec::new() });
+            return Some(ExplainRow::new(id, &report, &view, now).revoked());
         }
-        why.map(|why| ExplainRow::new(id, &why, &view, now))
+        report.map(|report| ExplainRow::new(id, &report, &view, now))
     };
     client.query(row).await?.ok_or_else(|| unknown(member))
 }
@@ -78,6 +80,7 @@ pub(super) async fn ping(
             "{member} is this agent: choose another member"
         )));
     }
+
     let started = Instant::now();
     let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
         Ok(()) => (Some(to_ms(started.elapsed())), None),
@@ -87,15 +90,17 @@ pub(super) async fn ping(
 }
 
 pub(super) async fn round_trips(client: &Client) -> Result<Vec<MonitoredRow>, ApiError> {
-    Ok(client
-        .query(|node| node.view().monitored().map(|watched| MonitoredRow::from(&watched)).collect())
-        .await?)
+    let rows = |node: &Node| {
+        node.view().monitored().map(|monitored| MonitoredRow::from(&monitored)).collect()
+    };
+    Ok(client.query(rows).await?)
 }
 
 /// The events that the agent remembers, oldest first.
 pub(super) async fn history(client: &Client) -> Result<Vec<PastRow>, ApiError> {
     let now = client.now().mono;
-    Ok(client.history().await?.iter().map(|seen| PastRow::new(seen, now)).collect())
+    let events = client.history().await?;
+    Ok(events.iter().map(|event| PastRow::new(event, now)).collect())
 }
 
 /// Imports a list, if one is given, and returns the agent's list.
@@ -116,6 +121,7 @@ pub(super) async fn revocations(
             error => error.into(),
         })?;
     }
+
     let list = client.query(|node| node.view().revocations().clone()).await?;
     Ok(RevocationsRow::new(list.sequence(), list.entries()))
 }
@@ -134,14 +140,13 @@ pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<A
     let client = &agent.client;
     let now = client.now();
     let network = client.query(|node| node.view().root().params).await?;
+    let dir = std::path::absolute(settings.dir()).map_err(anyhow::Error::from)?;
+
     Ok(AboutRow {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         id: client.id().to_string(),
         network: network.id.to_string(),
-        dir: std::path::absolute(settings.dir())
-            .map_err(anyhow::Error::from)?
-            .display()
-            .to_string(),
+        dir: dir.display().to_string(),
         listens: client.local_addr().to_string(),
         pid: std::process::id(),
         uptime_ms: now.mono.0 / 1_000_000,
@@ -187,11 +192,13 @@ pub(super) fn request_failure(error: RequestError, member: &str, timeout: Durati
         ),
         other => (StatusCode::BAD_GATEWAY, format!("{member}: {other}")),
     };
+
     // The library's own codes, from `CODE_NO_HANDLER` up, are described in the message.
     let code = match &error {
         RequestError::Remote(failure) => Some(failure.code).filter(|code| *code < CODE_NO_HANDLER),
         _ => None,
     };
+
     ApiError {
         status,
         body: ErrorBody { error: message, may_have_run: Some(error.may_have_run()), code },
@@ -207,40 +214,47 @@ fn revoked(view: &View<'_>) -> Vec<MemberView> {
         .collect()
 }
 
-/// Finds a member by its id, an id prefix or its attested name. Any member can declare any name, so that
-/// takes `declared:NAME`, except in an open network. Replaced members may have had the same name, so live
-/// ones come first.
+/// Finds a member by its id, an id prefix or its attested name.
+///
+/// Any member can declare any name, so a declared name must be written as `declared:NAME`, except
+/// in an open network. Live members come first, because those they replaced may share their name.
 pub(super) async fn resolve(client: &Client, text: &str) -> Result<MemberId, ApiError> {
     find(client, text, None).await
 }
 
-/// `last` is meant only if no other member has the name.
+/// Like [`resolve`], but chooses the member `last` only if no other member has the name.
 async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<MemberId, ApiError> {
     if let Ok(id) = text.parse() {
         return Ok(id);
     }
-    let (prefix, name) = (Prefix::parse(text), text.to_owned());
-    let look = move |node: &Node| {
-        let mut found = Found::default();
+
+    let prefix = Prefix::parse(text);
+    let name = text.to_owned();
+    let search = move |node: &Node| {
         let view = node.view();
         let declared =
             name.strip_prefix("declared:").or_else(|| view.root().is_open().then_some(&name));
-        // Otherwise a member whose id happens to start with a name would receive its requests.
+        // A prefix needs the `m-`. Otherwise a member whose id happens to start with another's name
+        // would receive its requests.
         let is_id = name.to_ascii_lowercase().starts_with("m-");
+
+        let mut found = Found::default();
         for member in view.members().chain(revoked(&view)) {
-            let begins = is_id && prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
+            let has_prefix = is_id && prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
             let has_name = match declared {
                 Some(_) => Member::new(member.clone()).declared_name.as_deref() == declared,
                 None => member.grant.name.as_ref() == Some(&name),
             };
-            if begins || has_name {
-                found.add(&member, begins, last == Some(member.id));
+            if has_prefix || has_name {
+                found.add(&member, has_prefix, last == Some(member.id));
             }
         }
         (prefix, found)
     };
-    let (prefix, found) = client.query(look).await?;
+    let (prefix, found) = client.query(search).await?;
+
     match found.best() {
+        // If the text is a malformed prefix, that is the more helpful error.
         [] if text.starts_with("m-") || text.len() < PREFIX_MIN => {
             prefix.and_then(|_| pick(text, &[]))
         }
@@ -248,7 +262,7 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> Result<Mem
     }
 }
 
-/// Members that a text may mean, a few of each kind.
+/// The members that match a text, in order of preference.
 #[derive(Debug, Default)]
 struct Found {
     by_id: Vec<MemberId>,
@@ -267,6 +281,8 @@ impl Found {
             State::Revoked => return,
             _ => &mut self.others,
         };
+
+        // One more than an error lists, so that `pick` can tell that the list is incomplete.
         if list.len() <= NAMED_MAX {
             list.push(member.id);
         }
@@ -283,20 +299,23 @@ pub(super) async fn resolve_peer(agent: &Running, text: &str) -> Result<MemberId
     if let Ok(id) = text.parse() {
         return Ok(id);
     }
+
     let _scan = agent.scan.lock().await;
     find(&agent.client, text, Some(agent.client.id())).await
 }
 
+/// Returns the only member in `found`, or an error if there are none or several.
 fn pick(text: &str, found: &[MemberId]) -> Result<MemberId, ApiError> {
     match found {
         [] => Err(unknown(text)),
-        [one] => Ok(*one),
+        [id] => Ok(*id),
         several => {
             let mut names: Vec<_> =
                 several.iter().take(NAMED_MAX).map(MemberId::to_string).collect();
             if several.len() > NAMED_MAX {
                 names.push("...".to_owned());
             }
+
             Err(ApiError::bad_request(format!(
                 "{text} fits several members, so give the id of one, or enough of its beginning:\n  {}",
                 names.join("\n  ")
@@ -318,16 +337,18 @@ impl Prefix {
     fn parse(text: &str) -> Result<Self, ApiError> {
         let lower = text.to_ascii_lowercase();
         let rest = lower.strip_prefix("m-").unwrap_or(&lower);
+
         if rest.len() < PREFIX_MIN {
             return Err(ApiError::not_found(format!(
                 "no member is called {text:?}, and it is too short for an id: give at least {PREFIX_MIN} characters"
             )));
         }
-        if !rest.bytes().all(|c| c.is_ascii_lowercase() || (b'2'..=b'7').contains(&c)) {
+        if !rest.bytes().all(|byte| byte.is_ascii_lowercase() || (b'2'..=b'7').contains(&byte)) {
             return Err(ApiError::not_found(format!(
                 "no member is called {text:?}, and it is not a member id, which has letters and the digits 2 to 7"
             )));
         }
+
         Ok(Self(rest.to_owned()))
     }
 

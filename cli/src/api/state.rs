@@ -63,11 +63,9 @@ impl FromRequestParts<Shared> for Agent {
     type Rejection = ApiError;
 
     async fn from_request_parts(_: &mut Parts, shared: &Shared) -> Result<Self, ApiError> {
-        shared
-            .running
-            .get()
-            .cloned()
-            .map(Self)
-            .ok_or_else(|| ApiError::unavailable("the agent is starting"))
+        match shared.running.get() {
+            Some(running) => Ok(Self(running.clone())),
+            None => Err(ApiError::unavailable("the agent is starting")),
+        }
     }
 }

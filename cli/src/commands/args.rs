@@ -47,6 +47,19 @@ impl From<Preset> for ifrit_core::params::Preset {
     }
 }
 
+/// The value of an option that is on or off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Switch {
+    On,
+    Off,
+}
+
+impl Switch {
+    pub(crate) fn is_on(self) -> bool {
+        self == Self::On
+    }
+}
+
 /// A fraction in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ppm(pub(crate) u32);
@@ -58,6 +71,7 @@ pub(crate) fn parse_fraction(text: &str) -> Result<Ppm, String> {
     if !(0.0..=1.0).contains(&fraction) {
         return Err("expected a fraction between 0 and 1".to_owned());
     }
+
     Ok(Ppm((fraction * 1e6).round() as u32))
 }
 
@@ -72,18 +86,5 @@ mod tests {
         for bad in ["-0.1", "1.1", "NaN", "ten"] {
             assert!(parse_fraction(bad).is_err(), "{bad}");
         }
-    }
-}
-
-/// The value of an option that is on or off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Switch {
-    On,
-    Off,
-}
-
-impl Switch {
-    pub(crate) fn is_on(self) -> bool {
-        self == Self::On
     }
 }

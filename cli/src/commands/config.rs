@@ -36,20 +36,20 @@ pub(crate) struct ConfigShowArgs {
 pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     let loaded = Loaded::load(&args.settings)?;
     loaded.warn();
+
     let network = if args.effective { Some(network(&loaded.settings)?) } else { None };
     out.print(&as_json(&loaded, network.as_ref()), text(&loaded, network.as_ref()))
 }
 
 /// Loads the network parameters from the identity in the agent's directory.
 fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
-    let dir = settings.dir.as_ref();
-    let dir = dir.ok_or_else(|| {
-        bad_input(
+    let Some(dir) = &settings.dir else {
+        return Err(bad_input(
             "--effective requires a directory: pass --dir DIR or set `dir` in the config file",
-        )
-    })?;
-    let identity = load_identity(dir);
-    let identity = identity
+        ));
+    };
+
+    let identity = load_identity(dir)
         .map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
     Ok(identity.root.params)
 }
@@ -61,12 +61,13 @@ fn as_json(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> V
         (key.clone(), json!({ "value": values.get(key), "from": origin, "live": live }))
     };
     let settings: serde_json::Map<_, _> = loaded.origins.iter().map(row).collect();
-    let mut all = json!({ "file": loaded.file, "settings": settings });
+
+    let mut report = json!({ "file": loaded.file, "settings": settings });
     if let Some(network) = network {
-        all["network"] = parameters::json(&parameters::fixed(network));
-        all["derived"] = parameters::json(&parameters::all(network));
+        report["network"] = parameters::json(&parameters::fixed(network));
+        report["derived"] = parameters::json(&parameters::all(network));
     }
-    all
+    report
 }
 
 fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> String {
@@ -74,12 +75,10 @@ fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> Stri
     let row = |(key, origin): (&String, &String)| {
         let live = if AgentSettings::LIVE.contains(&key.as_str()) { " *" } else { "" };
         let value = values.get(key).map_or_else(|| "not set".to_owned(), ToString::to_string);
-        [
-            format!("{key}{live}"),
-            value,
-            if origin == DEFAULT { String::new() } else { origin.clone() },
-        ]
+        let origin = if origin == DEFAULT { String::new() } else { origin.clone() };
+        [format!("{key}{live}"), value, origin]
     };
+
     let note = paint(DIM, "* reloaded on SIGHUP; other settings require a restart");
     let mut parts = vec![columns(loaded.origins.iter().map(row)), note];
     if let Some(network) = network {

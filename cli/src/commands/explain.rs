@@ -39,6 +39,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
         if exit_code(&error) != 2 {
             return Err(error);
         }
+
         let row = get(&format!("declared:{}", args.member)).map_err(|_| error)?;
         warn(format_args!(
             "no certificate has the name {}; this member only declares it",
@@ -46,6 +47,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
         ));
         Ok(row)
     })?;
+
     out.print(&row, describe(&row, args.verbose))
 }
 
@@ -53,7 +55,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
 fn describe(row: &ExplainRow, is_verbose: bool) -> String {
     let member = &row.member;
     let conclusion = match &*row.conclusion {
-        // Agents of version 0.2.0 draw none.
+        // Agents of version 0.2.0 send no conclusion.
         "" => format!("{} is {}", label(member), member.state_and_cause()),
         conclusion => conclusion.to_owned(),
     };
@@ -68,17 +70,20 @@ fn describe(row: &ExplainRow, is_verbose: bool) -> String {
         ("roles", roles(member)),
         ("tags", tags(member)),
     ];
-    fields.extend(row.down_in_ms.map(|ms| {
-        ("timer", format!("goes down in {} unless it answers or rebuts", format_ms(ms)))
-    }));
+    if let Some(ms) = row.down_in_ms {
+        let timer = format!("goes down in {} unless it answers or rebuts", format_ms(ms));
+        fields.push(("timer", timer));
+    }
 
     let is_known = !["forgotten", "revoked"].contains(&&*member.state);
     if is_verbose && is_known {
         fields.push(("epoch", member.epoch.to_string()));
         fields.push(("rings", rings(row)));
-        fields
-            .extend(row.protocol_minor.map(|minor| ("protocol", format!("minor version {minor}"))));
+        if let Some(minor) = row.protocol_minor {
+            fields.push(("protocol", format!("minor version {minor}")));
+        }
     }
+
     fields.retain(|(_, value)| !value.is_empty());
     lines.extend(fields.iter().map(|(name, value)| format!("  {name:<10} {value}")));
 
@@ -120,6 +125,7 @@ fn section(
 ) {
     lines.push(String::new());
     lines.push(format!("  {}", paint(BOLD, title)));
+
     let before = lines.len();
     lines.extend(items.into_iter().map(|item| format!("    {item}")));
     if lines.len() == before {
@@ -132,6 +138,7 @@ fn rings(row: &ExplainRow) -> String {
     if disabled.is_empty() {
         return format!("all {} enabled", row.rings);
     }
+
     let enabled = usize::from(row.rings) - disabled.len();
     format!("{enabled} of {} enabled; disabled: {}", row.rings, ring_list(disabled))
 }
@@ -143,8 +150,9 @@ fn monitors(monitors: &[MonitorRow]) -> Vec<String> {
         by_name.entry(name).or_default().push(monitor.ring);
     }
 
-    let line = |(name, on): (&&str, &Vec<u8>)| {
-        format!("{name} on ring{} {}", if on.len() == 1 { "" } else { "s" }, ring_list(on))
+    let line = |(name, rings): (&&str, &Vec<u8>)| {
+        let plural = if rings.len() == 1 { "" } else { "s" };
+        format!("{name} on ring{plural} {}", ring_list(rings))
     };
     by_name.iter().map(line).collect()
 }
@@ -155,6 +163,7 @@ fn accusation(row: &AccusationRow) -> String {
         (true, None) => paint(BAD, "valid"),
         (false, _) => paint(DIM, "not valid: there is a live member between accuser and accused"),
     };
+
     format!(
         "by {} on ring {}, epoch {}, {validity}",
         row.evidence.accuser_label(),

@@ -25,6 +25,7 @@ pub(crate) fn run(args: &LeaveArgs, out: Out) -> anyhow::Result<()> {
     let started = Instant::now();
     args.agent.api().send(Method::POST, "/v1/agent/leave", "", LEAVE_TIMEOUT)?;
     let elapsed = started.elapsed();
+
     out.print(
         &json!({ "left": true, "ms": elapsed.as_millis() as u64 }),
         format!(

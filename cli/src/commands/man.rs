@@ -18,8 +18,10 @@ pub(crate) struct ManArgs {
 pub(crate) fn run(args: &ManArgs, command: clap::Command, out: Out) -> anyhow::Result<()> {
     let dir = &args.dir;
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+
     let mut command = command.disable_help_subcommand(true);
     command.build();
+
     let mut files = Vec::new();
     pages(&command, "", &mut |name, page| {
         let file = dir.join(format!("{name}.1"));
@@ -28,6 +30,7 @@ pub(crate) fn run(args: &ManArgs, command: clap::Command, out: Out) -> anyhow::R
         files.push(file.display().to_string());
         Ok(())
     })?;
+
     out.print(
         &json!({ "files": files }),
         format!("wrote {} man pages to {}", files.len(), dir.display()),
@@ -45,9 +48,11 @@ fn pages(
     } else {
         format!("{parent}-{}", command.get_name())
     };
+
     let mut page = Vec::new();
     clap_mangen::Man::new(command.clone().name(name.clone())).render(&mut page)?;
     write(&name, page)?;
+
     command
         .get_subcommands()
         .filter(|subcommand| !subcommand.is_hide_set())

@@ -56,15 +56,14 @@ pub(crate) struct MembersArgs {
 }
 
 pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
-    let filters = [("state", &args.state), ("role", &args.role), ("tag", &args.tag)].into_iter();
-    let filters = filters.flat_map(|(name, values)| {
-        values.iter().map(move |value| format!("&{name}={}", escape(value)))
-    });
-    let rows: Vec<MemberRow> = args.agent.api().get(&format!(
-        "/v1/members?partial=true&all={}{}",
-        args.all,
-        String::from_iter(filters)
-    ))?;
+    let mut path = format!("/v1/members?partial=true&all={}", args.all);
+    for (name, values) in [("state", &args.state), ("role", &args.role), ("tag", &args.tag)] {
+        for value in values {
+            path += &format!("&{name}={}", escape(value));
+        }
+    }
+
+    let rows: Vec<MemberRow> = args.agent.api().get(&path)?;
     if out.json() {
         return out.rows(&rows, String::new);
     }
@@ -96,6 +95,7 @@ fn describe(mut rows: Vec<MemberRow>, about: &AboutRow, is_full: bool, is_verbos
         ];
         (cells, if row.state == "live" { Style::new() } else { style_of(&row.state) })
     };
+
     let epoch = if is_verbose { "EPOCH" } else { "" };
     let header = [
         "NAME",

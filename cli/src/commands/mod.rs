@@ -50,11 +50,13 @@ impl Cli {
                 let variable = ContextValue::String(format!("variable {name}"));
                 error.insert(ContextKind::InvalidArg, variable);
             }
+
             // The query of `--app` is a secret.
             let value = error.get(ContextKind::InvalidValue).map(ToString::to_string);
             if let Some((url, _)) = value.unwrap_or_default().split_once('?') {
                 error.insert(ContextKind::InvalidValue, ContextValue::String(format!("{url}?…")));
             }
+
             error.exit()
         })
     }
@@ -67,17 +69,22 @@ fn offending_variable(error: &clap::Error) -> Option<String> {
         Some(ContextValue::String(text)) => Some(text),
         _ => None,
     };
-    let (arg, value) = (text(ContextKind::InvalidArg)?, text(ContextKind::InvalidValue)?);
+    let arg = text(ContextKind::InvalidArg)?;
+    let value = text(ContextKind::InvalidValue)?;
+
+    // A flag on the command line takes precedence over its variable.
     let flag = arg.split([' ', '=', '[']).next()?;
     if std::env::args_os().any(|arg| arg.to_string_lossy().split('=').next() == Some(flag)) {
         return None;
     }
+
     let suffix = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
-    let variables =
-        std::env::vars_os().filter_map(|(name, found)| Some((name.into_string().ok()?, found)));
-    let mut offending = variables
-        .filter(|(name, found)| name.ends_with(&suffix) && found.to_string_lossy().contains(value));
-    offending.next().map(|(name, _)| name)
+    std::env::vars_os()
+        .filter_map(|(name, content)| Some((name.into_string().ok()?, content)))
+        .find(|(name, content)| {
+            name.ends_with(&suffix) && content.to_string_lossy().contains(value)
+        })
+        .map(|(name, _)| name)
 }
 
 const EXAMPLES: &str = "\

@@ -27,13 +27,17 @@ pub(crate) struct MonitorArgs {
 
 pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
     let mut events = args.agent.api().events()?;
+
     // Always print the initial event and any event that reports dropped events.
     let always = ["watching", "lagged"];
-    // Changes of values are frequent, and those that concern an operator are `service-changed`.
+    // Values change often, and the changes that concern an operator appear as `service-changed`.
     let is_routine = |row: &EventRow| row.event == "values-changed" && !args.verbose && !out.json();
-    let is_wanted = |row: &EventRow| match args.event.is_empty() {
-        true => !is_routine(row),
-        false => always.contains(&row.event.as_str()) || args.event.contains(&row.event),
+    let is_wanted = |row: &EventRow| {
+        if args.event.is_empty() {
+            !is_routine(row)
+        } else {
+            always.contains(&row.event.as_str()) || args.event.contains(&row.event)
+        }
     };
 
     while let Some(row) = events.next()? {

@@ -45,6 +45,7 @@ pub(crate) struct PingArgs {
 pub(crate) fn run(args: &PingArgs, out: Out) -> anyhow::Result<()> {
     let member = &args.member;
     let path = format!("{}/ping?timeout={}ms", member_path(member)?, args.timeout.as_millis());
+
     let mut rtts = Vec::new();
     for sequence in 0..args.count {
         let started = Instant::now();
@@ -52,10 +53,12 @@ pub(crate) fn run(args: &PingArgs, out: Out) -> anyhow::Result<()> {
         let row = PongRow { sequence, ..row };
         out.print(&row, pong(&row))?;
         rtts.extend(row.rtt_ms);
+
         if sequence + 1 < args.count {
             wait_until(started + args.interval);
         }
     }
+
     if !out.json() {
         out.text(summary(&rtts, args.count))?;
     }
@@ -87,16 +90,12 @@ fn summary(rtts: &[f64], sent: u32) -> String {
         rtts.len(),
         lost / f64::from(sent) * 100.0
     );
-    let (mut min, mut max) = (f64::INFINITY, 0f64);
-    for ms in rtts {
-        min = min.min(*ms);
-        max = max.max(*ms);
+    if rtts.is_empty() {
+        return head;
     }
-    match rtts.len() {
-        0 => head,
-        count => format!(
-            "{head}; min {min:.2} ms, mean {:.2} ms, max {max:.2} ms",
-            rtts.iter().sum::<f64>() / count as f64
-        ),
-    }
+
+    let min = rtts.iter().copied().fold(f64::INFINITY, f64::min);
+    let max = rtts.iter().copied().fold(0.0, f64::max);
+    let mean = rtts.iter().sum::<f64>() / rtts.len() as f64;
+    format!("{head}; min {min:.2} ms, mean {mean:.2} ms, max {max:.2} ms")
 }

@@ -90,6 +90,12 @@ struct Plan {
     loss_ppm: u32,
 }
 
+/// The number of attackers that cannot delay a detection in a network of a given size.
+struct Tolerance {
+    members: u32,
+    attackers: u32,
+}
+
 pub(crate) fn run(args: &PlanArgs, out: Out) -> anyhow::Result<()> {
     let plan = Plan::new(args)?;
     out.print(&plan.json(), plan.text())
@@ -109,10 +115,12 @@ impl Plan {
         let network = NetworkParams::new(NetworkId([0; 32]), &spec)
             .map_err(|error| bad_input(error.to_string()))?;
         let params = Params::derive(&network);
+
         let loss_ppm = args.loss.map_or(params.loss_ppm, |loss| loss.0);
         if loss_ppm >= 1_000_000 {
             return Err(bad_input("--loss must be below 1"));
         }
+
         Ok(Self { members: args.members, loss_ppm, network, params })
     }
 
@@ -162,26 +170,30 @@ impl Plan {
         PROCESS_BYTES + view + self.links().round() as u64 * LINK_BYTES
     }
 
-    /// Returns `(size, tolerated Byzantine members)` for smaller networks with the same number of
-    /// rings.
-    fn tolerance_at_smaller_sizes(&self) -> Vec<(u32, u32)> {
+    /// Returns the tolerance of smaller networks with the same number of rings, largest first.
+    fn tolerance_at_smaller_sizes(&self) -> Vec<Tolerance> {
         let mut sizes: Vec<u32> =
             [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
         sizes.extend([10, 5, 4, 3]);
         sizes.retain(|size| (3..self.members).contains(size));
         sizes.sort_unstable_by(|a, b| b.cmp(a));
         sizes.dedup();
-        sizes.into_iter().map(|size| (size, self.network.tolerated_byzantine(size))).collect()
+
+        let tolerance = |members| {
+            let attackers = self.network.tolerated_byzantine(members);
+            Tolerance { members, attackers }
+        };
+        sizes.into_iter().map(tolerance).collect()
     }
 
     /// Returns plans for the same network with a range of patience values.
     fn with_other_patience(&self) -> Vec<Self> {
-        let with = |patience_ms| {
+        let with_patience = |patience_ms| {
             let network = NetworkParams { patience_ms, ..self.network };
             let params = Params::derive(&network);
             network.check().is_ok().then_some(Self { network, params, ..*self })
         };
-        [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with).collect()
+        [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with_patience).collect()
     }
 
     /// Returns the probability that a ping starts a run of missed pings long enough to trigger a
@@ -195,6 +207,19 @@ impl Plan {
     }
 
     fn json(&self) -> Value {
+        let other_patience = self.with_other_patience().into_iter().map(|other| {
+            json!({
+                "patience_ms": other.network.patience_ms,
+                "expected_detection_ms": other.expected_detection().as_millis() as u64,
+                "idle_bytes_per_s": other.idle_bytes().round() as u64,
+            })
+        });
+        let smaller_sizes = self.tolerance_at_smaller_sizes().into_iter().map(|tolerance| {
+            let Tolerance { members, attackers } = tolerance;
+            let risk = self.network.risk_with(members, attackers);
+            json!({ "members": members, "attackers": attackers, "risk": risk })
+        });
+
         let mut plan = json!({
             "members": self.members,
             "byzantine": f64::from(self.network.byzantine_ppm) / 1e6,
@@ -216,41 +241,65 @@ impl Plan {
             "value_bytes_per_s_max": self.value_bytes_max().round() as u64,
             "bytes_per_member": member_bytes(self.params.rings),
             "memory_bytes": self.memory(),
-            "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected_detection().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
-            "tolerance_at_smaller_sizes": self.tolerance_at_smaller_sizes().iter().map(|(members, attackers)| json!({ "members": members, "attackers": attackers, "risk": self.network.risk_with(*members, *attackers) })).collect::<Vec<_>>(),
+            "with_other_patience": Vec::from_iter(other_patience),
+            "tolerance_at_smaller_sizes": Vec::from_iter(smaller_sizes),
         });
         for parameter in parameters::all(&self.network) {
             plan[parameter.key] = parameter.value;
         }
+
+        // These depend on the loss, so they are set after the parameters, which ignore `--loss`.
         plan["misses"] = json!(self.misses());
         plan["expected_detection_ms"] = json!(self.expected_detection().as_millis() as u64);
         plan
     }
 
-    fn expected_detection(&self) -> std::time::Duration {
+    fn expected_detection(&self) -> Duration {
         self.params.expected_detection(self.loss_ppm)
     }
 
     fn text(&self) -> String {
-        let (network, params) = (&self.network, &self.params);
+        let heading = format!(
+            "{} members, preset {}, {} % of pings lost",
+            self.members,
+            parameters::preset(self.network.preset),
+            f64::from(self.loss_ppm) / 1e4,
+        );
+        let mut parts = vec![
+            paint(BOLD, heading),
+            self.estimates_table(),
+            paint(BOLD, "With a different --patience"),
+            self.patience_table(),
+        ];
+
+        let smaller_sizes = self.tolerance_at_smaller_sizes();
+        if !smaller_sizes.is_empty() {
+            parts.push(paint(BOLD, "With fewer live members"));
+            parts.push(self.tolerance_table(&smaller_sizes));
+        }
+
+        let accuracy = "No number of Byzantine members can hide a crash (completeness), or remove a correct member \
+                        (accuracy) if round trips stay within the ping timeout and loss within 20 %. More than \
+                        the limits above can delay a detection, and force members to keep rebutting.";
+        parts.push(accuracy.to_owned());
+        parts.push(paint(
+            DIM,
+            "Traffic and memory are estimates from measurements on Linux, x86-64.",
+        ));
+        parts.join("\n\n")
+    }
+
+    fn estimates_table(&self) -> String {
+        let Self { network, params, .. } = self;
+        let false_positives = match self.false_positive_rate() {
+            rate if rate <= 0.0 => "no false positives".to_owned(),
+            rate => {
+                format!("one false positive per {:.0e} pings, which the member rebuts", 1.0 / rate)
+            }
+        };
+
         let row =
             |name: &str, value: String, description: String| [name.to_owned(), value, description];
-        let heading = paint(
-            BOLD,
-            format!(
-                "{} members, preset {}, {} % of pings lost",
-                self.members,
-                parameters::preset(network.preset),
-                f64::from(self.loss_ppm) / 1e4,
-            ),
-        );
-        let false_positives = match self.false_positive_rate() {
-            never if never <= 0.0 => "no false positives".to_owned(),
-            mistake => format!(
-                "one false positive per {:.0e} pings, which the member rebuts",
-                1.0 / mistake
-            ),
-        };
         let rows = [
             row("rings", params.rings.to_string(), parameters::describe_tolerance(network)),
             row(
@@ -335,7 +384,22 @@ impl Plan {
                 ),
             ),
         ];
-        let fewer = self.tolerance_at_smaller_sizes().into_iter().map(|(members, attackers)| {
+        columns(rows.into_iter())
+    }
+
+    fn patience_table(&self) -> String {
+        columns(self.with_other_patience().into_iter().map(|other| {
+            let detection = format_duration(other.expected_detection());
+            [
+                format_duration(other.params.patience),
+                format!("a crash is detected after {detection}"),
+                format!("{:.0} B/s idle", other.idle_bytes()),
+            ]
+        }))
+    }
+
+    fn tolerance_table(&self, sizes: &[Tolerance]) -> String {
+        columns(sizes.iter().map(|&Tolerance { members, attackers }| {
             let share = f64::from(attackers) * 100.0 / f64::from(members);
             [
                 members.to_string(),
@@ -344,38 +408,7 @@ impl Plan {
                 format!("Byzantine ({share:.1} %)"),
                 format!("risk {}", parameters::odds(self.network.risk_with(members, attackers))),
             ]
-        });
-        let patience = self.with_other_patience().into_iter().map(|other| {
-            let detection = format!(
-                "a crash is detected after {}",
-                format_duration(other.expected_detection())
-            );
-            [
-                format_duration(other.params.patience),
-                detection,
-                format!("{:.0} B/s idle", other.idle_bytes()),
-            ]
-        });
-        let accuracy = "No number of Byzantine members can hide a crash (completeness), or remove a correct member \
-                        (accuracy) if round trips stay within the ping timeout and loss within 20 %. More than \
-                        the limits above can delay a detection, and force members to keep rebutting.";
-        let table = columns(fewer);
-        let fewer = (!self.tolerance_at_smaller_sizes().is_empty())
-            .then(|| [paint(BOLD, "With fewer live members"), table]);
-        [
-            heading,
-            columns(rows.into_iter()),
-            paint(BOLD, "With a different --patience"),
-            columns(patience),
-        ]
-        .into_iter()
-        .chain(fewer.into_iter().flatten())
-        .chain([
-            accuracy.to_owned(),
-            paint(DIM, "Traffic and memory are estimates from measurements on Linux, x86-64."),
-        ])
-        .collect::<Vec<_>>()
-        .join("\n\n")
+        }))
     }
 }
 

@@ -33,8 +33,10 @@ pub(crate) struct RequestArgs {
 pub(crate) fn run(args: &RequestArgs, out: Out) -> anyhow::Result<()> {
     let path =
         format!("{}/request?timeout={}ms", member_path(&args.member)?, args.timeout.as_millis());
+
     let started = Instant::now();
     let response = args.agent.api().send(Method::POST, &path, args.text.as_str(), args.timeout)?;
+
     let from = response.header("ifrit-from").map(str::to_owned);
     let text = String::from_utf8_lossy(&response.bytes()?).into_owned();
     out.print(

@@ -2,10 +2,7 @@
 
 use super::args::RunningAgent;
 use crate::{
-    api::{
-        client::Api,
-        model::{RevocationsRow, RevokedRow},
-    },
+    api::{client::Api, model::RevocationsRow},
     output::{BAD, DIM, Out, error::bad_input, paint, timestamp},
 };
 use axum::http::Method;
@@ -38,12 +35,13 @@ pub(crate) struct RevocationsArgs {
 }
 
 pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
-    let list = args.import.as_ref().map(|file| {
-        fs::read_to_string(file)
-            .map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))
-    });
-    let row = match list.transpose()? {
-        Some(list) => import(args.agent.dir(), list)?,
+    let row = match &args.import {
+        Some(file) => {
+            let list = fs::read_to_string(file).map_err(|error| {
+                bad_input(format!("failed to read {}: {error}", file.display()))
+            })?;
+            import(args.agent.dir(), list)?
+        }
         None => args.agent.api().get(PATH)?,
     };
     print(&row, out)
@@ -53,22 +51,27 @@ pub(crate) fn import(dir: &Path, list: String) -> anyhow::Result<RevocationsRow>
     let lists = lists_from_pem(&list).ok_or_else(|| {
         bad_input("the file contains no revocation list: export one with `ifrit ca revocations --out FILE`")
     })?;
+
     // One request per list keeps each within the API's limit.
-    lists.iter().try_fold(RevocationsRow::default(), |_, list| {
-        Api(dir).send(Method::POST, PATH, pem("IFRIT REVOCATIONS", list), Duration::ZERO)?.json()
-    })
+    let mut row = RevocationsRow::default();
+    for list in &lists {
+        let body = pem("IFRIT REVOCATIONS", list);
+        row = Api(dir).send(Method::POST, PATH, body, Duration::ZERO)?.json()?;
+    }
+    Ok(row)
 }
 
 pub(crate) fn print(row: &RevocationsRow, out: Out) -> anyhow::Result<()> {
     if row.sequence == 0 {
         return out.print(row, "no revoked members");
     }
-    let line = |entry: &RevokedRow| {
+
+    let count = row.members.len();
+    let plural = if count == 1 { "" } else { "s" };
+    let mut lines = vec![format!("list {}: {count} member{plural}", row.sequence)];
+    for entry in &row.members {
         let until = paint(DIM, format!("listed until {}", timestamp(entry.until_ms)));
-        format!("{}  {until}", paint(BAD, &entry.id))
-    };
-    let lines: Vec<String> = row.members.iter().map(line).collect();
-    let s = if row.members.len() == 1 { "" } else { "s" };
-    let head = format!("list {}: {} member{s}", row.sequence, row.members.len());
-    out.print(row, [&[head][..], &lines[..]].concat().join("\n"))
+        lines.push(format!("{}  {until}", paint(BAD, &entry.id)));
+    }
+    out.print(row, lines.join("\n"))
 }

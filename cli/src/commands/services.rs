@@ -51,54 +51,60 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
     let mut rows: Vec<InstanceRow> = api.get(&lookup_path(args.service.as_deref(), false))?;
     let conclusion = conclusion(&rows);
     rows.retain(|row| !args.passing || row.health.is_passing());
-    let (about, own): (AboutRow, Vec<LocalService>) =
-        (api.get("/v1/agent")?, api.get("/v1/agent/services")?);
+
+    let about: AboutRow = api.get("/v1/agent")?;
+    let own: Vec<LocalService> = api.get("/v1/agent/services")?;
     if about.open {
         warn("this is an open network: any member can offer any service");
     }
-    let line = |row: &InstanceRow| {
-        let local = own.iter().find(|local| {
-            row.member == about.id
-                && local.name == row.service
-                && local.registration.port == row.addr.port()
-        });
-        let cells = [
-            row.service.clone(),
-            format!("{}{}", node(&row.node), if local.is_some() { " (this agent)" } else { "" }),
-            row.addr.to_string(),
-            row.health.to_string(),
-            Vec::from_iter(row.tags.iter().map(String::as_str)).join(" "),
-            local.map(|local| sanitise(&local.output)).unwrap_or_default(),
-        ];
-        (
-            cells,
-            if row.health == Health::Passing {
-                Style::new()
-            } else {
-                style_of(row.health.as_str())
-            },
-        )
-    };
+
     out.rows(&rows, || {
         let mut sorted = Vec::from_iter(&rows);
         sorted.sort_by_cached_key(|row| (row.service.clone(), sort_key(&row.node)));
-        let header = ["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"];
-        let table = table(header, sorted.into_iter().map(line));
 
-        let mut text = format!("{}{}\n\n{table}", paint(BOLD, conclusion), warnings(&about));
-        for LocalService { name, registration, health, output, .. } in &own {
-            let port = registration.port;
-            if rows.iter().any(|row| {
-                row.member == about.id && row.service == *name && row.addr.port() != port
-            }) {
-                text += &format!(
-                    "\nalso on this agent, but not listed: {name}:{port}, {health}: {}",
-                    sanitise(output)
-                );
-            }
-        }
-        text
+        let header = ["SERVICE", "NODE", "ADDRESS", "HEALTH", "TAGS", "CHECK"];
+        let table = table(header, sorted.into_iter().map(|row| table_row(row, &about, &own)));
+        let unlisted = describe_unlisted(&rows, &about, &own);
+        format!("{}{}\n\n{table}{unlisted}", paint(BOLD, conclusion), warnings(&about))
     })
+}
+
+fn table_row(row: &InstanceRow, about: &AboutRow, own: &[LocalService]) -> ([String; 6], Style) {
+    let local = own.iter().find(|local| {
+        row.member == about.id
+            && local.name == row.service
+            && local.registration.port == row.addr.port()
+    });
+
+    let cells = [
+        row.service.clone(),
+        format!("{}{}", node(&row.node), if local.is_some() { " (this agent)" } else { "" }),
+        row.addr.to_string(),
+        row.health.to_string(),
+        Vec::from_iter(row.tags.iter().map(String::as_str)).join(" "),
+        local.map(|local| sanitise(&local.output)).unwrap_or_default(),
+    ];
+    let style =
+        if row.health == Health::Passing { Style::new() } else { style_of(row.health.as_str()) };
+    (cells, style)
+}
+
+/// Describes this agent's instances whose service is listed with another of its ports.
+fn describe_unlisted(rows: &[InstanceRow], about: &AboutRow, own: &[LocalService]) -> String {
+    let mut text = String::new();
+    for LocalService { name, registration, health, output, .. } in own {
+        let port = registration.port;
+        let is_hidden = rows
+            .iter()
+            .any(|row| row.member == about.id && row.service == *name && row.addr.port() != port);
+        if is_hidden {
+            text += &format!(
+                "\nalso on this agent, but not listed: {name}:{port}, {health}: {}",
+                sanitise(output)
+            );
+        }
+    }
+    text
 }
 
 /// Counts the passing instances, and names the services that have none.
@@ -110,9 +116,11 @@ fn conclusion(rows: &[InstanceRow]) -> String {
     for row in rows.iter().filter(|row| row.health.is_passing()) {
         unserved.remove(&row.service);
     }
-    match unserved.is_empty() {
-        true => count,
-        false => format!("{count}; none passes for {}", some_of(&Vec::from_iter(unserved))),
+
+    if unserved.is_empty() {
+        count
+    } else {
+        format!("{count}; none passes for {}", some_of(&Vec::from_iter(unserved)))
     }
 }
 
@@ -135,11 +143,14 @@ pub(crate) struct MaintenanceArgs {
 }
 
 pub(crate) fn maintenance(args: &MaintenanceArgs, out: Out) -> anyhow::Result<()> {
-    let (service, is_on) = (&args.service, args.mode == "on");
+    let service = &args.service;
+    let is_on = args.mode == "on";
+
     let path = format!("/v1/agent/services/{}/maintenance", escape(service));
     let body = json!({ "enabled": is_on }).to_string();
     let applied: Applied =
         args.agent.api().send(Method::PUT, &path, body, Duration::ZERO)?.json()?;
+
     if !applied.persisted {
         warn("the agent could not save this change, so a restart will undo it: see its log");
     }
@@ -149,5 +160,6 @@ pub(crate) fn maintenance(args: &MaintenanceArgs, out: Out) -> anyhow::Result<()
             format_ms(applied.delay_ms)
         ));
     }
+
     out.print(&applied, format!("{service} is {} maintenance", if is_on { "in" } else { "out of" }))
 }

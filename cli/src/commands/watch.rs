@@ -65,11 +65,15 @@ pub(crate) fn run(args: &WatchArgs) -> anyhow::Result<()> {
     let api = args.agent.api();
     let lookup = (args.services || args.service.is_some())
         .then(|| lookup_path(args.service.as_deref(), true));
+
     // Report a wrong directory now. Anything else may clear by itself.
     api.get::<Value>("/v1/agent")?;
+
     let path = lookup.as_deref().unwrap_or("/v1/members");
     let changes = subscribe(args, lookup.clone());
-    let (mut handled, mut last_error) = (None, None);
+
+    let mut handled = None;
+    let mut last_error: Option<String> = None;
     loop {
         match api.get::<Value>(path) {
             Ok(state) => {
@@ -79,15 +83,18 @@ pub(crate) fn run(args: &WatchArgs) -> anyhow::Result<()> {
                     handle(&args.command, &state)?;
                     handled = essence;
                 }
+
                 changes.recv().context("the watch has failed")?;
                 pause(args.debounce);
+                // The next read also covers the changes that were signalled during the pause.
                 _ = changes.try_recv();
             }
             Err(error) if handled.is_none() && exit_code(&error) == 2 => return Err(error),
             Err(error) => {
                 let message = format_error(&error);
-                if last_error.replace(message.clone()).as_ref() != Some(&message) {
+                if last_error.as_ref() != Some(&message) {
                     warn(format_args!("{message}; retrying"));
+                    last_error = Some(message);
                 }
                 pause(RETRY);
             }
@@ -97,7 +104,9 @@ pub(crate) fn run(args: &WatchArgs) -> anyhow::Result<()> {
 
 /// Spawns a thread that signals possible changes, including every reconnection.
 fn subscribe(args: &WatchArgs, lookup: Option<String>) -> Receiver<()> {
-    let (dir, (sender, receiver)) = (args.agent.dir().to_owned(), sync_channel(1));
+    let dir = args.agent.dir().to_owned();
+    let (sender, receiver) = sync_channel(1);
+
     thread::spawn(move || {
         while signal(&sender) {
             // The main thread reports the failure, when it reads the state.
@@ -111,7 +120,7 @@ fn subscribe(args: &WatchArgs, lookup: Option<String>) -> Receiver<()> {
     receiver
 }
 
-/// Returns `false` if the receiver is gone.
+/// Signals a change, unless one is already pending. Returns `false` if the receiver is gone.
 fn signal(sender: &SyncSender<()>) -> bool {
     !matches!(sender.try_send(()), Err(TrySendError::Disconnected(())))
 }
@@ -119,7 +128,10 @@ fn signal(sender: &SyncSender<()>) -> bool {
 fn follow_events(mut events: EventStream, sender: &SyncSender<()>) -> anyhow::Result<()> {
     while let Some(event) = events.next()? {
         let is_about_values = ["values-changed", "service-changed"].contains(&&*event.event);
-        if !is_about_values && !signal(sender) {
+        if is_about_values {
+            continue;
+        }
+        if !signal(sender) {
             break;
         }
     }
@@ -129,12 +141,8 @@ fn follow_events(mut events: EventStream, sender: &SyncSender<()>) -> anyhow::Re
 fn follow_services(api: Api<'_>, path: &str, sender: &SyncSender<()>) -> anyhow::Result<()> {
     let mut index = "0".to_owned();
     loop {
-        let response = api.send(
-            Method::GET,
-            &format!("{path}&index={index}&wait={}s", WAIT.as_secs()),
-            "",
-            WAIT,
-        )?;
+        let query = format!("{path}&index={index}&wait={}s", WAIT.as_secs());
+        let response = api.send(Method::GET, &query, "", WAIT)?;
         index = response.header(INDEX_HEADER).context("the response has no index")?.to_owned();
         if !signal(sender) {
             return Ok(());
@@ -142,6 +150,7 @@ fn follow_services(api: Api<'_>, path: &str, sender: &SyncSender<()>) -> anyhow:
     }
 }
 
+/// Returns `state` without its [`VOLATILE`] fields.
 fn essence(state: &Value) -> Value {
     let mut state = state.clone();
     for row in state.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
@@ -155,9 +164,11 @@ fn handle(command: &[OsString], state: &Value) -> anyhow::Result<()> {
     let mut input = tempfile::tempfile().context("failed to create a temporary file")?;
     input.write_all(format!("{state}\n").as_bytes())?;
     input.rewind()?;
+
     let program = command[0].display();
     let status = Command::new(&command[0]).args(&command[1..]).stdin(input).status();
     let status = status.map_err(|error| bad_input(format!("failed to run {program}: {error}")))?;
+
     if !status.success() {
         warn(format_args!("{program} failed ({status}); it runs again on the next change"));
     }

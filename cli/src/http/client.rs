@@ -35,7 +35,8 @@ pub(crate) async fn send(
 
 /// Reads a body of at most `limit` bytes.
 pub(crate) async fn read(body: Incoming, limit: usize) -> anyhow::Result<Bytes> {
-    Ok(Limited::new(body, limit).collect().await.map_err(|error| anyhow!(error))?.to_bytes())
+    let collected = Limited::new(body, limit).collect().await.map_err(|error| anyhow!(error))?;
+    Ok(collected.to_bytes())
 }
 
 /// A successful response from a local server, for synchronous code.
@@ -59,14 +60,17 @@ impl LocalResponse {
     ) -> anyhow::Result<Self> {
         let request = Request::builder().method(method).uri(path).header(HOST, "localhost");
         let request = request.body(Full::from(body)).context("invalid request")?;
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         stream.set_nonblocking(true)?;
         let exchange = async { Ok(send(UnixStream::from_std(stream)?, request).await?) };
         let (head, body) = wait(&runtime, server, timeout, exchange)?.into_parts();
+
         let response = Self { server, headers: head.headers, body, timeout, runtime };
         if head.status.is_success() {
             return Ok(response);
         }
+
         let ErrorBody { error, .. } = response.json()?;
         Err(if head.status.is_client_error() { bad_input(error) } else { anyhow!(error) })
     }
@@ -94,6 +98,7 @@ impl LocalResponse {
     }
 }
 
+/// Blocks on `work` for at most `limit`, and names the server in any error.
 fn wait<T>(
     runtime: &Runtime,
     server: &str,

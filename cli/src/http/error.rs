@@ -79,6 +79,7 @@ impl From<Stopped> for ApiError {
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
         use ifrit_node::RegistrationError::{MissingRole, RoutingTag};
+
         match error {
             ClientError::Stopped(stopped) => stopped.into(),
             ClientError::Registration(MissingRole(_) | RoutingTag(_)) => {

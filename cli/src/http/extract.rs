@@ -49,10 +49,12 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
         let Payload(body) = Payload::from_request(request, state).await?;
         let value: serde_json::Value = serde_json::from_slice(&body)
             .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
+
         // serde would accept an array in place of a struct.
         if value.is_array() {
             return Err(ApiError::bad_request("invalid body: expected a JSON object"));
         }
+
         serde_path_to_error::deserialize(value).map(Self).map_err(|error| invalid("body", &error))
     }
 }

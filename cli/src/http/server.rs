@@ -71,11 +71,13 @@ impl Policy {
         keep_alive: true,
         protects_requests: true,
     };
-    /// For lookups without a token. A blocking query may be answered early, so it cannot lock others out.
+    /// For lookups without a token. A blocking query may be answered early, so it cannot lock
+    /// others out.
     pub(crate) const LOOKUPS: Self = Self { protects_requests: false, ..Self::PERSISTENT };
 }
 
-/// A request extension that tracks the request's connection.
+/// A request extension that tracks the request's connection. The value is `true` once the
+/// connection is evicted.
 #[derive(Clone)]
 pub(crate) struct Connection(watch::Receiver<bool>);
 
@@ -139,8 +141,10 @@ pub(crate) fn cannot_listen(addr: SocketAddr, option: &str) -> String {
     )
 }
 
-/// Runs `converse` for each of at most `limit` connections, until dropped. A connection that finds
-/// no slot is passed without a permit, and must be closed promptly. So must one that is evicted.
+/// Runs `converse` for each of at most `limit` connections, until dropped.
+///
+/// A connection that finds no slot is passed without a permit. `converse` must promptly close such
+/// a connection, and also one that is evicted.
 pub(crate) async fn accept_loop<L: Listener, F>(
     listener: L,
     limit: usize,
@@ -154,9 +158,11 @@ pub(crate) async fn accept_loop<L: Listener, F>(
             sleep(ACCEPT_RETRY).await;
             continue;
         };
+
         // A local user can connect from any loopback address, and must not get a share for each.
         let from =
             if from.to_canonical().is_loopback() { Ipv4Addr::LOCALHOST.into() } else { from };
+
         let (evict, evicted) = watch::channel(false);
         let permit = limiter.admit(from, move || _ = evict.send(true));
         tokio::spawn(converse(stream, permit, Connection(evicted)));
@@ -173,6 +179,7 @@ pub(crate) async fn serve(
 ) {
     let is_local = |ip: IpAddr| ip.to_canonical().is_loopback();
     let hosts = listener.ip().map(|ip| Arc::new(Hosts { is_local: is_local(ip), names }));
+
     accept_loop(listener, policy.connections, |stream, permit, connection| {
         let (router, hosts) = (router.clone(), hosts.clone());
         async move {
@@ -194,6 +201,7 @@ async fn refuse(mut stream: impl AsyncWrite + Unpin, policy: Policy) {
         "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
+
     // Best effort: the connection is closed either way.
     _ = timeout(ACCEPT_RETRY, stream.write_all(response.as_bytes())).await;
 }
@@ -210,28 +218,39 @@ async fn converse(
     let service = service_fn(|mut request: Request<Incoming>| async move {
         let busy = policy.protects_requests.then(|| permit.mark_busy());
         request.extensions_mut().insert(connection.clone());
-        let mut response = match hosts.map_or(Ok(()), |hosts| hosts.check(&request)) {
+
+        let allowed = hosts.map_or(Ok(()), |hosts| hosts.check(&request));
+        let mut response = match allowed {
             Ok(()) => router.call(request).await.into_response(),
             Err(error) => error.into_response(),
         };
+
         let headers = response.headers_mut();
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-        // The body owns the guard, so that an event stream does not count as idle.
-        let hold = move |error| (&busy, error).1;
-        Ok::<_, Infallible>(response.map(|body| body.map_err(hold)))
+
+        // This closure only serves to move the guard into the body, so that an event stream does
+        // not count as idle.
+        let hold_guard = move |error| {
+            let _busy = &busy;
+            error
+        };
+        Ok::<_, Infallible>(response.map(|body| body.map_err(hold_guard)))
     });
+
     let stream = WriteTimeout { stream, timeout: policy.idle_timeout, stalled: None };
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(policy.idle_timeout);
     http.keep_alive(policy.keep_alive).max_buf_size(HEAD_MAX);
+
     let mut serving = pin!(http.serve_connection(TokioIo::new(stream), service));
     let result = tokio::select! {
         biased;
         () = connection.evicted() => {
             tracing::debug!("evicting a connection");
             serving.as_mut().graceful_shutdown();
-            // Otherwise it is idle, and must not begin a request that the timeout would cancel.
+            // If requests are protected, an evicted connection is idle. It gets no grace, because
+            // it could begin a request that the timeout would then cancel.
             if !policy.protects_requests {
                 _ = timeout(EVICTION_GRACE, serving).await;
             }
@@ -256,6 +275,7 @@ impl Hosts {
     fn check<B>(&self, request: &Request<B>) -> Result<(), ApiError> {
         let header =
             |name| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
+
         // All browsers send a host.
         if header(HOST).is_some_and(|host| !self.has(host)) {
             return Err(ApiError::new(
@@ -263,6 +283,7 @@ impl Hosts {
                 "use localhost or an IP address as the host; the setting `allowed_host` allows other names",
             ));
         }
+
         let is_own = |origin: &str| {
             origin.strip_prefix("http://").is_some_and(|host| Some(host) == header(HOST))
         };
@@ -277,10 +298,11 @@ impl Hosts {
 
     fn has(&self, host: &str) -> bool {
         let name = match host.rsplit_once(':') {
-            Some((name, port)) if port.bytes().all(|c| c.is_ascii_digit()) => name,
+            Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
             _ => host,
         };
         let bare = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(name);
+
         match bare.parse::<IpAddr>() {
             Ok(ip) => !self.is_local || ip.to_canonical().is_loopback(),
             Err(_) => {
@@ -318,8 +340,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
             self.stalled = None;
             return Poll::Ready(written);
         }
+
         let timeout = self.timeout;
-        ready!(self.stalled.get_or_insert_with(|| Box::pin(sleep(timeout))).as_mut().poll(cx));
+        let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(timeout)));
+        ready!(stalled.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 

@@ -13,10 +13,12 @@ use tokio_rustls::{
     },
 };
 
-/// Returns this host's trusted certificates, or those in `SSL_CERT_FILE`. They are loaded until that succeeds.
+/// Returns this host's trusted certificates, or those in `SSL_CERT_FILE`. The result is cached
+/// unless it is empty, in which case the next call tries again.
 pub(crate) fn roots() -> Arc<RootCertStore> {
     static ROOTS: OnceLock<Arc<RootCertStore>> = OnceLock::new();
     static WARNING: Once = Once::new();
+
     if let Some(roots) = ROOTS.get() {
         return roots.clone();
     }
@@ -34,7 +36,7 @@ pub(crate) fn roots() -> Arc<RootCertStore> {
     if roots.is_empty() { roots } else { ROOTS.get_or_init(|| roots).clone() }
 }
 
-/// Without `roots`, the server is not authenticated.
+/// Performs the TLS handshake. Without `roots`, the server is not authenticated.
 pub(crate) async fn connect(
     stream: TcpStream,
     name: &str,
@@ -46,6 +48,7 @@ pub(crate) async fn connect(
         None => config.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)),
         Some(roots) => config.with_root_certificates(roots),
     };
+
     let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
     Ok(connector.connect(name.to_owned().try_into()?, stream).await?)
 }

@@ -44,7 +44,8 @@ impl Token {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(unreadable(format_args!("the token file {at}"), &error)),
         };
-        if text.len() < LENGTH_MIN || !text.bytes().all(|c| c.is_ascii_graphic()) {
+
+        if text.len() < LENGTH_MIN || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(bad_input(format!(
                 "{at}: a token is one word of at least {LENGTH_MIN} ASCII characters; delete the file to generate one"
             )));

@@ -19,11 +19,12 @@ pub(crate) fn bad_input(message: impl Into<String>) -> anyhow::Error {
     BadInput(message.into()).into()
 }
 
-/// Describes a failure to read a file that the operator has named. It is bad input unless the system is at fault.
-pub(crate) fn unreadable(what: impl fmt::Display, error: &io::Error) -> anyhow::Error {
+/// Describes a failure to read a file that the operator has named. It is bad input unless the
+/// system is at fault.
+pub(crate) fn unreadable(file: impl fmt::Display, error: &io::Error) -> anyhow::Error {
     use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
 
-    let message = format!("failed to read {what}: {error}");
+    let message = format!("failed to read {file}: {error}");
     let is_misplaced =
         matches!(error.kind(), IsADirectory | NotADirectory | NotFound | PermissionDenied);
     if is_misplaced || error.raw_os_error().is_none() {

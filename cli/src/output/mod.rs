@@ -80,11 +80,13 @@ impl Out {
     /// Prints an error to stderr, escaping any text supplied by peers. Write errors are ignored, as
     /// there is nowhere left to report them.
     pub(crate) fn error(self, error: &anyhow::Error, exit: u8) {
-        let _ = Stream::Stderr.write_text(if self.json {
-            serde_json::json!({ "error": format_error(error), "exit": exit }).to_string()
+        let message = format_error(error);
+        let line = if self.json {
+            serde_json::json!({ "error": message, "exit": exit }).to_string()
         } else {
-            format!("{}: {}", paint(BAD.bold(), "error"), sanitise(&format_error(error)))
-        });
+            format!("{}: {}", paint(BAD.bold(), "error"), sanitise(&message))
+        };
+        let _ = Stream::Stderr.write_text(line);
     }
 }
 
@@ -131,11 +133,13 @@ pub(crate) fn table<const N: usize>(
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(header);
+
     let mut styles = vec![BOLD];
     for (row, style) in rows {
         table.add_row(row);
         styles.push(style);
     }
+
     let lines = table.lines().zip(styles).map(|(line, style)| paint(style, line.trim()));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -150,10 +154,15 @@ pub(crate) fn columns<const N: usize>(rows: impl Iterator<Item = [String; N]>) -
 
 /// Escapes characters in peer-supplied text that could control the terminal.
 pub(crate) fn sanitise(text: &str) -> String {
-    let escape = |c: char| is_unprintable(c) && c != '\n' && c != '\t';
-    text.chars()
-        .flat_map(|c| if escape(c) { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
-        .collect()
+    let mut sanitised = String::new();
+    for character in text.chars() {
+        if is_unprintable(character) && character != '\n' && character != '\t' {
+            sanitised.extend(character.escape_default());
+        } else {
+            sanitised.push(character);
+        }
+    }
+    sanitised
 }
 
 #[cfg(test)]

@@ -198,6 +198,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         },
     ]
 }
+
 /// Converts the parameters to a JSON object.
 pub(crate) fn json(derived: &[Derived]) -> Value {
     derived

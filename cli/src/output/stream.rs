@@ -80,6 +80,7 @@ pub(crate) fn detach() -> io::Result<()> {
     let start = |stream: Stream| Writer::start(move |line| stream.write_now(line));
     let writers = [start(Stream::Stdout)?, start(Stream::Stderr)?];
     WRITERS.get_or_init(|| writers);
+
     // The default hook writes directly, so a blocked stream would turn a crash into a hang.
     std::panic::set_hook(Box::new(|panic| {
         let _ = Stream::Stderr.write_text(format_args!("{panic}\n{}", Backtrace::capture()));
@@ -90,7 +91,10 @@ pub(crate) fn detach() -> io::Result<()> {
 
 /// Waits a bounded time for the backlog to be written.
 pub(crate) fn flush() {
-    WRITERS.get().into_iter().flatten().for_each(|writer| _ = writer.flush(FLUSH_TIMEOUT));
+    let Some(writers) = WRITERS.get() else { return };
+    for writer in writers {
+        writer.flush(FLUSH_TIMEOUT);
+    }
 }
 
 /// Returns the number of lines that were lost because standard error was blocked or broken.
@@ -135,6 +139,7 @@ impl Writer {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             return;
         }
+
         backlog.bytes += line.len();
         backlog.lines.push(line.to_vec());
         self.changed.notify_all();
@@ -142,7 +147,8 @@ impl Writer {
 
     /// Returns `true` if the backlog was written in time.
     fn flush(&self, timeout: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |left| left.bytes > 0);
+        let waited =
+            self.changed.wait_timeout_while(self.lock(), timeout, |backlog| backlog.bytes > 0);
         waited.is_ok_and(|(_, result)| !result.timed_out())
     }
 
@@ -151,10 +157,19 @@ impl Writer {
         loop {
             let backlog = self.changed.wait_while(self.lock(), |backlog| backlog.lines.is_empty());
             let lines = std::mem::take(&mut backlog.unwrap_or_else(PoisonError::into_inner).lines);
-            let failed = lines.iter().filter(|line| write(line).is_err()).count() as u64;
+
+            // The lock is released by now, so a blocked stream does not block `push`.
+            let mut failed = 0;
+            for line in &lines {
+                if write(line).is_err() {
+                    failed += 1;
+                }
+            }
+
             self.dropped.fetch_add(failed, Ordering::Relaxed);
             self.lock().bytes -= lines.iter().map(Vec::len).sum::<usize>();
             self.changed.notify_all();
+
             let dropped = self.dropped();
             // Reporting to a stream that is still broken would never end.
             if failed == 0 && dropped > reported {

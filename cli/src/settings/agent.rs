@@ -15,8 +15,10 @@ use crate::{
     output::error::{bad_input, unreadable},
 };
 use clap::{ArgAction, Args};
-use ifrit_client::driver::is_unrelated_file;
-use ifrit_client::store::{CERTIFICATE_FILE, read_trusted};
+use ifrit_client::{
+    driver::is_unrelated_file,
+    store::{CERTIFICATE_FILE, read_trusted},
+};
 use ifrit_core::ADDRS_MAX;
 use ifrit_node::{
     SERVICES_MAX, Tags,
@@ -260,7 +262,8 @@ impl Settings for AgentSettings {
         self.validate_api()?;
         self.validate_new_files()?;
         self.validate_ports().map_err(bad_input)?;
-        self.validate_addresses().and_then(|()| self.validate_services()).map_err(bad_input)?;
+        self.validate_addresses().map_err(bad_input)?;
+        self.validate_services().map_err(bad_input)?;
         self.name_and_tags()
             .encode()
             .map_err(|error| bad_input(format!("name and tags: {error}")))?;
@@ -283,11 +286,16 @@ impl AgentSettings {
 
     fn validate_api(&self) -> anyhow::Result<()> {
         self.socket_access()?;
-        self.control_socket.as_deref().map_or(Ok(()), check_socket_kind)?;
+        if let Some(path) = &self.control_socket {
+            check_socket_kind(path)?;
+        }
 
         let load = |file: &Option<PathBuf>, name: &str, is_used: bool| {
             let file = file.clone().or_else(|| Some(self.dir.as_ref()?.join(name)));
-            file.filter(|_| is_used).map_or(Ok(None), |file| Token::load(&file))
+            match file {
+                Some(file) if is_used => Token::load(&file),
+                _ => Ok(None),
+            }
         };
         let has_api = self.api.is_some();
         let is_consul_public = self.consul_api.is_some_and(|api| !api.0.ip().is_loopback());
@@ -307,10 +315,13 @@ impl AgentSettings {
 
     /// Checks the files that the agent creates. Of their directories, it creates only its own.
     fn validate_new_files(&self) -> anyhow::Result<()> {
-        let tokens = [&self.read_token_file, &self.write_token_file]
-            .into_iter()
-            .filter(|_| self.api.is_some());
-        for file in tokens.chain([&self.record]).flatten() {
+        let mut files = Vec::new();
+        if self.api.is_some() {
+            files.extend([&self.read_token_file, &self.write_token_file]);
+        }
+        files.push(&self.record);
+
+        for file in files.into_iter().flatten() {
             let parent = file.parent().filter(|dir| !dir.as_os_str().is_empty());
             if let Some(dir) = parent.filter(|dir| Some(*dir) != self.dir.as_deref()) {
                 dir.metadata().map_err(|error| {
@@ -335,8 +346,10 @@ impl AgentSettings {
             ("--metrics", self.metrics),
             ("--web", self.web),
         ];
-        let tcp: Vec<_> =
-            listeners.into_iter().filter_map(|(flag, it)| Some((flag, it?.0))).collect();
+        let tcp: Vec<_> = listeners
+            .into_iter()
+            .filter_map(|(flag, endpoint)| Some((flag, endpoint?.0)))
+            .collect();
         let udp: Vec<_> = self
             .dns
             .map(|dns| ("--dns", dns.0))
@@ -344,19 +357,13 @@ impl AgentSettings {
             .chain([("--listen", self.listen)])
             .collect();
 
-        let overlap = |a: SocketAddr, b: SocketAddr| {
-            let is_wildcard =
-                a.is_ipv4() == b.is_ipv4() && (a.ip().is_unspecified() || b.ip().is_unspecified());
-            a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || is_wildcard)
-        };
         for sockets in [tcp, udp] {
-            for (at, (flag, addr)) in sockets.iter().enumerate() {
-                if let Some((other, _)) =
-                    sockets[..at].iter().find(|(_, other)| overlap(*addr, *other))
-                {
+            for (index, (flag, addr)) in sockets.iter().enumerate() {
+                let conflict = sockets[..index].iter().find(|(_, other)| conflicts(*addr, *other));
+                if let Some((other_flag, _)) = conflict {
+                    let port = addr.port();
                     return Err(format!(
-                        "{other} and {flag} both use port {}: change one",
-                        addr.port()
+                        "{other_flag} and {flag} both use port {port}: change one"
                     ));
                 }
             }
@@ -373,6 +380,7 @@ impl AgentSettings {
                 "--advertise {addr}: use an address at which peers reach this agent"
             ));
         }
+
         if let Some(Endpoint(addr)) = self.web.filter(|web| !web.0.ip().is_loopback()) {
             return Err(format!(
                 "--web {addr}: the page is not encrypted, so it must be on loopback. Specify only a port, and use `ssh -L` \
@@ -384,12 +392,14 @@ impl AgentSettings {
 
     fn validate_services(&self) -> Result<(), String> {
         let mut names = BTreeSet::new();
-        if let Some(twice) = self.service.iter().find(|service| !names.insert(&service.name)) {
-            return Err(format!(
-                "service {} is defined twice: lookups list one instance per agent and service",
-                twice.name
-            ));
+        for ServiceSetting { name, .. } in &self.service {
+            if !names.insert(name) {
+                return Err(format!(
+                    "service {name} is defined twice: lookups list one instance per agent and service"
+                ));
+            }
         }
+
         if names.len() > SERVICES_MAX {
             return Err(format!("service: an agent offers at most {SERVICES_MAX} instances"));
         }
@@ -418,13 +428,12 @@ impl AgentSettings {
     pub(crate) fn read_invite(&mut self, is_enrolled: bool) -> anyhow::Result<()> {
         let Some(Secret(text)) = &self.join else { return Ok(()) };
         let Some(file) = text.strip_prefix('@') else {
-            let is_file = !is_enrolled && Path::new(text).is_file();
-            return if is_file {
-                Err(bad_input(format!("{text} is a file: use --join @{text}")))
-            } else {
-                Ok(())
-            };
+            if !is_enrolled && Path::new(text).is_file() {
+                return Err(bad_input(format!("{text} is a file: use --join @{text}")));
+            }
+            return Ok(());
         };
+
         self.join = match read_trusted(file.as_ref()) {
             Ok(invite) => Some(Secret(String::from_utf8_lossy(&invite).into())),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
@@ -454,11 +463,13 @@ impl AgentSettings {
 
     pub(crate) fn token(&self) -> anyhow::Result<Option<PlatformToken>> {
         let Some(file) = self.token_file.clone() else { return Ok(None) };
+
         let decode = |hex: &String| {
             data_encoding::HEXLOWER_PERMISSIVE.decode(hex.trim().as_bytes()).ok()?.try_into().ok()
         };
-        match (self.ca.clone(), self.fingerprint.as_ref().and_then(decode), &self.join, &self.open)
-        {
+        let fingerprint = self.fingerprint.as_ref().and_then(decode);
+
+        match (self.ca.clone(), fingerprint, &self.join, &self.open) {
             (Some(HostPort(ca)), Some(fingerprint), None, None) => {
                 Ok(Some(PlatformToken { ca, fingerprint, file }))
             }
@@ -472,4 +483,12 @@ impl AgentSettings {
     pub(crate) fn name_and_tags(&self) -> Tags {
         tags::combine(self.name.as_ref(), &self.tags)
     }
+}
+
+/// Returns `true` if two sockets of the same protocol cannot be bound to these addresses at once.
+fn conflicts(first: SocketAddr, second: SocketAddr) -> bool {
+    let is_same_port = first.port() != 0 && first.port() == second.port();
+    let is_same_family = first.is_ipv4() == second.is_ipv4();
+    let has_wildcard = first.ip().is_unspecified() || second.ip().is_unspecified();
+    is_same_port && (first.ip() == second.ip() || (is_same_family && has_wildcard))
 }

@@ -81,11 +81,12 @@ impl Settings for CaSettings {
                 self.contacts
             )));
         }
-        if self.metrics.as_ref().is_some_and(|metrics| metrics.0.port() == self.listen.port())
-            && self.listen.port() != 0
-        {
+
+        let port = self.listen.port();
+        if port != 0 && self.metrics.is_some_and(|metrics| metrics.0.port() == port) {
             return Err(bad_input("metrics and listen have the same port: change one"));
         }
+
         if self.listen.ip().is_unspecified() && self.advertise.is_none() {
             return Err(bad_input(format!(
                 "{} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA",

@@ -19,8 +19,10 @@ use std::{
 };
 use tokio::net::UnixListener;
 
-/// Name prefix and total name length of temporary directories.
-const TEMPORARY: (&str, usize) = (".c", 6);
+/// Name prefix of temporary directories.
+const TEMPORARY_PREFIX: &str = ".c";
+/// Number of random characters that follow [`TEMPORARY_PREFIX`].
+const TEMPORARY_RANDOM_LEN: usize = 4;
 
 /// Guard that removes a socket file on drop, unless another agent has replaced the file.
 #[derive(Debug)]
@@ -53,7 +55,8 @@ pub(crate) fn remove_stale_temp_dirs(dir: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        let is_ours = name.to_string_lossy().starts_with(TEMPORARY.0) && name.len() == TEMPORARY.1;
+        let is_ours = name.to_string_lossy().starts_with(TEMPORARY_PREFIX)
+            && name.len() == TEMPORARY_PREFIX.len() + TEMPORARY_RANDOM_LEN;
         if is_ours && entry.file_type()?.is_dir() {
             std::fs::remove_dir_all(entry.path())?;
         }
@@ -81,6 +84,7 @@ impl Access {
             }),
         };
         let group = group.map(resolve).transpose()?;
+
         let default = if group.is_some() { 0o660 } else { Self::OWNER.mode };
         Ok(Self { mode: mode.unwrap_or(default), group })
     }
@@ -124,19 +128,24 @@ pub(crate) fn bind_socket(
 ) -> anyhow::Result<(UnixListener, PrivateSocket)> {
     let dir =
         path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
-    let mut private = tempfile::Builder::new();
-    private.prefix(TEMPORARY.0).rand_bytes(4).permissions(Permissions::from_mode(0o700));
-    let private = private.tempdir_in(dir)?;
+    let private = tempfile::Builder::new()
+        .prefix(TEMPORARY_PREFIX)
+        .rand_bytes(TEMPORARY_RANDOM_LEN)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(dir)?;
+
     let temporary = private.path().join("s");
     let listener = with_short_path(&temporary, |path| UnixListener::bind(path))
         .with_context(|| format!("failed to create a control socket in {}", dir.display()))?;
-    // Sandboxes such as the shipped systemd units forbid the call even if it changes nothing.
+
+    // Sandboxes such as the shipped systemd units forbid `chown` even if it changes nothing.
     if access.group.is_some() {
         std::os::unix::fs::chown(&temporary, None, access.group).context(
             "failed to set the socket's group: the agent's user must belong to it, and be allowed to call chown",
         )?;
     }
     std::fs::set_permissions(&temporary, Permissions::from_mode(access.mode))?;
+
     let inode = std::fs::metadata(&temporary)?.ino();
     std::fs::rename(&temporary, &path)
         .with_context(|| format!("failed to create {}", path.display()))?;

@@ -41,9 +41,14 @@ impl<S: Settings> File<S> {
         let named = given.get_one::<PathBuf>("config");
         let default_path = || Some(given.get_one::<PathBuf>("dir")?.join(FILE_NAME));
         let Some(path) = named.cloned().or_else(default_path) else { return Ok(None) };
-        if let Some(dir) = path.parent().filter(|_| named.is_none() && path.exists()) {
+
+        if named.is_none()
+            && path.exists()
+            && let Some(dir) = path.parent()
+        {
             check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
         }
+
         match read_trusted(&path).map(String::from_utf8) {
             Ok(Ok(text)) => Self::read(path, &text).map(Some),
             Ok(Err(_)) => Err(bad_input(format!("{}: invalid UTF-8", path.display()))),
@@ -62,51 +67,63 @@ impl<S: Settings> File<S> {
     }
 
     fn read(path: PathBuf, text: &str) -> anyhow::Result<Self> {
-        let location =
-            |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
-        let fail = |at, message: String| bad_input(format!("{}: {message}", location(at)));
-        let start = |error: &Error| error.span().map_or(0, |span| span.start);
-        let table = DeTable::parse(text).map_err(|error| {
-            let is_consul = ["{", "service {"].iter().any(|it| text.trim_start().starts_with(it));
-            let advice = "expected TOML: MIGRATING.md shows how to translate Consul's files";
-            fail(
-                start(&error),
-                if is_consul { advice } else { error.message() }.replace('\n', ", "),
-            )
-        })?;
+        let location = |offset: usize| {
+            let line = text[..offset].matches('\n').count() + 1;
+            format!("{}:{line}", path.display())
+        };
+        let fail = |offset, message: String| bad_input(format!("{}: {message}", location(offset)));
+
+        let table = DeTable::parse(text)
+            .map_err(|error| fail(offset_of(&error), syntax_error_message(&error, text)))?;
+
         let keys: BTreeMap<usize, &str> =
             table.get_ref().keys().map(|key| (key.span().start, &**key.get_ref())).collect();
-        for (at, key) in &keys {
+        for (offset, key) in &keys {
             if let Some(reason) = unknown_key_message::<S>(key) {
-                return Err(fail(*at, format!("{key}: {reason}")));
+                return Err(fail(*offset, format!("{key}: {reason}")));
             }
         }
-        let settings = toml::from_str(text).map_err(|error| {
-            let at = start(&error);
-            // The span of a table begins before its key.
-            let end = at + text[at..].bytes().take_while(|byte| *byte == b'[').count();
-            let key = keys.range(..=end).next_back().map_or("", |(_, key)| *key);
-            let is_single_table = key == "service" && text[at..].starts_with("[service]");
-            fail(
-                at,
-                format!(
-                    "{key}: {}",
-                    if is_single_table {
-                        "write [[service]]".into()
-                    } else {
-                        advise(error.message())
-                    }
-                ),
-            )
-        })?;
-        let lines = keys.iter().map(|(at, key)| ((*key).to_owned(), location(*at))).collect();
+
+        let settings = toml::from_str(text)
+            .map_err(|error| fail(offset_of(&error), value_error_message(&error, text, &keys)))?;
+        let lines =
+            keys.iter().map(|(offset, key)| ((*key).to_owned(), location(*offset))).collect();
         Ok(Self { path, settings, lines })
     }
 }
 
+/// Returns the byte offset in the file at which `error` starts.
+fn offset_of(error: &Error) -> usize {
+    error.span().map_or(0, |span| span.start)
+}
+
+fn syntax_error_message(error: &Error, text: &str) -> String {
+    let is_consul = ["{", "service {"].iter().any(|prefix| text.trim_start().starts_with(prefix));
+    if is_consul {
+        "expected TOML: MIGRATING.md shows how to translate Consul's files".to_owned()
+    } else {
+        error.message().replace('\n', ", ")
+    }
+}
+
+/// Describes an invalid value and names its key. `keys` has the top-level keys by byte offset.
+fn value_error_message(error: &Error, text: &str, keys: &BTreeMap<usize, &str>) -> String {
+    let offset = offset_of(error);
+    // The span of a table begins at the brackets before its key.
+    let brackets = text[offset..].bytes().take_while(|byte| *byte == b'[').count();
+    let key = keys.range(..=offset + brackets).next_back().map_or("", |(_, key)| *key);
+
+    let is_single_table = key == "service" && text[offset..].starts_with("[service]");
+    let reason =
+        if is_single_table { "write [[service]]".to_owned() } else { advise(error.message()) };
+    format!("{key}: {reason}")
+}
+
+/// Returns the reason why `key` is rejected, or `None` if it is a setting.
 fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
     let arguments = arguments::<S>();
     let known: Vec<_> = arguments.iter().map(|arg| arg.get_id().as_str()).collect();
+
     if known.contains(&key) {
         None
     } else if S::REMOVED.contains(&key) {

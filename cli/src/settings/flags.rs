@@ -81,6 +81,7 @@ impl<S: Settings> clap::Args for Flags<S> {
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
             .help("Read settings from this file instead of ifrit.toml in the directory");
+
         let with_variable = |arg: Arg| {
             let name = variable::<S>(arg.get_id().as_str());
             // Treat empty variables as unset: Docker Compose passes unset variables as empty
@@ -89,13 +90,16 @@ impl<S: Settings> clap::Args for Flags<S> {
             let arg = arg.display_order(None::<usize>).hide_env_values(true);
             if is_empty { arg } else { arg.env(name) }
         };
+
         let removed = S::REMOVED.iter().map(|key| {
             Arg::new(key)
                 .long(key.replace('_', "-"))
                 .hide(true)
                 .value_parser(|_: &str| Err::<(), _>(REMOVED))
         });
-        command.args([config].into_iter().chain(arguments::<S>()).chain(removed).map(with_variable))
+
+        let args = [config].into_iter().chain(arguments::<S>()).chain(removed);
+        command.args(args.map(with_variable))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

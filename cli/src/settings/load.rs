@@ -32,9 +32,11 @@ impl<S: Settings> Loaded<S> {
             Some(File { settings, path, lines }) => (settings, Some(path), lines),
             None => (S::default(), None, BTreeMap::new()),
         };
+
         settings.update_from_arg_matches(&flags.given)?;
         settings.validate()?;
 
+        // Lines that take effect move to `origins`, which leaves only the overridden ones.
         let mut loaded = Self { settings, file: path, origins: BTreeMap::new(), overridden: lines };
         for arg in arguments::<S>() {
             let key = arg.get_id().to_string();
@@ -65,17 +67,21 @@ impl<S: Settings> Loaded<S> {
         let names: Vec<_> =
             arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();
         let known = || names.iter().filter_map(|name| name.strip_prefix(prefix)).chain(["CONFIG"]);
+
         if std::env::var_os(format!("{prefix}LOG")).is_some() {
             crate::output::warn(format_args!("unknown setting {prefix}LOG; use RUST_LOG"));
         }
+
         for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+            let Some(key) = name.strip_prefix(prefix) else { continue };
             // Skip the CA's variables, which also start with the agent's prefix.
-            let key = name
-                .strip_prefix(prefix)
-                .filter(|key| prefix.ends_with("CA_") || !key.starts_with("CA_"));
-            let suggestion =
-                key.and_then(|key| nearest(key, known()).filter(|suggestion| *suggestion != key));
-            if let Some(suggestion) = suggestion {
+            if key.starts_with("CA_") && !prefix.ends_with("CA_") {
+                continue;
+            }
+
+            if let Some(suggestion) = nearest(key, known())
+                && suggestion != key
+            {
                 crate::output::warn(format_args!(
                     "unknown setting {name}; did you mean `{prefix}{suggestion}`?"
                 ));

@@ -40,6 +40,7 @@ impl<S: Settings> Reload<S> {
                 return None;
             }
         };
+
         for (key, line) in &loaded.overridden {
             tracing::warn!(
                 "setting {key} ({line}) has no effect: overridden by {}",
@@ -59,7 +60,8 @@ impl<S: Settings> Reload<S> {
             match S::LIVE.iter().find(|live| *live == key) {
                 Some(key) => changed.push(*key),
                 None => {
-                    let (text, origin) = (describe(new.get(key)), &loaded.origins[key]);
+                    let text = describe(new.get(key));
+                    let origin = &loaded.origins[key];
                     tracing::warn!("setting {key} will be {text} after a restart ({origin})");
                 }
             }
@@ -67,21 +69,26 @@ impl<S: Settings> Reload<S> {
         Some(Update { settings: loaded.settings, changed, origins: loaded.origins })
     }
 
-    /// Records the result of applying one setting. After a failure, the next reload finds it changed again.
+    /// Records the result of applying one setting. After a failure, the next reload retries it.
     pub(crate) fn finish(&mut self, update: &Update<S>, key: &str, result: anyhow::Result<()>) {
         if let Err(error) = result {
-            return tracing::error!("failed to apply setting {key}: {error:#}");
+            tracing::error!("failed to apply setting {key}: {error:#}");
+            return;
         }
 
         let value = as_toml(&update.settings).remove(key);
-        if self.running.remove(key) != value {
+        let previous = self.running.remove(key);
+        if previous != value {
             tracing::info!(
                 "setting {key} is now {} ({})",
                 describe(value.as_ref()),
                 update.origins[key]
             );
         }
-        self.running.extend(value.map(|value| (key.to_owned(), value)));
+
+        if let Some(value) = value {
+            self.running.insert(key.to_owned(), value);
+        }
     }
 }
 

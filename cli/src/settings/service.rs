@@ -1,6 +1,6 @@
 //! Service registrations, which have the same form in `ifrit.toml` and in the API.
 
-use super::values::Span;
+use super::values::{Span, port_of};
 use axum::http::{Method, Uri};
 use ifrit_node::ServiceDefinition;
 use serde::{
@@ -118,6 +118,7 @@ fn table<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Check>, D::Error> 
             Check::deserialize(MapAccessDeserializer::new(map)).map(Some)
         }
     }
+
     from.deserialize_any(Table)
 }
 
@@ -184,14 +185,18 @@ impl Target {
     fn parse(text: &str) -> Option<Self> {
         let url: Uri = text.parse().ok()?;
         let scheme =
-            ["tcp", "http", "https"].into_iter().find(|it| url.scheme_str() == Some(it))?;
+            ["tcp", "http", "https"].into_iter().find(|scheme| url.scheme_str() == Some(scheme))?;
+
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-        let (port, path) = (super::values::port_of(&url)?, format!("{}{query}", url.path()));
+        let port = port_of(&url)?;
+        let path = format!("{}{query}", url.path());
         let (port, path) = match (scheme, url.port()) {
-            ("tcp", given) => (given.filter(|_| path == "/")?.as_u16(), String::new()),
+            ("tcp", Some(given)) if path == "/" => (given.as_u16(), String::new()),
+            ("tcp", _) => return None,
             ("https", None) => (443, path),
             _ => (port, path),
         };
+
         let host = url.host()?.trim_matches(['[', ']']).to_owned();
         Some(Self { scheme, authority: Some(url.authority()?.to_string()), host, port, path })
     }
@@ -227,9 +232,11 @@ impl Registration {
         else {
             return Ok(None);
         };
+
         if [ttl, interval, timeout].into_iter().flatten().any(|span| !DURATIONS.contains(&span.0)) {
             return Err("check: ttl, interval and timeout must be between 50ms and 24h".into());
         }
+
         let target = match (http, tcp, ttl) {
             (Some(path), None, None) if path.starts_with('/') && path.parse::<Uri>().is_ok() => {
                 Target::on_instance("http", self.port, path)
@@ -242,7 +249,7 @@ impl Registration {
                 _ => Target::parse(&format!("tcp://{addr}"))
                     .ok_or("check.tcp: expected a port, or HOST:PORT such as localhost:8080")?,
             },
-            (None, None, Some(ttl)) if interval.or(*timeout).is_none() && failures.is_none() => {
+            (None, None, Some(ttl)) if interval.is_none() && timeout.is_none() && failures.is_none() => {
                 return Ok(Some(Plan::Ttl(ttl.0)));
             }
             (None, None, Some(_)) => {
@@ -250,11 +257,13 @@ impl Registration {
             }
             _ => return Err("check: set exactly one of http, tcp and ttl".into()),
         };
+
         let method = match check.method.as_deref() {
             None | Some("GET") => Method::GET,
             Some("HEAD") => Method::HEAD,
             Some(_) => return Err("check.method: use GET or HEAD, or report to a ttl check".into()),
         };
+
         Ok(Some(Plan::Probe(Box::new(Probe {
             target,
             interval: interval.map_or(INTERVAL, |span| span.0),
@@ -297,16 +306,16 @@ const ADVICE: &[(&str, &str)] = &[
 
 /// Adds advice to serde's error if it rejects one of Consul's keys.
 pub(crate) fn advise(error: &str) -> String {
-    let key = error
-        .split_once("unknown field `")
-        .and_then(|(at, rest)| Some((at, rest.split_once('`')?.0)));
-    let Some((at, key)) = key else { return error.into() };
+    let Some((prefix, rest)) = error.split_once("unknown field `") else { return error.into() };
+    let Some((key, _)) = rest.split_once('`') else { return error.into() };
+
     // Consul's API spells the same keys in Pascal case.
     let is_key = |known: &str| known.replace('_', "").eq_ignore_ascii_case(&key.replace('_', ""));
+    // serde lists the expected keys after the unknown one. A match there is only misspelt.
+    let is_expected = error.split('`').skip(2).any(is_key);
+
     match ADVICE.iter().find(|(keys, _)| keys.split(' ').any(is_key)) {
-        Some((_, advice)) if !error.split('`').skip(2).any(is_key) => {
-            format!("{at}unknown field `{key}`; {advice}")
-        }
+        Some((_, advice)) if !is_expected => format!("{prefix}unknown field `{key}`; {advice}"),
         _ if key.contains(char::is_uppercase) => format!("{error}; write keys in lower case"),
         _ => error.into(),
     }
@@ -337,14 +346,14 @@ impl FromStr for ServiceSetting {
             service.split_once(':').and_then(|(name, port)| Some((name, port.parse().ok()?)));
         let (name, port): (_, u16) =
             parts.ok_or("expected NAME:PORT or NAME:PORT/PATH, such as web:8080/health")?;
+
         let check = match path {
             "" => Check { tcp: Some(port.to_string()), ..Check::default() },
             path => Check { http: Some(path.to_owned()), ..Check::default() },
         };
-        Self::new(
-            name.to_owned(),
-            Registration { port, address: None, tags: BTreeSet::new(), check: Some(check) },
-        )
+        let registration =
+            Registration { port, address: None, tags: BTreeSet::new(), check: Some(check) };
+        Self::new(name.to_owned(), registration)
     }
 }
 
@@ -382,12 +391,16 @@ impl<'de> Visitor<'de> for SettingVisitor {
             #[serde(default, deserialize_with = "table")]
             check: Option<Check>,
         }
+
         let Table { name, port, address, mut checks, tags, check } =
             Table::deserialize(MapAccessDeserializer::new(map))?;
+
+        // Consul's `checks` is accepted as long as there is only one check in total.
         let check = check.or_else(|| checks.pop());
         if !checks.is_empty() {
             return Err(A::Error::custom("checks: keep one, and let its endpoint test the rest"));
         }
+
         ServiceSetting::new(name, Registration { port, address, tags, check })
             .map_err(A::Error::custom)
     }

@@ -51,16 +51,14 @@ macro_rules! text_value {
     };
 }
 
-/// Parses a duration with a unit. humantime panics on some sums near the largest duration, which the
-/// limits on the length and on each number rule out.
+/// Parses a duration with a unit.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    if text.len() > 64
-        || text
-            .split(|c: char| !c.is_ascii_digit() && !c.is_whitespace())
-            .any(|number| number.trim().len() > 10)
-    {
+    // humantime panics on some sums near the largest duration. These limits rule them out.
+    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && !c.is_whitespace());
+    if text.len() > 64 || numbers.any(|number| number.trim().len() > 10) {
         return Err(humantime::DurationError::NumberOverflow);
     }
+
     humantime::parse_duration(text)
 }
 
@@ -100,9 +98,11 @@ text_value!(
     |text| {
         let text = text.trim();
         let (host, port) = text.rsplit_once(':')?;
-        let is_host = !host.contains(':') || (host.starts_with('[') && host.ends_with(']'));
-        (is_host && !host.is_empty() && port.parse::<u16>().ok()? > 0)
-            .then(|| HostPort(text.to_owned()))
+        let port: u16 = port.parse().ok()?;
+
+        let is_bracketed = host.starts_with('[') && host.ends_with(']');
+        let is_host = !host.is_empty() && (!host.contains(':') || is_bracketed);
+        (is_host && port > 0).then(|| HostPort(text.to_owned()))
     },
     "expected HOST:PORT, with an IPv6 address in brackets",
     |addr| addr.0.clone()
@@ -167,7 +167,11 @@ text_value!(
 
 /// Returns the port of an `http://` URL, or `None` if it is invalid or the URL has credentials.
 pub(crate) fn port_of(url: &Uri) -> Option<u16> {
-    match url.authority()?.as_str().strip_prefix(url.host().filter(|host| !host.is_empty())?)? {
+    let authority = url.authority()?.as_str();
+    let host = url.host().filter(|host| !host.is_empty())?;
+
+    // Credentials would precede the host.
+    match authority.strip_prefix(host)? {
         "" => Some(80),
         port => port.strip_prefix(':')?.parse().ok().filter(|port| *port != 0),
     }
@@ -178,7 +182,7 @@ pub(crate) fn port_of(url: &Uri) -> Option<u16> {
 pub(crate) struct Mode(pub(crate) u32);
 text_value!(
     Mode,
-    |text| u32::from_str_radix(text, 8).ok().filter(|mode| mode & !0o177 == 0o600).map(Mode),
+    |text| u32::from_str_radix(text, 8).ok().filter(|mode| (mode & !0o177) == 0o600).map(Mode),
     "expected octal permissions that let the owner read and write, such as \"0660\"",
     |mode| format!("{:04o}", mode.0)
 );

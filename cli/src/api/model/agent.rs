@@ -30,6 +30,7 @@ impl From<&Monitored> for MonitoredRow {
     fn from(monitored: &Monitored) -> Self {
         let trip = monitored.round_trip;
         let known = |span: Duration| (trip.count > 0).then(|| to_ms(span));
+
         Self {
             id: monitored.id.to_string(),
             rings: monitored.rings.rings().collect(),

@@ -13,6 +13,7 @@ use std::{
 };
 use utoipa::ToSchema;
 
+/// Returns the time from `earlier` to `later` in milliseconds.
 pub(super) fn ms(later: Mono, earlier: Mono) -> u64 {
     later.since(earlier).as_millis().try_into().unwrap_or(u64::MAX)
 }
@@ -167,11 +168,10 @@ impl CatalogProblem {
         let message = Some(self.message(is_open).to_owned());
         let row = EventRow { detail: message.clone(), message, ..EventRow::default() }.stamped();
 
-        match is_open {
-            true => EventRow { event: self.as_str().into(), ..row },
-            false => {
-                EventRow { event: "resolved".into(), problem: Some(self.as_str().into()), ..row }
-            }
+        if is_open {
+            EventRow { event: self.as_str().into(), ..row }
+        } else {
+            EventRow { event: "resolved".into(), problem: Some(self.as_str().into()), ..row }
         }
     }
 }
@@ -190,7 +190,8 @@ impl EventRow {
     /// Creates the event for an instance that has appeared, changed or been removed.
     pub(crate) fn service_changed(instance: &Instance, is_removed: bool) -> Self {
         let change = if is_removed { "removed" } else { instance.health.as_str() };
-        let (service, addr) = (&instance.service, instance.addr());
+        let service = &instance.service;
+        let addr = instance.addr();
         let message = format!("{} offers {service} at {addr}: {change}", node(&instance.node));
 
         let row = Self {
@@ -236,6 +237,7 @@ impl From<&Event> for EventRow {
     fn from(event: &Event) -> Self {
         let member = event.member();
         let accused = || event.evidence().map(|evidence| evidence.accused.to_string());
+
         Self {
             at_ms: None,
             event: event.kind().to_owned(),
@@ -276,7 +278,10 @@ fn detail(event: &Event) -> Option<String> {
         Event::Joined { unconfirmed: true } => {
             "not confirmed yet: too few contacts from the CA or the settings have responded; retrying".to_owned()
         }
-        Event::Down { reason: reason @ (DownReason::Cause(_) | DownReason::Unanswered { .. }), .. } => reason.to_string(),
+        Event::Down {
+            reason: reason @ (DownReason::Cause(_) | DownReason::Unanswered { .. }),
+            ..
+        } => reason.to_string(),
         Event::Revoked { .. } => "the CA has revoked this member".to_owned(),
         Event::RootRotated { until_ms } => format!(
             "the network has a new root; certificates issued under the old root are valid until {}",
@@ -306,9 +311,9 @@ fn detail(event: &Event) -> Option<String> {
         | Event::ValuesMissing { .. }
         | Event::NoteFlood { .. }
         | Event::Stalled { .. }
-        | Event::Overloaded { .. } => event.to_string(),
+        | Event::Overloaded { .. }
+        | Event::SeedsUnreachable => event.to_string(),
         Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
-        Event::SeedsUnreachable => event.to_string(),
         Event::Lagged { missed } => {
             format!("dropped {missed} events because the subscriber was too slow")
         }

@@ -97,9 +97,10 @@ impl MemberRow {
 
     /// Returns the state, followed by the cause if known.
     pub(crate) fn state_and_cause(&self) -> String {
-        self.cause
-            .as_ref()
-            .map_or_else(|| self.state.clone(), |cause| format!("{}: {cause}", self.state))
+        match &self.cause {
+            Some(cause) => format!("{}: {cause}", self.state),
+            None => self.state.clone(),
+        }
     }
 
     /// Creates a row for a member whose lease has expired.
@@ -136,16 +137,12 @@ pub(crate) struct ExplainRow {
 }
 
 impl ExplainRow {
-    pub(crate) fn new(
-        id: MemberId,
-        explanation: &MemberReport,
-        view: &View<'_>,
-        now: Mono,
-    ) -> Self {
+    pub(crate) fn new(id: MemberId, report: &MemberReport, view: &View<'_>, now: Mono) -> Self {
         let rings = view.params().rings;
-        let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
-        let Summary { conclusion, findings } = explanation.summary.clone();
-        let Some(explanation) = &explanation.now else {
+        let history = report.history.iter().map(|event| PastRow::new(event, now)).collect();
+        let Summary { conclusion, findings } = report.summary.clone();
+
+        let Some(explanation) = &report.now else {
             let member = MemberRow::forgotten(id);
             return Self { member, conclusion, findings, rings, history, ..Self::default() };
         };

@@ -31,6 +31,7 @@ pub(crate) fn tags(row: &MemberRow) -> String {
             format!("\"{}\"", row.raw_tags)
         };
     }
+
     let tags: Vec<_> = row.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
     tags.join(" ")
 }
@@ -54,10 +55,11 @@ pub(crate) fn sort_key(name: &str) -> Vec<(String, u64)> {
     let mut key = Vec::new();
 
     while !rest.is_empty() {
-        let (text, tail) =
-            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
-        let (digits, tail) =
-            tail.split_at(tail.find(|c: char| !c.is_ascii_digit()).unwrap_or(tail.len()));
+        let text_len = rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len());
+        let (text, tail) = rest.split_at(text_len);
+        let digits_len = tail.find(|c: char| !c.is_ascii_digit()).unwrap_or(tail.len());
+        let (digits, tail) = tail.split_at(digits_len);
+
         key.push((text.to_lowercase(), digits.parse().unwrap_or_default()));
         rest = tail;
     }
@@ -85,8 +87,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Returns the time since a member was last heard, its loss and its round-trip time, with a dash for each
-/// that is unknown.
+/// Returns the time since a member was last heard, its loss and its round-trip time, with a dash
+/// for each that is unknown.
 pub(crate) fn reachability(row: &MemberRow) -> [String; 3] {
     let cells = [
         row.heard_ms.map(|ms| format!("{} ago", format_ms(ms))),
@@ -100,7 +102,9 @@ pub(crate) fn reachability(row: &MemberRow) -> [String; 3] {
 pub(crate) fn tally(rows: &[MemberRow]) -> String {
     let mut states = BTreeMap::<_, Vec<String>>::new();
     for row in rows {
-        states.entry((row.state != "live", &row.state)).or_default().push(label(row));
+        // The flag in the key sorts the live members first.
+        let is_notable = row.state != "live";
+        states.entry((is_notable, &row.state)).or_default().push(label(row));
     }
 
     let counts = states.into_iter().map(|((is_notable, state), mut names)| {
@@ -108,6 +112,7 @@ pub(crate) fn tally(rows: &[MemberRow]) -> String {
         let named = if is_notable { format!(" ({})", some_of(&names)) } else { String::new() };
         format!("{} {state}{named}", names.len())
     });
+
     match rows.len() {
         0 => "0 members".to_owned(),
         1 => format!("1 member: {}", String::from_iter(counts)),
@@ -159,8 +164,8 @@ pub(crate) fn event(row: &EventRow, is_verbose: bool) -> String {
     let at = row.at_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     let at = at.map(|at| humantime::format_rfc3339_millis(at).to_string()).unwrap_or_default();
 
-    let health = row.instance.as_ref().filter(|_| row.removed != Some(true));
-    let style = style_of(health.map_or(&row.event, |instance| instance.health.as_str()));
+    let instance = row.instance.as_ref().filter(|_| row.removed != Some(true));
+    let style = style_of(instance.map_or(&row.event, |instance| instance.health.as_str()));
     let fields = if is_verbose { protocol_fields(row) } else { String::new() };
     let kind = paint(DIM, format!("event={}{fields}", row.event));
 

@@ -108,6 +108,7 @@ pub(super) async fn leave(
     let (done, outcome) = oneshot::channel();
     let sent = agent.leave.try_send(LeaveRequest { done, connection });
     sent.map_err(|_| ApiError::unavailable("the agent is already stopping"))?;
+
     let outcome =
         outcome.await.unwrap_or_else(|_| Err("the agent stopped before it had left".into()));
     outcome.map_err(ApiError::unavailable)?;

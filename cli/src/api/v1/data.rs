@@ -39,7 +39,9 @@ pub(super) async fn request(
     Params(timeout): Params<Timeout>,
     Payload(body): Payload,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (to, timeout) = (queries::resolve_peer(&agent, &member).await?, timeout.get());
+    let to = queries::resolve_peer(&agent, &member).await?;
+    let timeout = timeout.get();
+
     let response = agent.client.request_with(to, body, timeout).await;
     let response = response.map_err(|error| queries::request_failure(error, &member, timeout))?;
     Ok(([("ifrit-from", to.to_string())], response))
@@ -104,16 +106,19 @@ pub(super) async fn values(
     if shared.catalog.latest().completeness() == Completeness::Incomplete {
         return Err(ApiError::unavailable(Completeness::Incomplete));
     }
+
     let _scan = agent.scan.lock().await;
     let owner = match &filter.member {
         Some(member) => Some(queries::resolve(&agent.client, member).await?),
         None => None,
     };
+
     let mut values = agent.client.values().find(filter.prefix.unwrap_or_default()).await?;
     // Service records are unverified in this form.
     values.retain(|value| {
         !value.key.starts_with(RESERVED_KEY_PREFIX) && owner.is_none_or(|id| id == value.member)
     });
+
     let row = |Value { member, key, value }| {
         let text = str::from_utf8(&value).ok().map(str::to_owned);
         ValueRow {
@@ -152,11 +157,14 @@ pub(super) async fn set_value(
     Params(Lifetime { ttl }): Params<Lifetime>,
     Payload(value): Payload,
 ) -> Result<Json<Scheduled>, ApiError> {
-    let (key, values) = (unreserved(key)?, agent.client.values());
-    scheduled(match ttl {
+    let key = unreserved(key)?;
+
+    let values = agent.client.values();
+    let result = match ttl {
         Some(ttl) => values.set_with_ttl(key, value, ttl.0).await,
         None => values.set(key, value).await,
-    })
+    };
+    scheduled(result)
 }
 
 /// Remove a value of this member, if it is set.
@@ -167,7 +175,8 @@ pub(super) async fn remove_value(
     _: NoParams,
     Segment(key): Segment,
 ) -> Result<Json<Scheduled>, ApiError> {
-    scheduled(agent.client.values().remove(unreserved(key)?).await)
+    let key = unreserved(key)?;
+    scheduled(agent.client.values().remove(key).await)
 }
 
 fn unreserved(key: String) -> Result<String, ApiError> {
@@ -238,11 +247,9 @@ pub(super) async fn verify(
     let invalid = || {
         ApiError::bad_request("invalid query: signature: expected the 128 hex digits from /v1/sign")
     };
-    let verdict = match agent
-        .client
-        .verify(signed.member, &body, &Signature(bytes.ok_or_else(invalid)?))
-        .await?
-    {
+    let signature = Signature(bytes.ok_or_else(invalid)?);
+
+    let verdict = match agent.client.verify(signed.member, &body, &signature).await? {
         Verdict::Valid => "valid",
         Verdict::Invalid => "invalid",
         Verdict::Unknown => "unknown",

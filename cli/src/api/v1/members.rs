@@ -57,6 +57,15 @@ pub(super) struct Filter {
     all: bool,
 }
 
+impl Filter {
+    /// Returns `true` if the member has any of the states, and all of the roles and tags.
+    fn matches(&self, row: &MemberRow) -> bool {
+        (self.state.is_empty() || self.state.iter().any(|state| state.as_str() == row.state))
+            && self.role.iter().all(|role| row.roles.contains(role))
+            && self.tag.iter().all(|tag| tags::matches(&row.tags, tag))
+    }
+}
+
 fn states() -> ArrayBuilder {
     let state = ObjectBuilder::new()
         .schema_type(Type::String)
@@ -77,14 +86,11 @@ pub(super) async fn list(
     if !filter.partial {
         check_ready(&agent).await?;
     }
+
     let hide_after =
         if filter.all || !filter.state.is_empty() { Duration::MAX } else { agent.hide_after };
     let mut rows = queries::members(&agent.client, hide_after).await?;
-    rows.retain(|row| {
-        (filter.state.is_empty() || filter.state.iter().any(|state| state.as_str() == row.state))
-            && filter.role.iter().all(|role| row.roles.contains(role))
-            && filter.tag.iter().all(|tag| tags::matches(&row.tags, tag))
-    });
+    rows.retain(|row| filter.matches(row));
     Ok(Json(rows))
 }
 
@@ -119,12 +125,14 @@ pub(super) async fn owners(
 ) -> Result<Json<Vec<MemberRow>>, ApiError> {
     let _scan = agent.scan.lock().await;
     check_ready(&agent).await?;
+
     let candidates = agent.client.among(move |member| {
         role.iter().all(|role| member.has_role(role))
             && tag.iter().all(|tag| tags::matches(&member.tags, tag))
     });
-    let (owners, now) =
-        (candidates.owners(key, count.unwrap_or(1).into()).await?, agent.client.now().mono);
+    let owners = candidates.owners(key, count.unwrap_or(1).into()).await?;
+
+    let now = agent.client.now().mono;
     let rows = agent.client.query(move |node| {
         let members = owners.iter().filter_map(|owner| node.view().member(&owner.id));
         members.map(|member| MemberRow::new(&member, &node.view(), now)).collect()
@@ -196,13 +204,20 @@ pub(super) async fn events(
     let last = headers.get("last-event-id").map(|id| id.to_str().unwrap_or_default());
     let cursor = agent.events.cursor(last);
     let live = agent.client.query(|node| node.view().live()).await?;
+
     // The kind is only in the data, so that one listener receives all events.
     let encode = |row: EventRow, id: Option<String>| {
-        id.into_iter().fold(Event::default(), Event::id).json_data(row)
+        let event = match id {
+            Some(id) => Event::default().id(id),
+            None => Event::default(),
+        };
+        event.json_data(row)
     };
+
     let first = encode(EventRow::watching(agent.client.id(), live), cursor.id());
     let rest = stream::unfold(cursor, move |mut cursor| async move {
-        Some((encode(cursor.next().await?, cursor.id()), cursor))
+        let row = cursor.next().await?;
+        Some((encode(row, cursor.id()), cursor))
     });
     Ok(Sse::new(stream::iter([first]).chain(rest)).keep_alive(KeepAlive::new()))
 }
@@ -211,7 +226,8 @@ pub(super) async fn events(
 #[utoipa::path(get, path = "/v1/history", responses((status = 200, body = Vec<EventRow>)))]
 pub(super) async fn history(agent: Agent, _: NoParams) -> Result<Json<Vec<EventRow>>, ApiError> {
     let _scan = agent.scan.lock().await;
-    Ok(Json(queries::history(&agent.client).await?.into_iter().map(|row| row.event).collect()))
+    let rows = queries::history(&agent.client).await?;
+    Ok(Json(rows.into_iter().map(|row| row.event).collect()))
 }
 
 /// List the revoked members.

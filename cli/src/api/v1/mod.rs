@@ -84,22 +84,27 @@ fn routes() -> (Router<Shared>, openapi::OpenApi) {
 fn complete(mut document: openapi::OpenApi) -> openapi::OpenApi {
     let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
     document.components.get_or_insert_default().add_security_scheme("token", scheme);
+
     let errors = [
         ("4XX", "The request is invalid or not permitted, and has changed nothing."),
         ("502", "The other member is unreachable, or has failed the request."),
         ("503", "The agent is starting or stopping, or its view is incomplete. Retry."),
         ("504", "The other member did not respond in time."),
     ];
+
     for (path, item) in &mut document.paths.paths {
         let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.delete];
         for operation in operations.into_iter().flatten() {
             operation.tags = None;
+
             // An empty payload is valid.
             if let Some(RefOr::T(body)) = &mut operation.request_body
                 && body.content.contains_key("application/octet-stream")
             {
                 body.required = Some(Required::False);
             }
+
+            // Only a request to another member can fail with 502 or 504.
             let applies = |(status, _): &(&str, _)| {
                 path.ends_with("/request") || ["4XX", "503"].contains(status)
             };
@@ -131,9 +136,13 @@ pub(crate) fn router(shared: Shared, tokens: Option<Tokens>) -> Router {
             format!("this endpoint does not support {method}: see the Allow header"),
         )
     };
-    let router = routes().0.route("/v1/openapi.json", get(document));
-    let router =
-        router.fallback(not_found).method_not_allowed_fallback(not_allowed).with_state(shared);
+
+    let (router, _) = routes();
+    let router = router
+        .route("/v1/openapi.json", get(document))
+        .fallback(not_found)
+        .method_not_allowed_fallback(not_allowed)
+        .with_state(shared);
     match tokens {
         Some(tokens) => router.layer(from_fn_with_state(Arc::new(tokens), authorise)),
         None => router,
@@ -146,21 +155,25 @@ async fn authorise(
     next: Next,
 ) -> Result<Response, ApiError> {
     let token = bearer(request.headers()).unwrap_or_default();
-    if !tokens.write.matches(token) {
-        if !tokens.read.matches(token) {
-            return Err(ApiError::new(
-                StatusCode::UNAUTHORIZED,
-                "missing or invalid token: send `Authorization: Bearer TOKEN`, with read.token or write.token from the agent's directory",
-            ));
-        }
-        if !matches!(*request.method(), Method::GET | Method::HEAD)
-            && request.uri().path() != "/v1/verify"
-        {
-            return Err(ApiError::new(
-                StatusCode::FORBIDDEN,
-                "this token is read-only: use the write token",
-            ));
-        }
+    let can_write = tokens.write.matches(token);
+
+    if !can_write && !tokens.read.matches(token) {
+        return Err(ApiError::new(
+            StatusCode::UNAUTHORIZED,
+            "missing or invalid token: send `Authorization: Bearer TOKEN`, with read.token or write.token from the agent's directory",
+        ));
     }
+    if !can_write && !is_read_only(&request) {
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            "this token is read-only: use the write token",
+        ));
+    }
+
     Ok(next.run(request).await)
+}
+
+/// Returns `true` if the read token permits the request. `/v1/verify` is a POST without effects.
+fn is_read_only(request: &Request) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() == "/v1/verify"
 }

@@ -55,12 +55,15 @@ impl Lookup {
         connection: &Connection,
         service: Option<&str>,
     ) -> Result<impl IntoResponse + use<>, ApiError> {
-        let has_tags = |instance: &Instance| self.tag.iter().all(|tag| instance.tags.contains(tag));
         let wait = self.wait.map(|span| span.0);
         let (catalog, index) = shared.catalog.lookup(service, self.index, wait, connection).await?;
-        let found = select(&catalog, service, has_tags).into_iter();
-        let rows: Vec<_> =
-            found.filter(|it| self.all || it.is_passing()).map(InstanceRow::from).collect();
+
+        let has_tags = |instance: &Instance| self.tag.iter().all(|tag| instance.tags.contains(tag));
+        let rows: Vec<_> = select(&catalog, service, has_tags)
+            .into_iter()
+            .filter(|instance| self.all || instance.is_passing())
+            .map(InstanceRow::from)
+            .collect();
         Ok(([(INDEX_HEADER, index)], Json(rows)))
     }
 }
@@ -133,6 +136,24 @@ pub(super) struct TargetGroup {
     labels: BTreeMap<String, String>,
 }
 
+impl TargetGroup {
+    fn new(instance: &Instance) -> Self {
+        // Tags are enclosed in commas, as Prometheus does for Consul, so that one pattern matches a
+        // tag in any position.
+        let tags: String = instance.tags.iter().map(|tag| format!("{tag},")).collect();
+        let labels = [
+            ("service", instance.service.clone()),
+            ("member", instance.member.to_string()),
+            ("node", instance.node.clone()),
+            ("health", instance.health.to_string()),
+            ("tags", format!(",{tags}")),
+        ];
+
+        let labels = labels.map(|(name, value)| (format!("__meta_ifrit_{name}"), value)).into();
+        Self { targets: vec![instance.addr().to_string()], labels }
+    }
+}
+
 /// List instances of any health as targets for Prometheus's `http_sd_configs`.
 #[utoipa::path(get, path = "/v1/prometheus/targets", params(TargetFilter),
     responses((status = 200, body = Vec<TargetGroup>)))]
@@ -142,24 +163,12 @@ pub(super) async fn targets(
     Params(filter): Params<TargetFilter>,
 ) -> Result<Json<Vec<TargetGroup>>, ApiError> {
     filter.service.iter().try_for_each(|name| check_name(name))?;
+    let (catalog, _) = shared.catalog.lookup(None, None, None, &connection).await?;
+
     let is_wanted = |instance: &Instance| {
         filter.service.is_empty() || filter.service.contains(&instance.service)
     };
-    let (catalog, _) = shared.catalog.lookup(None, None, None, &connection).await?;
-    let group = |instance: &Instance| {
-        // Enclosed in commas, as Prometheus does for Consul, so that one pattern matches any position.
-        let tags: String = instance.tags.iter().map(|tag| format!("{tag},")).collect();
-        let labels = [
-            ("service", instance.service.clone()),
-            ("member", instance.member.to_string()),
-            ("node", instance.node.clone()),
-            ("health", instance.health.to_string()),
-            ("tags", format!(",{tags}")),
-        ];
-        let labels = labels.map(|(name, value)| (format!("__meta_ifrit_{name}"), value)).into();
-        TargetGroup { targets: vec![instance.addr().to_string()], labels }
-    };
-    Ok(Json(catalog.all().filter(|instance| is_wanted(instance)).map(group).collect()))
+    Ok(Json(catalog.all().filter(|instance| is_wanted(instance)).map(TargetGroup::new).collect()))
 }
 
 /// List this agent's services, with the results of their checks.

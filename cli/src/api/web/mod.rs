@@ -2,7 +2,8 @@
 //!
 //! The page is a self-contained document without scripts, and refreshes automatically. Its token is
 //! generated at startup, kept in memory and never logged; `ifrit web` obtains it from the API. The
-//! token stays in the URL, because a browser would send a cookie to every other local port. The URL also says which sections are open, so a refresh keeps them.
+//! token stays in the URL, because a browser would send a cookie to every other local port. The URL
+//! also says which sections are open, so a refresh keeps them.
 
 mod page;
 mod rings;
@@ -80,6 +81,7 @@ impl Web {
             })
             .layer(map_response(async |response| hardened(response)))
             .with_state(site.clone());
+
         tokio::select! {
             () = server::serve(self.listener, router, Policy::OCCASIONAL, Vec::new()) => {}
             () = traffic::record(&site.log, site.agent.client.clone()) => {}
@@ -100,11 +102,13 @@ async fn index(
 ) -> Result<Html<String>, ApiError> {
     let query = query.unwrap_or_default();
     let location = Location::parse(&query);
+
     let token = location.token.or_else(|| bearer(&headers));
     if !site.token.matches(token.unwrap_or_default()) {
         let message = "missing or invalid token: run `ifrit web --dir DIR` to get the URL";
         return Err(ApiError::new(StatusCode::UNAUTHORIZED, message));
     }
+
     let snapshot = timeout(RESPONSE_TIMEOUT, site.snapshot(location.has_rings)).await;
     let snapshot =
         snapshot.map_err(|_| ApiError::unavailable("the member is not responding"))??;
@@ -113,7 +117,8 @@ async fn index(
 
 impl Site {
     async fn snapshot(&self, has_rings: bool) -> Result<Snapshot, ApiError> {
-        let (client, catalog) = (&self.agent.client, self.agent.catalog.latest());
+        let client = &self.agent.client;
+        let catalog = self.agent.catalog.latest();
         let sample = super::metrics::sample(&self.agent).await?;
 
         let count = client.query(|node| node.view().known()).await?;
@@ -144,21 +149,23 @@ impl Site {
 /// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied
 /// text is ever left unescaped.
 fn hardened(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+
     let policy = format!(
         "default-src 'none'; style-src '{}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
         page::style_hash()
     );
-    response.headers_mut().extend(
-        HeaderValue::from_str(&policy).ok().map(|policy| (CONTENT_SECURITY_POLICY, policy)),
-    );
+    if let Ok(policy) = HeaderValue::from_str(&policy) {
+        headers.insert(CONTENT_SECURITY_POLICY, policy);
+    }
+
     let fixed: [(HeaderName, &'static str); 4] = [
         (X_FRAME_OPTIONS, "DENY"),
         (REFERRER_POLICY, "no-referrer"),
         (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
         (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
     ];
-    response
-        .headers_mut()
-        .extend(fixed.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    headers.extend(fixed.map(|(name, value)| (name, HeaderValue::from_static(value))));
+
     response
 }

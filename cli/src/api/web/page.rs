@@ -70,7 +70,7 @@ impl<'a> Location<'a> {
     }
 }
 
-/// Renders the title of a section that can be folded, as a link to the page on which it is `toggled`.
+/// Renders the title of a section that can be folded, as a link to the page with it `toggled`.
 fn fold(id: &str, title: &str, is_open: bool, toggled: Location<'_>) -> Markup {
     html! {
         a.fold id=(id) href={ (toggled.url()) "#" (id) } aria-expanded=(if is_open { "true" } else { "false" }) {
@@ -92,7 +92,10 @@ pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
     let me = snapshot.members.iter().find(|row| row.me);
     let name = me.map_or_else(|| short(&snapshot.sample.me.to_string()).to_owned(), label);
     let names = Names::new(&snapshot.members);
+
     let Location { has_events, has_rings, .. } = location;
+    let toggled_events = Location { has_events: !has_events, ..location };
+    let toggled_rings = Location { has_rings: !has_rings, ..location };
 
     let page = html! {
         (DOCTYPE)
@@ -114,15 +117,26 @@ pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
                     section {
                         h2 { "Accusations and rebuttals" }
                         figure { (timeline::render(&snapshot.past, |id| names.of(id))) }
-                        p { (fold("events", "Recent events", has_events, Location { has_events: !has_events, ..location })) }
+                        p { (fold("events", "Recent events", has_events, toggled_events)) }
                         @if has_events { (events(snapshot)) }
                     }
-                    section { h2 { "Traffic" } div.pair { figure { (traffic::render(&snapshot.traffic)) } (purposes(&snapshot.sample)) } }
                     section {
-                        h2 { (fold("rings", "Rings", has_rings, Location { has_rings: !has_rings, ..location })) }
+                        h2 { "Traffic" }
+                        div.pair {
+                            figure { (traffic::render(&snapshot.traffic)) }
+                            (purposes(&snapshot.sample))
+                        }
+                    }
+                    section {
+                        h2 { (fold("rings", "Rings", has_rings, toggled_rings)) }
                         @if has_rings { (ring_diagrams(snapshot)) }
                     }
-                    footer { p.soft { "This page reloads every " (RELOAD) " s. ifrit " (env!("CARGO_PKG_VERSION")) } }
+                    footer {
+                        p.soft {
+                            "This page reloads every " (RELOAD) " s. ifrit "
+                            (env!("CARGO_PKG_VERSION"))
+                        }
+                    }
                 }
             }
         }
@@ -137,22 +151,38 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
             h1 { (name) }
             p.conclusion { (tally(&snapshot.members)) }
             @if !snapshot.problems.is_empty() {
-                ul.problems { @for problem in snapshot.problems.iter().take(PROBLEMS_MAX) { li { "⚠ " (problem.message) } } }
+                ul.problems {
+                    @for problem in snapshot.problems.iter().take(PROBLEMS_MAX) {
+                        li { "⚠ " (problem.message) }
+                    }
+                }
             }
             p.soft {
                 code { (sample.me) } " · network " code { (snapshot.network) } " · "
-                (sample.readiness) @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready { ", not confirmed yet" }
+                (sample.readiness)
+                @if sample.unconfirmed && sample.readiness == ifrit_tokio::Readiness::Ready {
+                    ", not confirmed yet"
+                }
                 " · up " (format_duration(sample.uptime))
             }
             ul.tiles {
                 @for (state, count) in State::ALL.into_iter().zip(sample.states) {
                     @let state = state.as_str();
                     @if count > 0 || state == "live" || state == "down" {
-                        li class={ "tile " (state) } { span.count { (count) } " " span.what { (mark(state)) " " (state) } }
+                        li class={ "tile " (state) } {
+                            span.count { (count) } " "
+                            span.what { (mark(state)) " " (state) }
+                        }
                     }
                 }
-                li.tile { span.count { (sample.agreeing) " of " (sample.neighbours) } " " span.what { "neighbours have the same view" } }
-                li.tile { span.count { (format_duration(sample.digest_age)) } " " span.what { "since the last change" } }
+                li.tile {
+                    span.count { (sample.agreeing) " of " (sample.neighbours) } " "
+                    span.what { "neighbours have the same view" }
+                }
+                li.tile {
+                    span.count { (format_duration(sample.digest_age)) } " "
+                    span.what { "since the last change" }
+                }
             }
         }
     }
@@ -162,9 +192,14 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
     let by_liveness =
         |is_live: bool| snapshot.members.iter().filter(move |row| (row.state == "live") == is_live);
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
+
     html! {
         div.scroll { table {
-            thead { tr { th { "Member" } th { "State" } th.n { "Since" } th.n { "Heard" } th.n { "Loss" } th.n { "Round trip" } th { "Addresses" } th { "Roles" } th { "Declared tags" } th { "Id" } } }
+            thead { tr {
+                th { "Member" } th { "State" }
+                th.n { "Since" } th.n { "Heard" } th.n { "Loss" } th.n { "Round trip" }
+                th { "Addresses" } th { "Roles" } th { "Declared tags" } th { "Id" }
+            } }
             tbody {
                 @for row in shown {
                     tr {
@@ -180,7 +215,12 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
                 }
             }
         } }
-        @if snapshot.members.len() > MEMBERS_MAX { p.soft { "and " (snapshot.members.len() - MEMBERS_MAX) " more members: run `ifrit members` for the full list" } }
+        @if snapshot.members.len() > MEMBERS_MAX {
+            p.soft {
+                "and " (snapshot.members.len() - MEMBERS_MAX)
+                " more members: run `ifrit members` for the full list"
+            }
+        }
     }
 }
 
@@ -191,24 +231,33 @@ fn services(catalog: &Catalog) -> Markup {
     });
     let count = instances.len();
 
-    // The member states with the same colour and symbol.
+    // Each health borrows the colour and symbol of a member state.
     let state = |health| match health {
         Health::Passing => "live",
         Health::Pending | Health::Stale => "accused",
         Health::Maintenance => "left",
         Health::Critical | Health::Down | Health::Unknown => "down",
     };
+
     html! {
-        @if catalog.completeness() != Completeness::Complete { p.soft { "Instances may be missing: " (catalog.completeness()) "." } }
-        @if count == 0 { p.calm { "No service is registered." } } @else {
+        @if catalog.completeness() != Completeness::Complete {
+            p.soft { "Instances may be missing: " (catalog.completeness()) "." }
+        }
+        @if count == 0 {
+            p.calm { "No service is registered." }
+        } @else {
             div.scroll { table {
-                thead { tr { th { "Service" } th { "Member" } th { "Health" } th { "Address" } th { "Tags" } } }
+                thead { tr {
+                    th { "Service" } th { "Member" } th { "Health" } th { "Address" } th { "Tags" }
+                } }
                 tbody {
                     @for instance in instances.iter().take(MEMBERS_MAX) {
                         tr {
                             td { (instance.service) }
                             td title=(instance.member) { (node(&instance.node)) }
-                            td class={ "state " (state(instance.health)) } { (mark(state(instance.health))) " " (instance.health) }
+                            td class={ "state " (state(instance.health)) } {
+                                (mark(state(instance.health))) " " (instance.health)
+                            }
                             td { (instance.addr()) }
                             td { @for tag in &instance.tags { (tag) " " } }
                         }
@@ -216,7 +265,12 @@ fn services(catalog: &Catalog) -> Markup {
                 }
             } }
         }
-        @if count > MEMBERS_MAX { p.soft { "and " (count - MEMBERS_MAX) " more instances: run `ifrit services` for the full list" } }
+        @if count > MEMBERS_MAX {
+            p.soft {
+                "and " (count - MEMBERS_MAX)
+                " more instances: run `ifrit services` for the full list"
+            }
+        }
     }
 }
 
@@ -255,14 +309,23 @@ fn purposes(sample: &MetricsSample) -> Markup {
     let core = sample.core.sent.each().zip(sample.core.received.each());
     let core = core.map(|((purpose, sent), (_, received))| (purpose, sent, received));
     let rows = core.chain(application).filter(|(_, sent, received)| sent + received > 0);
+
     html! {
         table {
             thead { tr { th { "Since startup" } th.n { "Sent" } th.n { "Received" } } }
             tbody {
                 @for (purpose, sent, received) in rows {
-                    tr { td { (purpose) } td.n { (bytes(sent as f64)) } td.n { (bytes(received as f64)) } }
+                    tr {
+                        td { (purpose) }
+                        td.n { (bytes(sent as f64)) }
+                        td.n { (bytes(received as f64)) }
+                    }
                 }
-                tr { td { "all UDP, including QUIC and TLS" } td.n { (bytes(sample.node.transport.bytes_out as f64)) } td.n { (bytes(sample.node.transport.bytes_in as f64)) } }
+                tr {
+                    td { "all UDP, including QUIC and TLS" }
+                    td.n { (bytes(sample.node.transport.bytes_out as f64)) }
+                    td.n { (bytes(sample.node.transport.bytes_in as f64)) }
+                }
             }
         }
     }

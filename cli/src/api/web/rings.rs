@@ -54,10 +54,10 @@ impl Point {
 
 impl Ring {
     pub(super) fn new(view: &View<'_>, number: u8) -> Self {
-        let spot = |(id, now, enabled): (MemberId, State, bool)| Point {
+        let spot = |(id, state, enabled): (MemberId, State, bool)| Point {
             id: id.to_string(),
             name: view.member(&id).and_then(|member| Member::new(member).label()),
-            state: now.as_str(),
+            state: state.as_str(),
             enabled,
         };
         Self { number, spots: view.ring(number).map(spot).collect() }
@@ -77,8 +77,11 @@ impl Ring {
         let count = self.spots.len();
         let live = self.spots.iter().filter(|spot| spot.is_live()).count();
         let summary = format!("Ring {}: {count} members, {live} of them live", self.number);
+
+        // The first member is at the top.
         let angle = |index: usize| TAU * index as f64 / count.max(1) as f64 - TAU / 4.0;
         let size = (RADIUS * TAU / count.max(1) as f64 / 3.0).clamp(1.0, 6.0);
+
         html! {
             svg.ring viewBox={ "0 0 " (SIZE) " " (SIZE) } role="img" aria-label=(summary) {
                 defs {
@@ -91,7 +94,12 @@ impl Ring {
                 @for (from, to) in self.edges() { (self.arrow(angle(from), angle(to), size)) }
                 @for (index, spot) in self.spots.iter().enumerate() {
                     g {
-                        title { (spot.id) @if let Some(name) = &spot.name { " (" (name) ")" } ", " (spot.state) @if !spot.enabled { ", accepts no accusations on this ring" } }
+                        title {
+                            (spot.id)
+                            @if let Some(name) = &spot.name { " (" (name) ")" }
+                            ", " (spot.state)
+                            @if !spot.enabled { ", accepts no accusations on this ring" }
+                        }
                         (dot(spot, at(angle(index), RADIUS), size))
                         @if count <= NAMED_MAX { (label(spot, angle(index), me == spot.id)) }
                     }
@@ -104,20 +112,25 @@ impl Ring {
     /// the ring is crowded.
     fn arrow(&self, from: f64, to: f64, size: f64) -> Markup {
         let is_crowded = self.spots.len() > NAMED_MAX;
-        let pad = (size + 2.0) / RADIUS;
         let radius = if is_crowded { RADIUS } else { RADIUS - 4.0 };
         let span = (to - from).rem_euclid(TAU);
-        let ((x1, y1), (x2, y2)) =
-            (at(from + pad.min(span / 3.0), radius), at(from + span - pad.min(span / 3.0), radius));
+
+        // Both ends stop short of the members' markers.
+        let pad = ((size + 2.0) / RADIUS).min(span / 3.0);
+        let (x1, y1) = at(from + pad, radius);
+        let (x2, y2) = at(from + span - pad, radius);
+
         // Longer arrows bend further towards the centre.
         let bend = (span / 2.0).cos().max(-0.2) * if is_crowded { 1.0 } else { 0.92 };
         let (cx, cy) = at(from + span / 2.0, radius * bend);
+
         html! {
             path.watches d=(format!("M{x1} {y1}Q{cx} {cy} {x2} {y2}")) marker-end={ "url(#tip" (self.number) ")" } {}
         }
     }
 }
 
+/// Converts polar coordinates around the diagram's centre to a point, rounded to one decimal.
 fn at(angle: f64, radius: f64) -> (f64, f64) {
     let tenth = |value: f64| (value * 10.0).round() / 10.0;
     (tenth(SIZE / 2.0 + radius * angle.cos()), tenth(SIZE / 2.0 + radius * angle.sin()))
@@ -138,8 +151,11 @@ fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
 fn label(spot: &Point, angle: f64, me: bool) -> Markup {
     let (x, y) = at(angle, RADIUS + 12.0);
     let degrees = (angle.to_degrees() * 10.0).round() / 10.0;
-    let left = angle.cos() < -1e-9;
-    let (rotation, anchor) = if left { (degrees + 180.0, "end") } else { (degrees, "start") };
+
+    // Labels on the left half are turned around, so that they are not upside down.
+    let is_left = angle.cos() < -1e-9;
+    let (rotation, anchor) = if is_left { (degrees + 180.0, "end") } else { (degrees, "start") };
+
     html! {
         text.name.me[me] x=(x) y=(y) text-anchor=(anchor) dominant-baseline="central" transform={ "rotate(" (rotation) " " (x) " " (y) ")" } {
             (spot.label())

@@ -28,45 +28,64 @@ fn kind(event: &EventRow) -> Option<&'static str> {
     }
 }
 
+/// An event that is drawn.
+struct Marker<'a> {
+    row: &'a PastRow,
+    kind: &'static str,
+    member: &'a str,
+}
+
 /// Renders the timeline. `name` maps a member id to its display name.
 pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup {
-    let mut marks: Vec<(&PastRow, &str, &str)> = Vec::new();
+    // Newest first, so that the limits below omit the oldest.
+    let mut marks = Vec::new();
     for row in past.iter().rev() {
         if let (Some(kind), Some(member)) = (kind(&row.event), row.event.member.as_deref()) {
-            marks.push((row, kind, member));
+            marks.push(Marker { row, kind, member });
         }
     }
-    // Members with only positive events get no row.
+
+    // The index of each member's row. Members with only positive events get none.
     let mut affected: BTreeMap<&str, usize> = BTreeMap::new();
-    for (_, kind, member) in &marks {
-        if *kind != "good" && !affected.contains_key(member) {
+    for marker in &marks {
+        if marker.kind != "good" {
             let index = affected.len();
-            affected.insert(member, index);
+            affected.entry(marker.member).or_insert(index);
         }
     }
+
     let rows = affected.len().min(ROWS);
-    marks.retain(|(_, _, member)| affected.get(member).is_some_and(|index| *index < ROWS));
+    marks.retain(|marker| affected.get(marker.member).is_some_and(|index| *index < ROWS));
     marks.truncate(MARKS);
     if marks.is_empty() {
         return html! { p.calm { "No member has been accused, gone down or left since this agent started." } };
     }
-    let span =
-        marks.iter().map(|(row, ..)| row.ago_ms).max().unwrap_or(0).max(60_000) as f64 * 1.05;
+
+    // The axis covers at least a minute, and leaves a margin before the oldest marker.
+    let oldest_ms = marks.iter().map(|marker| marker.row.ago_ms).max().unwrap_or(0);
+    let span = oldest_ms.max(60_000) as f64 * 1.05;
     let x = |ago_ms: u64| format!("{:.2}%", 100.0 * (1.0 - ago_ms as f64 / span));
     let y = |member: &str| ROW * (affected.get(member).copied().unwrap_or(0) as f64 + 0.5);
     let height = ROW * rows as f64 + FOOT;
+
     let summary =
         format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
     html! {
         svg.timeline height=(height) role="img" aria-label=(summary) {
             @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
-                line.grid x1="0" x2="100%" y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
-                text.row-name x="-8" text-anchor="end" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member), LABEL_CHARS)) }
+                @let middle = ROW * (*index as f64 + 0.5);
+                line.grid x1="0" x2="100%" y1=(middle) y2=(middle) {}
+                text.row-name x="-8" text-anchor="end" y=(middle) dominant-baseline="central" {
+                    (truncate(&name(member), LABEL_CHARS))
+                }
             }
             text.tick x="0" y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x="100%" y=(height - 8.0) text-anchor="end" { "now" }
-            @for (row, kind, member) in marks.iter().rev() {
-                svg x=(x(row.ago_ms)) aria-label=(describe(row)) { title { (describe(row)) } (mark(kind, 0.0, y(member))) }
+            @for marker in marks.iter().rev() {
+                svg x=(x(marker.row.ago_ms)) aria-label=(describe(marker.row)) {
+                    title { (describe(marker.row)) }
+                    (mark(marker.kind, 0.0, y(marker.member)))
+                }
             }
         }
         p.legend {
@@ -93,7 +112,9 @@ pub(super) fn describe(row: &PastRow) -> String {
 
 /// Renders an event marker. Kinds differ in shape as well as in colour.
 fn mark(kind: &str, x: f64, y: f64) -> Markup {
-    let (x, y) = ((x * 10.0).round() / 10.0, (y * 10.0).round() / 10.0);
+    let x = (x * 10.0).round() / 10.0;
+    let y = (y * 10.0).round() / 10.0;
+
     html! {
         @match kind {
             "accused" => path.mark.accused d=(format!("M{x} {:.1}l5 9h-10z", y - 5.0)) {},

@@ -62,23 +62,27 @@ async fn sample(client: &Client) -> Option<Sample> {
 fn rates(log: &Log, counter: impl Fn(&Sample) -> u64) -> Vec<(f64, f64)> {
     let Some(last) = log.0.back() else { return Vec::new() };
     let pairs = log.0.iter().zip(log.0.iter().skip(1));
-    let rate = |(a, b): (&Sample, &Sample)| {
-        let span = b.at.since(a.at).as_secs_f64();
-        let ago = last.at.since(b.at).as_secs_f64();
-        (span > 0.0).then(|| (ago, counter(b).saturating_sub(counter(a)) as f64 / span))
+
+    let rate = |(earlier, later): (&Sample, &Sample)| {
+        let span = later.at.since(earlier.at).as_secs_f64();
+        let ago = last.at.since(later.at).as_secs_f64();
+        (span > 0.0).then(|| (ago, counter(later).saturating_sub(counter(earlier)) as f64 / span))
     };
     pairs.filter_map(rate).collect()
 }
 
 /// Renders the chart of sent and received traffic.
 pub(super) fn render(log: &Log) -> Markup {
-    let (sent, received) = (rates(log, |sample| sample.sent), rates(log, |sample| sample.received));
+    let sent = rates(log, |sample| sample.sent);
+    let received = rates(log, |sample| sample.received);
     if sent.len() < 2 {
         return html! { p.calm { "The chart will appear in " (SAMPLE_INTERVAL.as_secs() * 3) " seconds." } };
     }
+
     let peak = sent.iter().chain(&received).map(|(_, rate)| *rate).fold(1.0, f64::max);
     let top = ceiling(peak);
     let span = sent.first().map_or(1.0, |(ago, _)| *ago).max(1.0);
+
     let x = |ago: f64| LEFT + (WIDTH - LEFT - 10.0) * (1.0 - ago / span);
     let y = |rate: f64| TOP + (HEIGHT - TOP - BOTTOM) * (1.0 - rate / top);
     let line = |rates: &[(f64, f64)]| {
@@ -86,6 +90,7 @@ pub(super) fn render(log: &Log) -> Markup {
             rates.iter().map(|(ago, rate)| format!("{:.1},{:.1}", x(*ago), y(*rate))).collect();
         points.join(" ")
     };
+
     let summary =
         format!("UDP payload: up to {peak:.0} bytes per second in the last {}", span_text(span));
     html! {

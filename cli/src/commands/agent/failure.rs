@@ -37,7 +37,7 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
 /// Returns the message for a transient failure, such as a wrong clock, an unreachable CA or a full
 /// disk.
 pub(super) fn transient_message(error: &StartError) -> Option<String> {
-    let why = match error {
+    let clock_symptom = match error {
         StartError::Identity(IdentityError::NotYetValid { ahead, .. }) => {
             format!("this member's certificate becomes valid in {}", format_duration(*ahead))
         }
@@ -45,7 +45,7 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
             "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",
             format_duration(*ago)
         ),
-        StartError::Enrol(EnrolError::Clock(why)) => why.clone(),
+        StartError::Enrol(EnrolError::Clock(symptom)) => symptom.clone(),
         StartError::Enrol(EnrolError::Expired { .. }) => {
             return Some(format!(
                 "{error} Or is this machine's clock wrong? The agent will keep retrying"
@@ -65,8 +65,9 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
         }
         _ => return None,
     };
+
     Some(format!(
-        "is this machine's clock wrong? {why}. The agent will wait until the clock is corrected"
+        "is this machine's clock wrong? {clock_symptom}. The agent will wait until the clock is corrected"
     ))
 }
 

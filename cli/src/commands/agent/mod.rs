@@ -29,13 +29,15 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_client::enrol::has_token_of;
-use ifrit_client::store::{check_unused, load_identity, save_identity};
+use ifrit_client::{
+    enrol::has_token_of,
+    store::{check_unused, load_identity, save_identity},
+};
 use ifrit_node::pki::{IdentityError, PlatformToken};
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId, ShutdownError};
 use serde_json::json;
 use servers::Servers;
-use std::{pin::pin, time::Duration};
+use std::{path::Path, pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,
@@ -83,37 +85,48 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
     if args.write_config {
         return out.text(settings::write(&loaded).trim_end());
     }
+
     stream::detach().context("failed to start the log writer")?;
     let logging = Logging::start(&loaded.settings.log, loaded.settings.log_format);
+
     let needs_supervisor =
         loaded.settings.supervisor && loaded.settings.dir.is_some() && !supervisor::is_supervised();
     if needs_supervisor && let Some(code) = supervisor::supervise(&loaded.settings) {
         stream::flush();
         std::process::exit(code.into());
     }
-    let is_inline = loaded.settings.join.as_ref().is_some_and(|join| !join.0.starts_with('@'));
-    if is_inline && loaded.origins["join"] == "--join" {
-        tracing::warn!(
-            "other local users can read an invite on the command line: use --join @FILE or IFRIT_JOIN"
-        );
-    }
-    let has_query = loaded.settings.app.as_ref().is_some_and(|url| url.0.query().is_some());
-    if has_query && loaded.origins["app"] == "--app" {
-        tracing::warn!("other local users can read the query of --app: use IFRIT_APP");
-    }
+
+    warn_about_visible_secrets(&loaded);
     let settings = loaded.start()?;
     check_no_ca(settings.dir())?;
     let reload = Reload::new(args.settings.clone(), &settings);
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2) // a member needs only its event loop and one task per request
         .enable_all()
         .build()
         .context("failed to start the runtime")?;
     let result = runtime.block_on(run_agent(settings, reload, logging, out));
+
     // An interrupted enrolment may still be waiting for the CA. The next start retries with the
     // same key.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
+}
+
+/// Warns about secrets on the command line, which all local users can read.
+fn warn_about_visible_secrets(loaded: &Loaded<AgentSettings>) {
+    let is_inline = loaded.settings.join.as_ref().is_some_and(|join| !join.0.starts_with('@'));
+    if is_inline && loaded.origins["join"] == "--join" {
+        tracing::warn!(
+            "other local users can read an invite on the command line: use --join @FILE or IFRIT_JOIN"
+        );
+    }
+
+    let has_query = loaded.settings.app.as_ref().is_some_and(|url| url.0.query().is_some());
+    if has_query && loaded.origins["app"] == "--app" {
+        tracing::warn!("other local users can read the query of --app: use IFRIT_APP");
+    }
 }
 
 async fn run_agent(
@@ -122,26 +135,27 @@ async fn run_agent(
     logging: Logging,
     out: Out,
 ) -> anyhow::Result<()> {
-    let (mut signals, hangups, mut supervisor) =
-        (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
+    let mut signals = Signals::new()?;
+    let hangups = Hangups::new()?;
+    let mut supervisor = supervisor::Watch::new()?;
     let mut restarts = signals::restarts()?;
+
     // Check the lock first; otherwise a second agent would only report that the port is in use.
     check_unused(settings.dir())
         .map_err(|error| failure::explain_start(error.into(), &settings))?;
     let mut servers = Servers::bind(&settings).await?;
+
     let is_enrolled = settings.is_enrolled();
-    if let Some(from) = settings.identity.as_ref().filter(|_| !is_enrolled) {
-        let identity = load_identity(from).map_err(|error| match &error {
-            IdentityError::Io { source, .. } => unreadable("--identity", source),
-            _ => bad_input(format!("--identity: {error}")),
-        })?;
-        save_identity(&identity, settings.dir()).context("failed to copy --identity")?;
+    if !is_enrolled && let Some(from) = &settings.identity {
+        copy_identity(from, settings.dir())?;
     }
     settings.read_invite(is_enrolled)?;
+
     let mut saved = Saved::load(settings.dir());
     let starting = start(&settings, &saved);
     let interrupted = async {
-        // The previous run's instances are still listed, and only a running member can withdraw them.
+        // The previous run's instances are still listed, and only a running member can withdraw
+        // them, so give the member time to start before acting on a signal.
         if saved.offers().any(|(_, health)| health.is_passing()) {
             sleep(START_RETRY).await;
         }
@@ -153,13 +167,18 @@ async fn run_agent(
         _ = restarts.recv() => bail!("interrupted during startup"),
         () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
+
     // Subscribe before anything else can: only the first subscription receives all past events.
-    let (events, role_events) = (client.events(), client.events());
+    let events = client.events();
+    let role_events = client.events();
+
+    // Only members that enrolled with a token have a scope.
     let grant = client.query(|node| node.view().own_certificate().grant()).await?;
     if grant.scope.is_some() && settings.token_file.is_none() {
         tracing::warn!("this member enrolled with a token, and cannot renew without --token-file");
     }
     let token = settings.token()?.filter(|_| grant.scope.is_some());
+
     let mut providers = std::mem::take(&mut saved.providers);
     let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
     if client.query(|node| node.view().root().is_open()).await? {
@@ -167,70 +186,108 @@ async fn run_agent(
             "this is an open network, so any member can offer any service, with any tags"
         );
     }
-    let (page, log) = (servers.page(), EventLog::new(ifrit_tokio::Limits::default().events));
-    let (updates, current) = watch::channel(settings.clone());
-    let (leave, mut leaves) = mpsc::channel(1);
+
+    let page = servers.page();
+    let log = EventLog::new(ifrit_tokio::Limits::default().events);
+    let (settings_updates, current_settings) = watch::channel(settings.clone());
+    let (leave, mut leave_requests) = mpsc::channel(1);
     let running = Running {
         client: client.clone(),
         node_name: grant.name.unwrap_or_else(|| client.id().to_string()),
         registry: registry.clone(),
         catalog: servers.catalog().clone(),
         events: log.clone(),
-        settings: current.clone(),
+        settings: current_settings.clone(),
         leave,
         page: page.clone(),
         scan: Default::default(),
         hide_after: settings.hide_after.0,
     };
     servers.member_started(running, &settings, providers.clone());
+
     print_started(&client, &settings, page.is_some(), out)?;
     // The task exits when the member stops.
     tokio::spawn(systemd::report_status(client.clone(), servers.catalog().subscribe()));
+
     let live = reload::Live {
         client: client.clone(),
         registry: registry.clone(),
         logging,
-        settings: updates,
+        settings: settings_updates,
         wanted: settings.clone(),
     };
     let reloading = tokio::spawn(reload::reload_on_sighup(hangups, role_events, reload, live));
-    let mut logging = pin!(log_events(events, &log, client.id()));
-    let mut end = tokio::select! {
-        () = signals.next() => match current.borrow().leave_on_stop {
-            true => StopReason::Signal,
-            false => StopReason::Restart,
-        },
+
+    let mut event_logger = pin!(log_events(events, &log, client.id()));
+    let mut reason = tokio::select! {
+        () = signals.next() => {
+            let should_leave = current_settings.borrow().leave_on_stop;
+            if should_leave { StopReason::Signal } else { StopReason::Restart }
+        }
         _ = restarts.recv() => StopReason::Restart,
-        Some(request) = leaves.recv() => StopReason::Leave(request),
-        end = &mut logging => end,
+        Some(request) = leave_requests.recv() => StopReason::Leave(request),
+        reason = &mut event_logger => reason,
         () = supervisor.killed() => StopReason::SupervisorKilled,
         () = foreign_token(token, client.id()) => StopReason::ForeignToken,
     };
     systemd::stopping();
     reloading.abort();
-    let (drain_time, dir) = (current.borrow().drain_time, settings.dir());
-    if matches!(end, StopReason::Signal | StopReason::Leave(_)) && registry.withdraw().await {
+
+    // Before leaving, give proxies time to stop using this agent's instances.
+    let drain_time = current_settings.borrow().drain_time;
+    let is_leaving = matches!(reason, StopReason::Signal | StopReason::Leave(_));
+    let must_drain = if is_leaving { registry.withdraw().await } else { false };
+    if must_drain {
         tracing::info!("withdrawing all instances; leaving in {drain_time}, or on another signal");
         tokio::select! {
             () = sleep(drain_time.0) => {}
             () = signals.next() => {}
-            reason = logging => end = reason,
-            () = supervisor.killed() => end = StopReason::SupervisorKilled,
+            new_reason = event_logger => reason = new_reason,
+            () = supervisor.killed() => reason = StopReason::SupervisorKilled,
         }
     }
+
     let catalog = servers.catalog().latest();
     // Remove the socket while the directory is still locked, before another agent can create its
     // own.
     drop(servers);
+
+    // After a restart in place, the first catalog waits for the instances of these members.
     if catalog.completeness() != ifrit_tokio::Completeness::Incomplete {
-        let others = catalog.all().filter(|it| it.is_passing() && it.member != client.id());
-        providers = others.map(|it| it.member).collect();
+        providers = catalog
+            .all()
+            .filter(|instance| instance.is_passing() && instance.member != client.id())
+            .map(|instance| instance.member)
+            .collect();
     }
-    if !matches!(end, StopReason::SupervisorKilled | StopReason::Died) {
-        registry.close(matches!(end, StopReason::Restart).then_some(providers)).await;
+    if !matches!(reason, StopReason::SupervisorKilled | StopReason::Died) {
+        let is_restart = matches!(reason, StopReason::Restart);
+        registry.close(is_restart.then_some(providers)).await;
     }
-    match end {
-        StopReason::Signal => leave_network(&client, &mut signals, out).await,
+
+    stop(reason, &client, &mut signals, settings.dir(), out).await
+}
+
+/// Copies the identity of `--identity` into the agent's directory.
+fn copy_identity(from: &Path, dir: &Path) -> anyhow::Result<()> {
+    let identity = load_identity(from).map_err(|error| match &error {
+        IdentityError::Io { source, .. } => unreadable("--identity", source),
+        _ => bad_input(format!("--identity: {error}")),
+    })?;
+    save_identity(&identity, dir).context("failed to copy --identity")?;
+    Ok(())
+}
+
+/// Stops the member in the way that `reason` requires, and returns the agent's result.
+async fn stop(
+    reason: StopReason,
+    client: &Client,
+    signals: &mut Signals,
+    dir: &Path,
+    out: Out,
+) -> anyhow::Result<()> {
+    match reason {
+        StopReason::Signal => leave_network(client, signals, out).await,
         StopReason::Restart => {
             client.stop().await.ok();
             print_end(
@@ -239,7 +296,7 @@ async fn run_agent(
                 "stopped without leaving the network: peers report this member down unless it restarts within the patience",
             )
         }
-        StopReason::Leave(request) => leave_on_request(&client, request, out).await,
+        StopReason::Leave(request) => leave_on_request(client, request, out).await,
         StopReason::Revoked => {
             client.stop().await.ok();
             Err(bad_input(
@@ -264,16 +321,22 @@ async fn run_agent(
 }
 
 enum StopReason {
+    /// Ctrl-C or SIGTERM, with `leave_on_stop`.
     Signal,
+    /// SIGUSR2, or Ctrl-C or SIGTERM without `leave_on_stop`.
     Restart,
+    /// A request to the API.
     Leave(LeaveRequest),
     Revoked,
+    /// The platform's token names another workload.
     ForeignToken,
     SupervisorKilled,
+    /// The member's event loop has exited.
     Died,
 }
 
-/// Completes once the token names another workload. It may have been missing or outdated at the start.
+/// Completes once the token names another workload. The token is polled, because it may have been
+/// missing or outdated at startup.
 async fn foreign_token(token: Option<PlatformToken>, me: MemberId) {
     let Some(token) = token else { return std::future::pending().await };
     loop {
@@ -299,11 +362,13 @@ async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopRea
 
 /// Starts the member, retrying after transient errors such as an incorrect clock.
 async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client> {
-    let mut logged = None;
+    let mut logged_kind = None;
     loop {
-        let builder = saved
-            .offers()
-            .fold(builder(settings)?, |it, (service, health)| it.offer(service, health));
+        let mut builder = builder(settings)?;
+        for (service, health) in saved.offers() {
+            builder = builder.offer(service, health);
+        }
+
         let error = match builder.start().await {
             Ok(client) => return Ok(client),
             Err(error) => error,
@@ -311,11 +376,14 @@ async fn start(settings: &AgentSettings, saved: &Saved) -> anyhow::Result<Client
         let Some(reason) = failure::transient_message(&error) else {
             return Err(failure::explain_start(error, settings));
         };
-        // The message may contain a time, so only another kind of error is logged.
-        let kind = failure::kind(&error);
-        if logged.replace(kind) != Some(kind) {
+
+        // Compare kinds instead of messages, which may contain a time.
+        let kind = Some(failure::kind(&error));
+        if logged_kind != kind {
+            logged_kind = kind;
             tracing::warn!("{reason}");
         }
+
         systemd::waiting(&reason);
         sleep(START_RETRY).await;
     }
@@ -326,6 +394,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     if let Some(url) = &settings.app {
         builder = builder.handlers(app::handlers(url));
     }
+
     if let Some(invite) = &settings.invite() {
         builder = builder.invite(invite);
     }
@@ -342,10 +411,12 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         );
         builder = builder.open_network(root);
     }
+
     builder = builder.tags(settings.name_and_tags());
     if let Some(file) = &settings.record {
         builder = builder.record(file);
     }
+
     for seed in &settings.seed_addr {
         builder = builder.seed_addr(&seed.0);
     }
@@ -361,13 +432,17 @@ fn print_started(
     has_page: bool,
     out: Out,
 ) -> anyhow::Result<()> {
-    let (id, addr, dir) = (client.id(), client.local_addr(), settings.dir().display().to_string());
+    let id = client.id();
+    let addr = client.local_addr();
+    let dir = settings.dir().display().to_string();
     let control_path =
         settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
+
     tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, network = %client.network().id, "started");
     if has_page {
         tracing::info!("serving the web page; `ifrit web --dir {control_path}` prints its URL");
     }
+
     let text = format!(
         "{} is running on {addr}.\nTo list members: ifrit members --dir {control_path}    To stop: Ctrl-C",
         paint(BOLD, id)
@@ -399,9 +474,11 @@ async fn leave_network(client: &Client, signals: &mut Signals, out: Out) -> anyh
 async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> anyhow::Result<()> {
     let left = leave(client).await.map_err(|error| error.to_string());
     let failed = left.clone().err();
+
     if request.done.send(left).is_ok() {
         let _ = timeout(REPLY_TIMEOUT, request.connection.closed()).await;
     }
+
     match failed {
         None => print_end(out, "left", "left the network and stopped"),
         Some(error) => bail!("failed to leave the network: {error}"),

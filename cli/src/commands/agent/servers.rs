@@ -58,7 +58,10 @@ impl Servers {
     /// does not consume an invite.
     pub(super) async fn bind(settings: &AgentSettings) -> anyhow::Result<Self> {
         raise_file_limit();
-        settings.control_socket.as_deref().map(check_socket_path).transpose()?;
+        if let Some(path) = &settings.control_socket {
+            check_socket_path(path)?;
+        }
+
         let (feed, catalog) = Snapshots::new();
         let shared = Shared {
             catalog,
@@ -74,46 +77,47 @@ impl Servers {
             web: None,
             socket: Arc::default(),
         };
+
         let read_token = || token(settings, settings.read_token_file.as_ref(), "read.token");
         if let Some(Endpoint(addr)) = settings.metrics {
             let listener = bind(addr, "--metrics").await?;
             tracing::info!("serving metrics at http://{}/metrics", listener.local_addr()?);
             servers.spawn(listener, metrics::router(shared.clone()), Policy::OCCASIONAL);
         }
+
         if let Some(Endpoint(addr)) = settings.api {
             let listener = bind(addr, "--api").await?;
-            let (read, write) = (
-                read_token()?,
-                token(settings, settings.write_token_file.as_ref(), "write.token")?,
-            );
+            let read = read_token()?;
+            let write = token(settings, settings.write_token_file.as_ref(), "write.token")?;
             if read.matches(write.text()) {
                 return Err(bad_input(
                     "the read token equals the write token, so readers could write: change one",
                 ));
             }
+
             tracing::info!("serving the API at http://{}/v1/", listener.local_addr()?);
             if !addr.ip().is_loopback() {
                 tracing::warn!(
                     "the API at {addr} is not encrypted: anyone on the path can read its tokens"
                 );
             }
-            servers.spawn(
-                listener,
-                v1::router(shared.clone(), Some(Tokens { read, write })),
-                Policy::PERSISTENT,
-            );
+            let router = v1::router(shared.clone(), Some(Tokens { read, write }));
+            servers.spawn(listener, router, Policy::PERSISTENT);
         }
+
         if let Some(Endpoint(addr)) = settings.consul_api {
             let listener = bind(addr, "--consul-api").await?;
-            let token = (!addr.ip().is_loopback()).then(read_token).transpose()?;
+            let token = if addr.ip().is_loopback() { None } else { Some(read_token()?) };
             tracing::info!("serving Consul's API at http://{}/v1/", listener.local_addr()?);
             servers.spawn(listener, consul::router(shared.clone(), token), Policy::LOOKUPS);
         }
+
         if let Some(Endpoint(addr)) = settings.dns {
             let dns = Dns::bind(addr).await?;
             tracing::info!("serving DNS at {}", dns.local_addr()?);
             servers.tasks.spawn(dns.serve(Zones::new(shared.catalog, settings)));
         }
+
         if let Some(Endpoint(addr)) = settings.web {
             servers.web = Some(Web::bind(addr).await?);
         }
@@ -148,6 +152,7 @@ impl Servers {
         if let Some(web) = self.web.take() {
             self.tasks.spawn(web.serve(running.clone()));
         }
+
         if let Err(error) = remove_stale_temp_dirs(settings.dir()) {
             tracing::debug!("failed to remove temporary directories: {error:#}");
         }
@@ -158,7 +163,8 @@ impl Servers {
 
     /// Serves the API on the control socket, as soon as that can be created.
     fn serve_control_socket(&mut self, path: PathBuf) {
-        let (access, file) = (self.access, Arc::downgrade(&self.socket));
+        let access = self.access;
+        let file = Arc::downgrade(&self.socket);
         let bind = move || {
             let file = file.upgrade().context("the agent is stopping")?;
             let (listener, socket) = bind_socket(path.clone(), access)?;
@@ -171,7 +177,9 @@ impl Servers {
                 "tools such as `ifrit members` cannot reach this agent: {error:#}; set --control-socket to another path"
             );
         });
-        let (router, hosts) = (v1::router(self.shared.clone(), None), self.hosts.clone());
+
+        let router = v1::router(self.shared.clone(), None);
+        let hosts = self.hosts.clone();
         self.tasks.spawn(async move {
             loop {
                 if let Ok(listener) = bound {
@@ -193,6 +201,7 @@ fn token(settings: &AgentSettings, file: Option<&PathBuf>, name: &str) -> anyhow
     if let Some(file) = file {
         return Token::load_or_create(file);
     }
+
     let dir = settings.dir();
     create_private_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;

@@ -117,7 +117,8 @@ pub(super) enum Response {
         list: String,
         /// The invite that admitted the member.
         invite: Option<InviteRow>,
-        /// For a trust rule: the workloads that may belong to it, but whose rule a restore has lost.
+        /// When revoking a trust rule: the workloads that may belong to it, because a restore has
+        /// lost the record of their rule.
         #[serde(default)]
         without_rule: Vec<String>,
     },
@@ -144,7 +145,8 @@ pub(super) fn socket_path(dir: &Path) -> PathBuf {
 pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
-        // The service comes first: only it knows the trust rules, and it releases the database after an I/O error.
+        // Try the service first: only it knows the trust rules. An unlocked database does not mean
+        // that it has stopped, because it releases the database after an I/O error.
         if let Ok(stream) = connect_socket(&socket_path(dir)) {
             let request = (Method::POST, PATH, serde_json::to_vec(request)?);
             return LocalResponse::fetch("the CA", stream, request, EXCHANGE_TIMEOUT)?.json();
@@ -236,13 +238,9 @@ pub(super) async fn serve(
         let response = spawn_blocking(move || execute(&ca, &address, &request)).await;
         Ok::<_, ApiError>(Json(response.map_err(anyhow::Error::from)??))
     };
-    server::serve(
-        listener,
-        Router::new().route(PATH, post(handle)),
-        Policy::OCCASIONAL,
-        Vec::new(),
-    )
-    .await;
+
+    let router = Router::new().route(PATH, post(handle));
+    server::serve(listener, router, Policy::OCCASIONAL, Vec::new()).await;
 }
 
 /// Fails if the request revokes the members of a rule that would admit their replacements.
@@ -257,6 +255,7 @@ fn check_rule_is_removed(request: &Request, trust: &Trust) -> anyhow::Result<()>
     }
 }
 
+/// Returns the `ID` of `rule:ID`, or `None` if `invite` does not name a trust rule.
 pub(super) fn rule_id(invite: &str) -> Option<&str> {
     let (kind, id) = invite.trim().split_once(':')?;
     kind.eq_ignore_ascii_case("rule").then_some(id)
@@ -266,95 +265,117 @@ pub(super) fn rule_id(invite: &str) -> Option<&str> {
 fn execute(ca: &Ca, address: &str, request: &Request) -> anyhow::Result<Response> {
     let result = match request {
         Request::Invite { uses, expires_ms, grant } => {
-            let invite =
-                ca.invite_with(address, *uses, Duration::from_millis(*expires_ms), grant, wall());
-            invite.map(|invite| {
-                let id = invite_id(&invite);
-                Response::Invite { invite: invite.to_string(), id, ca: invite.ca }
-            })
+            invite(ca, address, *uses, Duration::from_millis(*expires_ms), grant)
         }
-        Request::Issue { key, grant } => match key[..].try_into() {
-            Ok(key) => ca.issue_with(&PublicKey(key), grant, wall()).map(
-                |Enrolled { certificate, contacts, .. }| {
-                    let (root, ca) = (ca.root().bundle(), ca.address().ok().flatten());
-                    Response::Issued { certificate, root, contacts: contacts.addrs, ca }
-                },
-            ),
-            Err(_) => bail!("invalid public key"),
-        },
+        Request::Issue { key, grant } => {
+            let Ok(key) = key[..].try_into() else { bail!("invalid public key") };
+            issue(ca, &PublicKey(key), grant)
+        }
         Request::Invites { skip } => ca.invites(*skip, PAGE_SIZE, wall()).map(Response::Invites),
         Request::Uninvite { id } => ca.uninvite(id, wall()).map(|row| Response::Invites(vec![row])),
         Request::Certificates { after } => {
             ca.certificates(*after, PAGE_SIZE, wall()).map(Response::Certificates)
         }
-        Request::Revoke { member, reason, unknown } => ca.find(member).and_then(|id| {
-            let list = match unknown {
-                true => ca.revoke_unknown(&id, reason, wall())?,
-                false => ca.revoke(&id, reason, wall())?,
-            };
-            Ok(Response::Revoked {
-                members: vec![id.to_string()],
-                sequence: list.sequence(),
-                list: all_lists(ca)?,
-                invite: ca.invite_of(&id, wall())?,
-                without_rule: Vec::new(),
-            })
-        }),
-        Request::RevokeInvite { id, reason } => {
-            ca.revoke_invite(id, reason, wall()).and_then(|ids| {
-                let (members, sequence) =
-                    (ids.iter().map(ToString::to_string).collect(), ca.revocations()?.sequence());
-                let without_rule = match rule_id(id) {
-                    Some(_) => {
-                        ca.workloads_without_rule(wall())?.iter().map(ToString::to_string).collect()
-                    }
-                    None => Vec::new(),
-                };
-                Ok(Response::Revoked {
-                    members,
-                    sequence,
-                    list: all_lists(ca)?,
-                    invite: None,
-                    without_rule,
-                })
-            })
-        }
-        Request::Roles { member, add, remove } => ca.find(member).and_then(|id| {
-            Ok(Response::Roles {
-                member: id.to_string(),
-                grant: ca.change_roles(&id, add, remove, wall())?,
-            })
-        }),
-        Request::Revocations => ca.revocations().and_then(|set| {
-            let list = Some(all_lists(ca)?).filter(|text| !text.is_empty());
-            Ok(Response::Revocations {
-                list,
-                row: RevocationsRow::new(set.sequence(), set.entries()),
-            })
-        }),
+        Request::Revoke { member, reason, unknown } => revoke(ca, member, reason, *unknown),
+        Request::RevokeInvite { id, reason } => revoke_invite(ca, id, reason),
+        Request::Roles { member, add, remove } => change_roles(ca, member, add, remove),
+        Request::Revocations => revocations(ca),
         Request::Rotate { overlap_ms, change } => {
-            let until = match overlap_ms.map(Duration::from_millis) {
-                Some(overlap) => {
-                    ca.rotate_with(overlap, *change, wall()).map(|rotated| Some(rotated.until.0))
-                }
-                None => ca.change_params(*change, wall()).map(|_| None),
-            };
-            until.and_then(|until_ms| {
-                let (root, list) = (ca.root(), all_lists(ca)?);
-                Ok(Response::Rotated {
-                    fingerprint: root.fingerprint.to_vec(),
-                    until_ms,
-                    patience_ms: root.params.patience_ms,
-                    audits: root.params.audits,
-                    list,
-                })
-            })
+            rotate(ca, overlap_ms.map(Duration::from_millis), *change)
         }
         Request::Log { before, count } => {
             ca.log(*before, (*count).min(PAGE_SIZE)).map(Response::Log)
         }
     };
     result.map_err(to_cli_error)
+}
+
+fn invite(
+    ca: &Ca,
+    address: &str,
+    uses: u32,
+    expires: Duration,
+    grant: &Grant,
+) -> Result<Response, CaError> {
+    let invite = ca.invite_with(address, uses, expires, grant, wall())?;
+    let id = invite_id(&invite);
+    Ok(Response::Invite { invite: invite.to_string(), id, ca: invite.ca })
+}
+
+fn issue(ca: &Ca, key: &PublicKey, grant: &Grant) -> Result<Response, CaError> {
+    let Enrolled { certificate, contacts, .. } = ca.issue_with(key, grant, wall())?;
+    let root = ca.root().bundle();
+    let address = ca.address().ok().flatten();
+    Ok(Response::Issued { certificate, root, contacts: contacts.addrs, ca: address })
+}
+
+fn revoke(ca: &Ca, member: &str, reason: &str, allow_unknown: bool) -> Result<Response, CaError> {
+    let id = ca.find(member)?;
+    let list = if allow_unknown {
+        ca.revoke_unknown(&id, reason, wall())?
+    } else {
+        ca.revoke(&id, reason, wall())?
+    };
+
+    Ok(Response::Revoked {
+        members: vec![id.to_string()],
+        sequence: list.sequence(),
+        list: all_lists(ca)?,
+        invite: ca.invite_of(&id, wall())?,
+        without_rule: Vec::new(),
+    })
+}
+
+fn revoke_invite(ca: &Ca, id: &str, reason: &str) -> Result<Response, CaError> {
+    let members = ca.revoke_invite(id, reason, wall())?;
+    let sequence = ca.revocations()?.sequence();
+    let without_rule =
+        if rule_id(id).is_some() { ca.workloads_without_rule(wall())? } else { Vec::new() };
+
+    Ok(Response::Revoked {
+        members: members.iter().map(ToString::to_string).collect(),
+        sequence,
+        list: all_lists(ca)?,
+        invite: None,
+        without_rule: without_rule.iter().map(ToString::to_string).collect(),
+    })
+}
+
+fn change_roles(
+    ca: &Ca,
+    member: &str,
+    add: &[String],
+    remove: &[String],
+) -> Result<Response, CaError> {
+    let id = ca.find(member)?;
+    let grant = ca.change_roles(&id, add, remove, wall())?;
+    Ok(Response::Roles { member: id.to_string(), grant })
+}
+
+fn revocations(ca: &Ca) -> Result<Response, CaError> {
+    let set = ca.revocations()?;
+    let list = Some(all_lists(ca)?).filter(|text| !text.is_empty());
+    Ok(Response::Revocations { list, row: RevocationsRow::new(set.sequence(), set.entries()) })
+}
+
+fn rotate(ca: &Ca, overlap: Option<Duration>, change: ParamsChange) -> Result<Response, CaError> {
+    let until_ms = match overlap {
+        Some(overlap) => Some(ca.rotate_with(overlap, change, wall())?.until.0),
+        None => {
+            ca.change_params(change, wall())?;
+            None
+        }
+    };
+
+    let root = ca.root();
+    let list = all_lists(ca)?;
+    Ok(Response::Rotated {
+        fingerprint: root.fingerprint.to_vec(),
+        until_ms,
+        patience_ms: root.params.patience_ms,
+        audits: root.params.audits,
+        list,
+    })
 }
 
 /// Returns all revocation lists as PEM, newest first.

@@ -98,20 +98,28 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         values_rate: args.values_rate,
         audits: true,
     };
+
     if args.if_missing {
         match Ca::open(&args.dir) {
+            Ok(ca) => return keep(&ca.root(), &spec, out),
             Err(CaError::Busy(_)) => {
                 return keep(&load_root(&args.dir.join(ROOT_FILE))?, &spec, out);
             }
             Err(CaError::Missing(_)) => {}
-            ca => return keep(&ca.map_err(to_cli_error)?.root(), &spec, out),
+            Err(error) => return Err(to_cli_error(error)),
         }
     }
+
     let root =
         if args.open { create_open_network(&args.dir, &spec)? } else { create_ca(args, &spec)? };
-    let (next, warning) =
+    print_created(&root, args, out)
+}
+
+fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
+    let NextSteps { commands, warning } =
         if args.open { open_next_steps(&args.dir) } else { ca_next_steps(&args.dir) };
     let params = Params::derive(&root.params);
+
     out.print(
         &json!({
             "network": root.params.id.to_string(),
@@ -131,9 +139,9 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
             "detection_bound_ms": params.detection.as_millis() as u64,
         }),
         format!(
-            "{}\n\n{}\n\n{}\n{next}\n\n{}",
+            "{}\n\n{}\n\n{}\n{commands}\n\n{}",
             paint(BOLD, format!("Created network {}.", root.params.id)),
-            describe(&root, &params, args.open),
+            describe(root, &params, args.open),
             paint(BOLD, "Next steps"),
             paint(DIM, warning)
         ),
@@ -143,14 +151,19 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
 /// Checks the parameters of an existing network, except those that `ifrit ca rotate` changes.
 fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
     let NetworkParams { id, preset, patience_ms, audits, .. } = root.params;
-    let wanted =
-        NetworkParams::new(id, spec).map(|it| NetworkParams { preset, patience_ms, audits, ..it });
+    let wanted = NetworkParams::new(id, spec).map(|params| NetworkParams {
+        preset,
+        patience_ms,
+        audits,
+        ..params
+    });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
             "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",
             root.params
         )));
     }
+
     out.print(
         &json!({ "network": id.to_string(), "fingerprint": hex(&root.fingerprint) }),
         format!("Network {id} already exists."),
@@ -159,10 +172,17 @@ fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
 
 fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
     let configure = |ca: &Ca| {
-        args.cert_lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime))?;
-        args.grace.map_or(Ok(()), |grace| ca.set_grace(grace))
+        if let Some(lifetime) = args.cert_lifetime {
+            ca.set_lifetime(lifetime)?;
+        }
+        if let Some(grace) = args.grace {
+            ca.set_grace(grace)?;
+        }
+        Ok::<_, CaError>(())
     };
-    Ok(Ca::init_with(&args.dir, spec, wall(), configure).map_err(to_cli_error)?.root())
+
+    let ca = Ca::init_with(&args.dir, spec, wall(), configure).map_err(to_cli_error)?;
+    Ok(ca.root())
 }
 
 /// Creates an open network, which has a root certificate but no CA.
@@ -174,8 +194,10 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
             file.display()
         )));
     }
+
     let (root, pem) =
         enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
+
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     ifrit_client::store::write_atomic(&file, pem.as_bytes())
         .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)))
@@ -183,23 +205,30 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     Ok(root)
 }
 
-fn ca_next_steps(dir: &Path) -> (String, String) {
-    let dir = dir.display();
-    let next = format!(
-        "  ifrit ca serve --dir {dir}      admit new members\n  ifrit ca invite --dir {dir}     create an invite for one member"
-    );
-    (next, format!("{dir} contains the CA's key: keep it private, and back it up."))
+/// The advice that is printed after creating a network.
+struct NextSteps {
+    commands: String,
+    warning: String,
 }
 
-fn open_next_steps(dir: &Path) -> (String, String) {
+fn ca_next_steps(dir: &Path) -> NextSteps {
+    let dir = dir.display();
+    let commands = format!(
+        "  ifrit ca serve --dir {dir}      admit new members\n  ifrit ca invite --dir {dir}     create an invite for one member"
+    );
+    let warning = format!("{dir} contains the CA's key: keep it private, and back it up.");
+    NextSteps { commands, warning }
+}
+
+fn open_next_steps(dir: &Path) -> NextSteps {
     let file = dir.join(ROOT_FILE);
-    let at = file.display();
-    let next = format!(
-        "  ifrit agent --dir node1 --open {at}                           run the first member\n  \
-           ifrit agent --dir node2 --open {at} --seed-addr HOST:8301     run a second member on another host"
+    let path = file.display();
+    let commands = format!(
+        "  ifrit agent --dir node1 --open {path}                           run the first member\n  \
+           ifrit agent --dir node2 --open {path} --seed-addr HOST:8301     run a second member on another host"
     );
     let warning = "Anyone with this file can add any number of members, so there is no Byzantine fault tolerance.";
-    (next, warning.to_owned())
+    NextSteps { commands, warning: warning.to_owned() }
 }
 
 fn describe(root: &Root, params: &Params, open: bool) -> String {
@@ -216,6 +245,7 @@ fn describe(root: &Root, params: &Params, open: bool) -> String {
         parameters::odds(network.risk(0)),
         parameters::odds(network.risk(network.members)),
     );
+
     format!(
         "{}  timing       a member may pause for {}; a crash is typically detected after {}\n  \
            lease        a silent member is removed after {}",

@@ -11,7 +11,7 @@ use crate::{
     settings::values::parse_duration,
 };
 use clap::Args;
-use ifrit_ca::{InviteState, wall};
+use ifrit_ca::{InviteRow, InviteState, wall};
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 
@@ -72,18 +72,20 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
     if args.expires < Duration::from_secs(1) {
         return Err(bad_input("--expires must be at least 1s"));
     }
+
     let expires_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX);
-    let response = call(
-        &args.dir,
-        &Request::Invite { uses: args.uses, expires_ms, grant: args.grant.grant() },
-    )?;
-    let Response::Invite { invite, ca, id } = response else { return unexpected() };
+    let request = Request::Invite { uses: args.uses, expires_ms, grant: args.grant.grant() };
+    let Response::Invite { invite, ca, id } = call(&args.dir, &request)? else {
+        return unexpected();
+    };
+
     if args.uses > 1 {
         eprintln!(
             "warning: whoever holds this invite can add {} members; if it leaks, run `ifrit ca revoke --invite {id}`",
             args.uses
         );
     }
+
     // Print only the invite, so that scripts can capture it.
     out.print(
         &json!({ "invite": invite, "id": id, "ca": ca, "uses": args.uses, "valid_for_ms": expires_ms }),
@@ -98,16 +100,19 @@ pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
         else {
             return unexpected();
         };
+
         let is_last = page.len() < PAGE_SIZE;
         rows.extend(page);
         if is_last {
             break;
         }
     }
+
     rows.sort_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
     if out.json() {
         return rows.iter().try_for_each(|row| out.json_line(row));
     }
+
     let now = wall();
     let lines = rows.iter().map(|row| {
         let (state, style) = match row.state {
@@ -116,19 +121,17 @@ pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
             InviteState::Expired => ("expired", DIM),
             InviteState::Withdrawn => ("withdrawn", WARN),
         };
-        let used = format!("{} of {}", row.uses - row.left.min(row.uses), row.uses);
-        (
-            [
-                row.id.clone(),
-                state.into(),
-                used,
-                timestamp(row.created_ms),
-                format_validity(row.expires_ms, now),
-                describe(&row.grant),
-            ],
-            style,
-        )
+        let cells = [
+            row.id.clone(),
+            state.into(),
+            format!("{} of {}", times_used(row), row.uses),
+            timestamp(row.created_ms),
+            format_validity(row.expires_ms, now),
+            describe(&row.grant),
+        ];
+        (cells, style)
     });
+
     print_table(
         ["INVITE", "STATE", "USED", "CREATED", "VALID", "GRANTS"],
         lines,
@@ -143,7 +146,12 @@ pub(super) fn uninvite(args: &UninviteArgs, out: Out) -> anyhow::Result<()> {
         return unexpected();
     };
     let Some(row) = rows.first() else { return unexpected() };
-    let used = row.uses - row.left.min(row.uses);
+
+    let used = times_used(row);
     let text = format!("Withdrew invite {}. It was used {used} of {} times.", row.id, row.uses);
     out.print(row, text)
+}
+
+fn times_used(invite: &InviteRow) -> u32 {
+    invite.uses.saturating_sub(invite.left)
 }

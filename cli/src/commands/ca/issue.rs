@@ -47,28 +47,29 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
             args.out.display()
         )));
     }
+
     let key = generate_key();
-    let response = call(
-        &args.dir,
-        &Request::Issue { key: key.public_key().0.to_vec(), grant: args.grant.grant() },
-    )?;
-    let Response::Issued { certificate, root, contacts, ca } = response else {
+    let request = Request::Issue { key: key.public_key().0.to_vec(), grant: args.grant.grant() };
+    let Response::Issued { certificate, root, contacts, ca } = call(&args.dir, &request)? else {
         return unexpected();
     };
     let identity = Identity::new(&root, &certificate, key)?;
-    let seed = if contacts.is_empty() { " --seed-addr HOST:PORT" } else { "" };
+    let seed_flag = if contacts.is_empty() { " --seed-addr HOST:PORT" } else { "" };
+
     store.save_contacts(Contacts { addrs: contacts, others: None })?;
     if let Some(ca) = ca {
         store.save_ca(&ca)?;
     }
     save_identity(&identity, &args.out)?;
-    let (id, dir) = (identity.id(), args.out.display());
+
+    let id = identity.id();
+    let dir = args.out.display();
     out.print(
         &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.0 }),
         format!(
             "Created member {} in {dir}.\n{}",
             paint(BOLD, id),
-            paint(DIM, format!("To start it: ifrit agent --dir {dir}{seed}"))
+            paint(DIM, format!("To start it: ifrit agent --dir {dir}{seed_flag}"))
         ),
     )
 }

@@ -39,31 +39,10 @@ pub(crate) struct ListArgs {
 }
 
 pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
-    // Without `--all`, the map key omits the serial, so only each member's latest certificate is
-    // kept.
-    let mut rows = BTreeMap::new();
-    let mut after = 0;
-    loop {
-        let Response::Certificates(page) = call(&args.dir, &Request::Certificates { after })?
-        else {
-            return unexpected();
-        };
-        let is_last = page.len() < PAGE_SIZE;
-        for row in page {
-            after = row.serial;
-            rows.insert((if args.all { row.serial } else { 0 }, row.id.clone()), row);
-        }
-        if is_last {
-            break;
-        }
-    }
-    let is_wanted = |row: &IssuedRow| {
-        let is_current = row.state == CertificateState::Current;
-        (!args.previous_root || row.former && row.state != CertificateState::Revoked)
-            && (!args.unused || !row.in_use && is_current)
-    };
-    let mut rows: Vec<_> = rows.into_values().filter(is_wanted).collect();
+    let mut rows = fetch(args)?;
+    rows.retain(|row| is_wanted(row, args));
     rows.sort_by_key(|row| row.serial);
+
     if out.json() {
         return rows.iter().try_for_each(|row| {
             out.json_line(&json!({
@@ -81,31 +60,9 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             }))
         });
     }
+
     let now = wall();
-    let lines = rows.iter().map(|row| {
-        let (state, style) = match row.state {
-            CertificateState::Current if row.former => ("previous root", WARN),
-            CertificateState::Current if !row.in_use => ("current, not in use", WARN),
-            CertificateState::Current => ("current", Style::new()),
-            CertificateState::Expired => ("expired", DIM),
-            CertificateState::Revoked => ("revoked", BAD),
-        };
-        let admitted_by = match &row.invite {
-            None => "the operator".to_owned(),
-            Some(rule) if row.grant.scope.is_some() => rule.clone(),
-            Some(invite) => format!("invite {invite}"),
-        };
-        let line = [
-            row.id.clone(),
-            row.serial.to_string(),
-            state.into(),
-            timestamp(row.issued_ms),
-            format_validity(row.not_after_ms, now),
-            admitted_by,
-            describe(&row.grant),
-        ];
-        (line, style)
-    });
+    let lines = rows.iter().map(|row| table_row(row, now));
     let placeholder = if args.previous_root {
         "all members have renewed"
     } else if args.unused {
@@ -119,6 +76,62 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
         placeholder,
         out,
     )
+}
+
+/// Returns each member's latest certificate or, with `--all`, every certificate.
+fn fetch(args: &ListArgs) -> anyhow::Result<Vec<IssuedRow>> {
+    let mut rows = BTreeMap::new();
+    let mut after = 0;
+    loop {
+        let Response::Certificates(page) = call(&args.dir, &Request::Certificates { after })?
+        else {
+            return unexpected();
+        };
+
+        let is_last = page.len() < PAGE_SIZE;
+        for row in page {
+            after = row.serial;
+            // Without the serial in the key, a member's later certificate replaces its earlier one.
+            let serial = if args.all { row.serial } else { 0 };
+            rows.insert((serial, row.id.clone()), row);
+        }
+        if is_last {
+            return Ok(rows.into_values().collect());
+        }
+    }
+}
+
+/// Applies the filters `--previous-root` and `--unused`.
+fn is_wanted(row: &IssuedRow, args: &ListArgs) -> bool {
+    let needs_renewal = row.former && row.state != CertificateState::Revoked;
+    let is_unused = !row.in_use && row.state == CertificateState::Current;
+    (!args.previous_root || needs_renewal) && (!args.unused || is_unused)
+}
+
+fn table_row(row: &IssuedRow, now: Wall) -> ([String; 7], Style) {
+    let (state, style) = match row.state {
+        CertificateState::Current if row.former => ("previous root", WARN),
+        CertificateState::Current if !row.in_use => ("current, not in use", WARN),
+        CertificateState::Current => ("current", Style::new()),
+        CertificateState::Expired => ("expired", DIM),
+        CertificateState::Revoked => ("revoked", BAD),
+    };
+    let admitted_by = match &row.invite {
+        None => "the operator".to_owned(),
+        Some(rule) if row.grant.scope.is_some() => rule.clone(),
+        Some(invite) => format!("invite {invite}"),
+    };
+
+    let cells = [
+        row.id.clone(),
+        row.serial.to_string(),
+        state.into(),
+        timestamp(row.issued_ms),
+        format_validity(row.not_after_ms, now),
+        admitted_by,
+        describe(&row.grant),
+    ];
+    (cells, style)
 }
 
 pub(super) fn format_validity(ms: u64, now: Wall) -> String {

@@ -33,6 +33,7 @@ pub(super) fn run(args: &LogArgs, out: Out) -> anyhow::Result<()> {
         let Response::Log(page) = call(&args.dir, &Request::Log { before, count })? else {
             return unexpected();
         };
+
         let is_last = page.len() < count;
         rows.extend(page);
         before = rows.last().map(|row| row.number);
@@ -40,16 +41,16 @@ pub(super) fn run(args: &LogArgs, out: Out) -> anyhow::Result<()> {
             break;
         }
     }
+
+    // The CA returns the newest entries first.
     for row in rows.iter().rev() {
+        let origin = if row.from.is_empty() { String::new() } else { format!("from {}", row.from) };
         let text = format!(
             "{}  {:<8} {}  {}",
             paint(DIM, timestamp(row.at_ms)),
             paint(BOLD, format!("{:<8}", row.what)),
             row.detail,
-            paint(
-                DIM,
-                if row.from.is_empty() { String::new() } else { format!("from {}", row.from) }
-            )
+            paint(DIM, origin)
         );
         out.print(&json!(row), text.trim_end())?;
     }

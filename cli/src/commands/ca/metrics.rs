@@ -62,9 +62,10 @@ pub(super) fn router(sources: Sources) -> Router {
 }
 
 async fn health(State(sources): State<Sources>) -> Response {
-    match sources.is_healthy().await {
-        true => text(StatusCode::OK, "ok"),
-        false => text(StatusCode::SERVICE_UNAVAILABLE, "the database is failing: see the CA's log"),
+    if sources.is_healthy().await {
+        text(StatusCode::OK, "ok")
+    } else {
+        text(StatusCode::SERVICE_UNAVAILABLE, "the database is failing: see the CA's log")
     }
 }
 

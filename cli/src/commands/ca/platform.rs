@@ -1,5 +1,5 @@
-//! The CA's requests to its platform: for the keys of token issuers, and to publish its fingerprint.
-//! They are periodic, so no token can cause one.
+//! The CA's requests to its platform, which fetch the keys of token issuers and publish the CA's
+//! fingerprint. They are periodic, so no token can trigger one.
 
 use crate::{
     http::{client, tls},
@@ -59,12 +59,28 @@ struct Discovery {
     jwks_uri: String,
 }
 
-/// Where keys come from: an issuer as the rules name it, and its file in `keys`, if any.
-type Source = (String, Option<PathBuf>);
+/// Where keys come from.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Source {
+    /// The issuer as the rules name it.
+    issuer: String,
+    /// Its entry in [`TrustFile::keys`], if any.
+    file: Option<PathBuf>,
+}
+
+/// What a [`Source`] supplies.
+struct Keys {
+    /// The issuer's URL.
+    url: String,
+    jwk_set: Bytes,
+}
 
 impl TrustFile {
     fn sources(&self) -> BTreeSet<Source> {
-        let source = |rule: &TrustRule| (rule.issuer.clone(), self.keys.get(&rule.issuer).cloned());
+        let source = |rule: &TrustRule| Source {
+            issuer: rule.issuer.clone(),
+            file: self.keys.get(&rule.issuer).cloned(),
+        };
         self.rule.iter().map(source).collect()
     }
 
@@ -86,14 +102,15 @@ impl TrustFile {
 #[derive(Default)]
 pub(super) struct Issuers {
     file: TrustFile,
-    /// The issuer's URL and the JWK set that each source has last supplied.
-    keys: BTreeMap<Source, (String, Bytes)>,
+    /// The latest keys from each source.
+    keys: BTreeMap<Source, Keys>,
 }
 
 impl Issuers {
     /// Returns the URL for which [`KUBERNETES`] stands.
     fn cluster(&self) -> Option<&str> {
-        self.keys.iter().find(|((issuer, _), _)| issuer == KUBERNETES).map(|(_, (url, _))| &**url)
+        let (_, keys) = self.keys.iter().find(|(source, _)| source.issuer == KUBERNETES)?;
+        Some(keys.url.as_str())
     }
 
     pub(super) fn trust(&self) -> anyhow::Result<Trust> {
@@ -104,29 +121,17 @@ impl Issuers {
 
         let mut trust = Trust::default();
         trust.set_rules(rules)?;
-        for (url, keys) in self.keys.values() {
-            trust.set_keys(url, keys)?;
+        for Keys { url, jwk_set } in self.keys.values() {
+            trust.set_keys(url, jwk_set)?;
         }
         Ok(trust)
     }
 
+    /// Replaces the rules by those in `path`, and forgets the keys that they no longer use.
     pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
         let text = read_trusted(path)
             .map_err(|error| unreadable(format_args!("the rules in {}", path.display()), &error))?;
-        let parse = || {
-            let mut file: TrustFile = toml::from_slice(&text)?;
-            file.keys.values_mut().for_each(|keys| *keys = path.with_file_name(".").join(&*keys));
-            Trust::default().set_rules(file.rule.clone())?;
-            for TrustRule { issuer, .. } in &file.rule {
-                let is_valid = issuer == KUBERNETES
-                    || issuer.starts_with("https://")
-                    || file.keys.contains_key(issuer);
-                ensure!(is_valid, "{issuer} must be an https URL, `{KUBERNETES}`, or in [keys]");
-            }
-            self.cluster().map_or(Ok(()), |url| file.check_cluster(url))?;
-            Ok(file)
-        };
-        let file = parse().map_err(|error| {
+        let file = self.parse(path, &text).map_err(|error| {
             bad_input(format!("not applying the rules in {}: {error:#}", path.display()))
         })?;
 
@@ -141,57 +146,89 @@ impl Issuers {
         Ok(())
     }
 
+    /// Parses and validates `text`, the contents of the trust file at `path`.
+    fn parse(&self, path: &Path, text: &[u8]) -> anyhow::Result<TrustFile> {
+        let mut file: TrustFile = toml::from_slice(text)?;
+        // Key files are relative to the trust file's directory.
+        for key_file in file.keys.values_mut() {
+            *key_file = path.with_file_name(".").join(&*key_file);
+        }
+
+        Trust::default().set_rules(file.rule.clone())?;
+        for TrustRule { issuer, .. } in &file.rule {
+            let is_valid = issuer == KUBERNETES
+                || issuer.starts_with("https://")
+                || file.keys.contains_key(issuer);
+            ensure!(is_valid, "{issuer} must be an https URL, `{KUBERNETES}`, or in [keys]");
+        }
+
+        if let Some(url) = self.cluster() {
+            file.check_cluster(url)?;
+        }
+        Ok(file)
+    }
+
     /// Fetches the keys of all issuers. Returns the errors.
     pub(super) async fn refresh(&mut self) -> Vec<anyhow::Error> {
         let sources = self.file.sources();
-        let fetched =
-            join_all(sources.iter().map(|(issuer, file)| fetch_keys(issuer, file.as_ref()))).await;
+        let fetched = join_all(sources.iter().map(fetch_keys)).await;
 
         let mut errors = Vec::new();
         for (source, fetched) in sources.into_iter().zip(fetched) {
-            let context = format!("failed to get the keys of {}", source.0);
-            errors.extend(fetched.and_then(|it| self.store(source, it)).context(context).err());
+            let context = format!("failed to get the keys of {}", source.issuer);
+            let stored = fetched.and_then(|keys| self.store(source, keys));
+            if let Err(error) = stored {
+                errors.push(error.context(context));
+            }
         }
         errors
     }
 
-    fn store(&mut self, source: Source, (url, keys): (String, Bytes)) -> anyhow::Result<()> {
-        Trust::default().set_keys(&url, &keys).context("invalid JWK set")?;
-        if source.0 == KUBERNETES {
-            self.file.check_cluster(&url)?;
+    fn store(&mut self, source: Source, keys: Keys) -> anyhow::Result<()> {
+        Trust::default().set_keys(&keys.url, &keys.jwk_set).context("invalid JWK set")?;
+        if source.issuer == KUBERNETES {
+            self.file.check_cluster(&keys.url)?;
         }
 
-        self.keys.insert(source, (url, keys));
+        self.keys.insert(source, keys);
         Ok(())
     }
 }
 
-/// Returns the issuer's URL and its JWK set.
-async fn fetch_keys(issuer: &str, file: Option<&PathBuf>) -> anyhow::Result<(String, Bytes)> {
-    if let Some(file) = file {
-        return Ok((issuer.into(), read(file)?.into()));
+/// Fetches keys from a file, from the cluster's API server, or by OpenID Connect discovery.
+async fn fetch_keys(source: &Source) -> anyhow::Result<Keys> {
+    let issuer = source.issuer.as_str();
+    if let Some(file) = &source.file {
+        return Ok(Keys { url: issuer.into(), jwk_set: read(file)?.into() });
     }
+
     if issuer == KUBERNETES {
-        let found: Discovery = serde_json::from_slice(&call_cluster(DISCOVERY, None).await?)?;
-        return Ok((found.issuer, call_cluster("/openid/v1/jwks", None).await?));
+        let discovery: Discovery = serde_json::from_slice(&call_cluster(DISCOVERY, None).await?)?;
+        let jwk_set = call_cluster("/openid/v1/jwks", None).await?;
+        return Ok(Keys { url: discovery.issuer, jwk_set });
     }
+
     let get = async |url: String| send(&url, tls::roots(), Request::builder(), String::new()).await;
-    let found = get(format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
-    let found: Discovery = serde_json::from_slice(&found)?;
-    ensure!(found.issuer == issuer, "it calls itself {:?}", found.issuer);
-    Ok((found.issuer, get(found.jwks_uri).await?))
+    let document = get(format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
+    let discovery: Discovery = serde_json::from_slice(&document)?;
+    ensure!(discovery.issuer == issuer, "it calls itself {:?}", discovery.issuer);
+
+    let jwk_set = get(discovery.jwks_uri).await?;
+    Ok(Keys { url: discovery.issuer, jwk_set })
 }
 
 /// Writes the fingerprint to a ConfigMap, unless that belongs to another network.
 pub(super) async fn publish(name: &str, root: &Root) -> anyhow::Result<()> {
     let path = format!("/api/v1/namespaces/{}/configmaps/{name}", account("namespace")?);
     let map: Value = serde_json::from_slice(&call_cluster(&path, None).await?)?;
+
     let data =
         json!({ "network": root.params.id.to_string(), "fingerprint": hex(&root.fingerprint) });
     ensure!(
         map["data"].get("network").is_none_or(|network| *network == data["network"]),
         "ConfigMap {name} belongs to another network: restore the CA's volume, or remove the ConfigMap's data and restart all pods"
     );
+
     if map["data"] != data {
         call_cluster(&path, Some(json!({ "data": data }))).await?;
     }
@@ -201,12 +238,15 @@ pub(super) async fn publish(name: &str, root: &Root) -> anyhow::Result<()> {
 /// Gets or patches a resource of the API server.
 async fn call_cluster(path: &str, patch: Option<Value>) -> anyhow::Result<Bytes> {
     let var = |name| env::var(name).context("the CA is not running in Kubernetes");
-    let (host, port) = (var("KUBERNETES_SERVICE_HOST")?, var("KUBERNETES_SERVICE_PORT")?);
+    let host = var("KUBERNETES_SERVICE_HOST")?;
+    let port = var("KUBERNETES_SERVICE_PORT")?;
     let host = if host.contains(':') { format!("[{host}]") } else { host };
+
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
         CertificateDer::pem_slice_iter(account("ca.crt")?.as_bytes()).flatten(),
     );
+
     let request = Request::builder()
         .method(if patch.is_some() { "PATCH" } else { "GET" })
         .header(header::CONTENT_TYPE, "application/merge-patch+json")
@@ -222,18 +262,22 @@ async fn send(
     body: String,
 ) -> anyhow::Result<Bytes> {
     let exchange = async {
-        let target =
-            Target::from_url(url).filter(|it| it.scheme == "https").context("not an https URL")?;
+        let target = Target::from_url(url)
+            .filter(|target| target.scheme == "https")
+            .context("not an https URL")?;
         let request = request
             .uri(target.path)
             .header(header::HOST, target.authority.unwrap_or_default())
             .header(header::USER_AGENT, "ifrit-ca");
+
         let stream = TcpStream::connect((&*target.host, target.port)).await?;
         let stream = tls::connect(stream, &target.host, Some(roots)).await?;
+
         let response = client::send(stream, request.body(body.into())?).await?;
         ensure!(response.status().is_success(), response.status());
         client::read(response.into_body(), RESPONSE_MAX).await
     };
+
     timeout(REQUEST_TIMEOUT, exchange)
         .await
         .context("no response")
@@ -241,6 +285,7 @@ async fn send(
         .context(url.to_owned())
 }
 
+/// Reads a file of the pod's service account.
 fn account(file: &str) -> anyhow::Result<String> {
     Ok(String::from_utf8(read(&Path::new(ACCOUNT).join(file))?)?.trim().into())
 }
@@ -267,7 +312,8 @@ mod tests {
             issuers.read(&dir.path().join("trust.toml"))
         };
         let discover = |issuers: &mut Issuers| {
-            issuers.store((KUBERNETES.into(), None), (URL.into(), r#"{"keys":[]}"#.into()))
+            let source = Source { issuer: KUBERNETES.into(), file: None };
+            issuers.store(source, Keys { url: URL.into(), jwk_set: r#"{"keys":[]}"#.into() })
         };
         let (own, other) = (rule("own", KUBERNETES), rule("other", URL));
 

@@ -2,8 +2,10 @@
 
 use super::admin::{Request, Response, call, rule_id, socket_path, unexpected};
 use crate::{
-    commands::args::CA_DIR,
-    commands::revocations::{import, print},
+    commands::{
+        args::CA_DIR,
+        revocations::{import, print},
+    },
     output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
     settings::directory::connect_socket,
 };
@@ -72,32 +74,57 @@ pub(crate) struct RevocationsArgs {
 }
 
 pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
-    let (member, unknown) = (args.member.clone().unwrap_or_default(), args.unknown);
+    let member = args.member.clone().unwrap_or_default();
     let reason = args.reason.clone().unwrap_or_default();
     let request = match args.invite.clone() {
         Some(id) => Request::RevokeInvite { id, reason },
-        None => Request::Revoke { member, reason, unknown },
+        None => Request::Revoke { member, reason, unknown: args.unknown },
     };
     let Response::Revoked { members, list, sequence, mut invite, without_rule } =
         call(&args.dir, &request)?
     else {
         return unexpected();
     };
-    let (who, revoked) = match &args.invite {
+
+    let (subject, revoked) = match &args.invite {
         Some(id) => (format!("{} members of {id}", members.len()), json!(members)),
         None => (format!("member {}", members.concat()), json!(members.concat())),
     };
-    if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open)
+
+    if args.uninvite
+        && let Some(row) = &mut invite
+        && row.state == InviteState::Open
     {
         call(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
         row.state = InviteState::Withdrawn;
     }
+
     if let Some(file) = &args.out {
         write(file, &list)?;
     }
-    let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified.with_context(|| format!("revoked {who}, but failed to send the list to the agent"))?;
-    let next = match (&args.notify, &args.out) {
+    if let Some(dir) = &args.notify {
+        import(dir, list).with_context(|| {
+            format!("revoked {subject}, but failed to send the list to the agent")
+        })?;
+    }
+
+    let next = next_step(args);
+    let admitted = match &invite {
+        Some(row) => admitted_by(row, &args.dir),
+        None if args.invite.as_deref().and_then(rule_id).is_some() => {
+            rule_advice(&args.dir, members.is_empty(), &without_rule)
+        }
+        None => String::new(),
+    };
+    out.print(
+        &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite, "without_rule": without_rule }),
+        format!("Revoked {}.\n{admitted}{}", paint(BOLD, &subject), paint(DIM, next)),
+    )
+}
+
+/// Explains how the new list reaches the agents.
+fn next_step(args: &RevokeArgs) -> String {
+    match (&args.notify, &args.out) {
         (Some(_), _) => {
             "The agent has received the list and will forward it to its peers.".to_owned()
         }
@@ -110,18 +137,7 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
              ifrit ca revocations --dir {} --out revoked.pem\n  ifrit revocations --dir NODE_DIR --import revoked.pem",
             args.dir.display()
         ),
-    };
-    let admitted = match &invite {
-        Some(row) => admitted_by(row, &args.dir),
-        None if args.invite.as_deref().and_then(rule_id).is_some() => {
-            rule_advice(&args.dir, members.is_empty(), &without_rule)
-        }
-        None => String::new(),
-    };
-    out.print(
-        &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite, "without_rule": without_rule }),
-        format!("Revoked {}.\n{admitted}{}", paint(BOLD, &who), paint(DIM, next)),
-    )
+    }
 }
 
 /// Returns the ways in which a rule's revocation may be incomplete.
@@ -130,22 +146,25 @@ fn rule_advice(dir: &Path, has_no_members: bool, without_rule: &[String]) -> Str
     if connect_socket(&socket_path(dir)).is_err() {
         advice += "The CA is not running, so its rules were not checked. Remove this one from the file of --trust before you start it.\n";
     }
+
     if has_no_members {
         advice += "No current member has this rule. Check its id against ADMITTED BY in `ifrit ca list`.\n";
     }
+
     if !without_rule.is_empty() {
         advice += &format!(
             "A restore has lost the rule of these workloads. Revoke those that belong to it, or all with --invite unknown:\n  {}\n",
             without_rule.join("\n  ")
         );
     }
+
     paint(WARN, advice)
 }
 
 /// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a
 /// new key.
 fn admitted_by(invite: &InviteRow, dir: &Path) -> String {
-    let (id, left) = (&invite.id, invite.left);
+    let InviteRow { id, left, .. } = invite;
     match invite.state {
         InviteState::Open => paint(
             WARN,
@@ -163,6 +182,7 @@ pub(super) fn revocations(args: &RevocationsArgs, out: Out) -> anyhow::Result<()
     let Response::Revocations { list, row } = call(&args.dir, &Request::Revocations)? else {
         return unexpected();
     };
+
     match (&args.out, list) {
         (Some(file), Some(list)) => write(file, &list)?,
         (Some(_), None) => return Err(bad_input("nothing to write: no member has been revoked")),

@@ -30,15 +30,19 @@ pub(crate) struct RolesArgs {
 
 pub(super) fn run(args: RolesArgs, out: Out) -> anyhow::Result<()> {
     let RolesArgs { dir, member, add, remove } = args;
+
+    // An empty change returns the current roles.
     let query = Request::Roles { member: member.clone(), add: Vec::new(), remove: Vec::new() };
     let Response::Roles { grant: before, .. } = call(&dir, &query)? else { return unexpected() };
     for role in remove.iter().filter(|role| !before.has_role(role)) {
         eprintln!("warning: the CA does not list the role {role} for this member");
     }
+
     let Response::Roles { member, grant } = call(&dir, &Request::Roles { member, add, remove })?
     else {
         return unexpected();
     };
+
     let note = if grant.has_role("*") { " With `*`, it can offer any service." } else { "" };
     let roles = Vec::from_iter(grant.roles);
     out.print(

@@ -5,9 +5,8 @@ use super::{
     revoke::write,
 };
 use crate::{
-    commands::args::CA_DIR,
     commands::{
-        args::{Preset, Switch},
+        args::{CA_DIR, Preset, Switch},
         revocations::import,
     },
     output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
@@ -83,40 +82,33 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
              each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
         ));
     }
-    let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+
     let change = ParamsChange {
         preset: args.preset.map(Into::into),
         patience: args.patience,
         audits: args.audits.map(Switch::is_on),
     };
-    let overlap =
-        args.overlap.or_else(|| (change == ParamsChange::default()).then_some(DEFAULT_OVERLAP));
+    // An overlap replaces the key, which is the default unless a parameter changes.
+    let default_overlap = (change == ParamsChange::default()).then_some(DEFAULT_OVERLAP);
+    let overlap = args.overlap.or(default_overlap);
+
+    let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Rotate { overlap_ms: overlap.map(to_ms), change };
     let Response::Rotated { fingerprint, until_ms, patience_ms, audits, list } =
         call(&args.dir, &request)?
     else {
         return unexpected();
     };
+
     if let Some(file) = &args.out {
         write(file, &list)?;
     }
-    let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified.context("rotated the root, but failed to send it to the agent")?;
+    if let Some(dir) = &args.notify {
+        import(dir, list).context("rotated the root, but failed to send it to the agent")?;
+    }
+
     let dir = args.dir.display();
-    let next = match (&args.notify, &args.out) {
-        (Some(_), _) => {
-            "The agent has received the new root and will forward it to its peers.".to_owned()
-        }
-        (None, Some(file)) => {
-            format!(
-                "Import the file on any agent: ifrit revocations --dir NODE_DIR --import {}",
-                file.display()
-            )
-        }
-        (None, None) => {
-            "Agents fetch the new root from `ifrit ca serve` within a minute.".to_owned()
-        }
-    };
+    let next = next_step(args);
     let patience = paint(BOLD, format_ms(patience_ms.into()));
     let text = match until_ms {
         Some(until_ms) => format!(
@@ -137,6 +129,29 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
             paint(DIM, next)
         ),
     };
-    let (fingerprint, notified) = (hex(&fingerprint), args.notify.is_some());
-    out.print(&json!({ "fingerprint": fingerprint, "until_ms": until_ms, "patience_ms": patience_ms, "audits": audits, "notified": notified }), text)
+
+    let json = json!({
+        "fingerprint": hex(&fingerprint),
+        "until_ms": until_ms,
+        "patience_ms": patience_ms,
+        "audits": audits,
+        "notified": args.notify.is_some(),
+    });
+    out.print(&json, text)
+}
+
+/// Explains how the new root reaches the agents.
+fn next_step(args: &RotateArgs) -> String {
+    match (&args.notify, &args.out) {
+        (Some(_), _) => {
+            "The agent has received the new root and will forward it to its peers.".to_owned()
+        }
+        (None, Some(file)) => format!(
+            "Import the file on any agent: ifrit revocations --dir NODE_DIR --import {}",
+            file.display()
+        ),
+        (None, None) => {
+            "Agents fetch the new root from `ifrit ca serve` within a minute.".to_owned()
+        }
+    }
 }

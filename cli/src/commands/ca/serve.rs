@@ -21,8 +21,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_ca as ca;
-use ifrit_ca::{CaError, ServeError, Server, Trust};
+use ifrit_ca::{Ca, CaError, ServeError, Server, Trust};
 use ifrit_client::store::{ROOT_FILE, load_root};
 use serde_json::json;
 use std::{
@@ -72,63 +71,102 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     }
 
     let settings = loaded.start()?;
-    let mut issuers = check(&settings)?;
+    let issuers = check(&settings)?;
     if args.check {
         return out.print(&json!({ "valid": true }), "The settings are valid.");
     }
 
     stream::detach().context("failed to start the log writer")?;
-    let lifetime = settings.cert_lifetime.map(|span| span.0);
     let logging = Logging::start(&settings.log, settings.log_format);
-    let mut reload = Reload::new(args.settings.clone(), &settings);
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    runtime.context("failed to start the runtime")?.block_on(async {
-        let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
-        let reloaded = Notify::new();
-        let server = Arc::new(start(&settings, &mut issuers).await?);
-        let platform_errors = Arc::<AtomicUsize>::default();
-        let sources = metrics::Sources {
-            server: Arc::downgrade(&server),
-            platform_errors: platform_errors.clone(),
-        };
-        let monitoring = serve_metrics(&settings, sources).await?;
+    let reload = Reload::new(args.settings.clone(), &settings);
 
-        let ca = server.ca().clone();
-        let (trust, current_trust) = watch::channel(issuers.trust()?);
-        lifetime.map_or(Ok(()), |lifetime| ca.set_lifetime(lifetime)).map_err(to_cli_error)?;
-        settings.grace.map_or(Ok(()), |grace| ca.set_grace(grace.0))?;
-        let (listener, _socket) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
-        print_started(&server, &settings, out)?;
-        systemd::ready(&format!("listening on {}", server.local_addr()));
-        let reloading = async {
-            while hangups.next().await {
-                reloaded.notify_one();
-                // Only `log` can be changed at runtime.
-                let change = async {
-                    let Some(update) = reload.read() else { return };
-                    for key in &update.changed {
-                        reload.finish(&update, key, logging.set(&update.settings.log));
-                    }
-                };
-                systemd::reloading(change).await;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("failed to start the runtime")?;
+    runtime.block_on(run_service(&settings, issuers, reload, &logging, out))
+}
+
+/// Starts the CA service and runs it until Ctrl-C or SIGTERM.
+async fn run_service(
+    settings: &CaSettings,
+    mut issuers: Issuers,
+    reload: Reload<CaSettings>,
+    logging: &Logging,
+    out: Out,
+) -> anyhow::Result<()> {
+    let mut signals = Signals::new()?;
+    let mut hangups = Hangups::new()?;
+
+    let server = Arc::new(start(settings, &mut issuers).await?);
+    let platform_errors = Arc::<AtomicUsize>::default();
+    let sources = metrics::Sources {
+        server: Arc::downgrade(&server),
+        platform_errors: platform_errors.clone(),
+    };
+    let monitoring = serve_metrics(settings, sources).await?;
+
+    let ca = server.ca().clone();
+    let (trust_updates, current_trust) = watch::channel(issuers.trust()?);
+    save_validity(&ca, settings)?;
+
+    // Dropping the guard removes the socket file.
+    let (listener, _socket_guard) = bind_socket(socket_path(settings.dir()), Access::OWNER)?;
+    print_started(&server, settings, out)?;
+    systemd::ready(&format!("listening on {}", server.local_addr()));
+
+    let reloaded = Notify::new();
+    let administration = admin::serve(listener, ca, server.address().to_owned(), current_trust);
+    let platform =
+        follow_platform(&server, settings, issuers, &trust_updates, &reloaded, &platform_errors);
+    let reloading = reload_on_sighup(&mut hangups, reload, logging, &reloaded);
+    tokio::select! {
+        () = signals.next() => {}
+        () = administration => {}
+        () = platform => {}
+        () = monitoring => {}
+        () = reloading => {}
+    }
+    systemd::stopping();
+
+    // If a health check still holds the server, the server stops when that check ends.
+    if let Some(server) = Arc::into_inner(server) {
+        server.stop().await;
+    }
+    Ok(())
+}
+
+/// Saves `--cert-lifetime` and `--grace` in the CA's database, if they are set.
+fn save_validity(ca: &Ca, settings: &CaSettings) -> anyhow::Result<()> {
+    if let Some(lifetime) = settings.cert_lifetime {
+        ca.set_lifetime(lifetime.0).map_err(to_cli_error)?;
+    }
+    if let Some(grace) = settings.grace {
+        ca.set_grace(grace.0)?;
+    }
+    Ok(())
+}
+
+/// Reloads the settings on every SIGHUP, and wakes [`follow_platform`] through `reloaded`.
+async fn reload_on_sighup(
+    hangups: &mut Hangups,
+    mut reload: Reload<CaSettings>,
+    logging: &Logging,
+    reloaded: &Notify,
+) {
+    while hangups.next().await {
+        reloaded.notify_one();
+
+        let apply = async {
+            let Some(update) = reload.read() else { return };
+            // Only `log` can be changed at runtime.
+            for key in &update.changed {
+                reload.finish(&update, key, logging.set(&update.settings.log));
             }
         };
-        tokio::select! {
-            () = signals.next() => {}
-            () = admin::serve(listener, ca, server.address().to_owned(), current_trust) => {}
-            () = follow_platform(&server, &settings, issuers, &trust, &reloaded, &platform_errors) => {}
-            () = monitoring => {}
-            () = reloading => {}
-        }
-        systemd::stopping();
-
-        // A health check that is still running stops the server when it ends.
-        if let Some(server) = Arc::into_inner(server) {
-            server.stop().await;
-        }
-        Ok(())
-    })
+        systemd::reloading(apply).await;
+    }
 }
 
 /// Binds the address of `--metrics`, if any, and returns the future that serves it.
@@ -138,8 +176,9 @@ async fn serve_metrics(
 ) -> anyhow::Result<impl Future<Output = ()> + use<>> {
     let mut listener = None;
     if let Some(endpoint) = &settings.metrics {
-        let bound = listener.insert(server::bind(endpoint.0, "--metrics").await?);
+        let bound = server::bind(endpoint.0, "--metrics").await?;
         tracing::info!("serving metrics at http://{}/metrics", bound.local_addr()?);
+        listener = Some(bound);
     }
 
     let hosts = settings.allowed_host.iter().map(|name| name.0.clone()).collect();
@@ -151,7 +190,7 @@ async fn serve_metrics(
 
 /// Validates what the settings refer to. Returns the trust rules.
 fn check(settings: &CaSettings) -> anyhow::Result<Issuers> {
-    // The database may be in use, and the start reports a missing CA.
+    // Read the root from its file, as the database may be locked. `start` reports a missing CA.
     let root = load_root(&settings.dir().join(ROOT_FILE)).ok();
     if let Some((root, lifetime)) = root.zip(settings.cert_lifetime)
         && lifetime.0 < root.params.certificate_lifetime_min()
@@ -160,13 +199,19 @@ fn check(settings: &CaSettings) -> anyhow::Result<Issuers> {
     }
 
     let mut issuers = Issuers::default();
-    settings.trust.iter().try_for_each(|file| issuers.read(file))?;
+    if let Some(file) = &settings.trust {
+        issuers.read(file)?;
+    }
     Ok(issuers)
 }
 
 fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Result<()> {
-    let (root, serving, address) = (server.ca().root(), server.local_addr(), server.address());
-    let (network, fingerprint) = (root.params.id.to_string(), hex(&root.fingerprint));
+    let root = server.ca().root();
+    let network = root.params.id.to_string();
+    let fingerprint = hex(&root.fingerprint);
+    let serving = server.local_addr();
+    let address = server.address();
+
     let hint =
         format!("Invite: ifrit ca invite --dir {}    Stop: Ctrl-C", settings.dir().display());
     out.print(
@@ -180,32 +225,21 @@ fn print_started(server: &Server, settings: &CaSettings, out: Out) -> anyhow::Re
     )
 }
 
-/// Keeps the trusted keys and the published fingerprint up to date. Logs the start and the end of each fault.
+/// Keeps the trusted keys and the published fingerprint up to date. Logs each fault when it starts
+/// and when it ends.
 async fn follow_platform(
     server: &Server,
     settings: &CaSettings,
     mut issuers: Issuers,
-    current: &watch::Sender<Trust>,
+    trust_updates: &watch::Sender<Trust>,
     reloaded: &Notify,
     error_count: &AtomicUsize,
 ) {
-    let mut logged = Vec::new();
+    let mut logged: Vec<String> = Vec::new();
     loop {
-        let mut results = Vec::from_iter(settings.trust.iter().map(|file| issuers.read(file)));
-        results.extend(issuers.refresh().await.into_iter().map(Err));
-        results.push(issuers.trust().map(|trust| {
-            server.set_trust(trust.clone());
-            current.send_replace(trust);
-        }));
-        if let Some(name) = &settings.config_map {
-            results.push(
-                publish(name, &server.ca().root())
-                    .await
-                    .context("failed to publish the fingerprint"),
-            );
-        }
-        let errors =
-            Vec::from_iter(results.into_iter().filter_map(Result::err).map(|it| format!("{it:#}")));
+        let errors = refresh_platform(server, settings, &mut issuers, trust_updates).await;
+        let errors: Vec<_> = errors.into_iter().map(|error| format!("{error:#}")).collect();
+
         for error in errors.iter().filter(|error| !logged.contains(*error)) {
             tracing::error!("{error}");
         }
@@ -215,12 +249,41 @@ async fn follow_platform(
         error_count.store(errors.len(), Ordering::Relaxed);
         logged = errors;
 
-        _ = timeout(
-            if logged.is_empty() { REFRESH_INTERVAL } else { REFRESH_RETRY },
-            reloaded.notified(),
-        )
-        .await;
+        let delay = if logged.is_empty() { REFRESH_INTERVAL } else { REFRESH_RETRY };
+        _ = timeout(delay, reloaded.notified()).await;
     }
+}
+
+/// Rereads the trust rules, fetches their issuers' keys, and publishes the fingerprint. A failure
+/// does not skip the later steps. Returns the errors.
+async fn refresh_platform(
+    server: &Server,
+    settings: &CaSettings,
+    issuers: &mut Issuers,
+    trust_updates: &watch::Sender<Trust>,
+) -> Vec<anyhow::Error> {
+    let mut errors = Vec::new();
+    if let Some(file) = &settings.trust
+        && let Err(error) = issuers.read(file)
+    {
+        errors.push(error);
+    }
+    errors.extend(issuers.refresh().await);
+
+    match issuers.trust() {
+        Ok(trust) => {
+            server.set_trust(trust.clone());
+            trust_updates.send_replace(trust);
+        }
+        Err(error) => errors.push(error),
+    }
+
+    if let Some(name) = &settings.config_map
+        && let Err(error) = publish(name, &server.ca().root()).await
+    {
+        errors.push(error.context("failed to publish the fingerprint"));
+    }
+    errors
 }
 
 async fn start(settings: &CaSettings, issuers: &mut Issuers) -> anyhow::Result<Server> {
@@ -228,15 +291,18 @@ async fn start(settings: &CaSettings, issuers: &mut Issuers) -> anyhow::Result<S
     if connect_socket(&socket_path(dir)).is_ok() {
         bail!("`ifrit ca serve` is already running for {}", dir.display());
     }
-    let mut builder = ca::builder(dir).listen(settings.listen).contacts(settings.contacts);
+
+    let mut builder = ifrit_ca::builder(dir).listen(settings.listen).contacts(settings.contacts);
     if let Some(address) = &settings.advertise {
         builder = builder.advertise(&address.0);
     }
 
-    // The next refresh follows at once, and logs the failures that may pass.
-    if let Some(error) = issuers.refresh().await.into_iter().find(|it| exit_code(it) == 2) {
+    // Only bad input stops the start. `follow_platform` retries at once, and logs other failures.
+    let errors = issuers.refresh().await;
+    if let Some(error) = errors.into_iter().find(|error| exit_code(error) == 2) {
         return Err(error);
     }
+
     builder.trust(issuers.trust()?).start().await.map_err(|error| match error {
         ServeError::Ca(error) => to_cli_error(error),
         error => error.into(),

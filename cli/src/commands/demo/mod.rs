@@ -46,11 +46,13 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) fn run(args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new().prefix("ifrit-demo-").tempdir();
     let dir = dir.context("failed to create a temporary directory: is TMPDIR writable?")?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("failed to start the runtime")?;
     let result = runtime.block_on(run_demo(dir.path(), args, out));
+
     // Shut down the runtime first, so that nothing writes to the directory while it is removed.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     let removed = dir.close().context("failed to remove the temporary directory");
@@ -61,6 +63,7 @@ async fn run_demo(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let members = usize::from(args.members);
     let mut stop = Signals::new()?;
     let mut hangup = signal(SignalKind::hangup()).context("failed to listen for SIGHUP")?;
+
     let timeline = Timeline::new(out, members)?;
     let mut network = Network::new(dir, members, args.seed);
     let result = tokio::select! {
@@ -68,6 +71,7 @@ async fn run_demo(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
         () = stop.next() => Err(anyhow!("interrupted")),
         _ = hangup.recv() => Err(anyhow!("interrupted")),
     };
+
     network.tear_down().await;
     timeline.close(result.is_ok(), members)?;
     result
@@ -79,6 +83,7 @@ async fn run_steps(timeline: &Timeline, network: &mut Network) -> anyhow::Result
         let result = timeout(STEP_TIMEOUT, step.run(network)).await;
         let result =
             result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", STEP_TIMEOUT.as_secs())));
+
         timeline.end(running, &result)?;
         if result.is_err() {
             bail!("step `{}` failed; rerun with RUST_LOG=debug for details", step.name());

@@ -66,6 +66,7 @@ impl Timeline {
         if let Some(spinner) = &step.spinner {
             spinner.finish_and_clear();
         }
+
         let lines = match result {
             Ok(lines) => lines.clone(),
             Err(error) => vec![format!("{error:#}")],
@@ -87,6 +88,7 @@ impl Timeline {
 fn spinner(name: &str, description: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("  {spinner} {prefix:<17}{elapsed:>9}   {wide_msg}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
+
     let spinner = ProgressBar::new_spinner()
         .with_style(style)
         .with_prefix(name.to_owned())
@@ -98,10 +100,10 @@ fn spinner(name: &str, description: &'static str) -> ProgressBar {
 fn text(step: &Running, ok: bool, elapsed: Duration, lines: &[String]) -> String {
     let mark = if ok { paint(GOOD, "✓") } else { paint(BAD, "✗") };
     let elapsed = paint(DIM, format!("{:>6} ms", elapsed.as_millis()));
-    let (first, more) =
-        lines.split_first().map_or(("", &[][..]), |(first, more)| (first.as_str(), more));
+    let first = lines.first().map_or("", String::as_str);
+
     let mut text = format!("  {mark} {:<17}{elapsed}   {first}", step.name);
-    for line in more {
+    for line in lines.iter().skip(1) {
         text += &format!("\n{:33}{}", "", paint(DIM, line));
     }
     text
