@@ -7,7 +7,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     // humantime panics on some sums near the largest duration, which these limits rule out.
     let mut numbers = text.split(|c: char| !c.is_ascii_digit() && !c.is_whitespace());
     let is_short = text.len() <= 64 && numbers.all(|number| number.trim().len() <= 10);
-    is_short.then(|| humantime::parse_duration(text).ok())?
+    if is_short { humantime::parse_duration(text).ok() } else { None }
 }
 
 #[cfg(test)]

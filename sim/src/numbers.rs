@@ -15,17 +15,21 @@ pub(crate) fn count(value: u64) -> String {
 
 /// Formats a number of seconds: `0.03 s`, `8.0 s`, `120 s`.
 pub(crate) fn seconds(value: f64) -> String {
-    match value {
-        v if v < 0.005 => "0 s".into(),
-        v if v >= 10.0 && (v - v.round()).abs() < 0.05 => format!("{v:.0} s"),
-        v if v < 0.1 => format!("{v:.2} s"),
-        v => format!("{v:.1} s"),
+    if value < 0.005 {
+        "0 s".into()
+    } else if value >= 10.0 && (value - value.round()).abs() < 0.05 {
+        format!("{value:.0} s")
+    } else if value < 0.1 {
+        format!("{value:.2} s")
+    } else {
+        format!("{value:.1} s")
     }
 }
 
 /// Formats a time range as `60–180 s`, or as `60 s` if both ends format identically.
 pub(crate) fn time_range(from: f64, until: f64) -> String {
-    let (from, until) = (seconds(from), seconds(until));
+    let from = seconds(from);
+    let until = seconds(until);
     if from == until { from } else { format!("{}–{until}", from.trim_end_matches(" s")) }
 }
 
@@ -35,6 +39,7 @@ pub(crate) fn bytes(value: f64) -> String {
     let Some((unit, name)) = units.into_iter().find(|(unit, _)| value >= *unit) else {
         return format!("{value:.0} B");
     };
+
     let value = value / unit;
     let digits = if value < 10.0 { 2 } else { usize::from(value < 100.0) };
     format!("{value:.digits$} {name}")
@@ -51,21 +56,22 @@ pub(crate) fn members(count: usize) -> String {
 }
 
 /// Formats a count followed by a pluralised noun: `1 event`, `2 events`.
-pub(crate) fn plural(count: usize, thing: &str) -> String {
-    let s = if count == 1 { "" } else { "s" };
-    format!("{} {thing}{s}", self::count(count as u64))
+pub(crate) fn plural(count: usize, noun: &str) -> String {
+    let suffix = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{suffix}", self::count(count as u64))
 }
 
 /// Formats a member list: `member 3`, `members 3 and 7`, `members 1, 2, 3 and 40 more`.
-pub(crate) fn member_list(listed: &[usize], all: usize) -> String {
+pub(crate) fn member_list(listed: &[usize], total: usize) -> String {
     const SHOWN: usize = 6;
     let shown: Vec<_> = listed.iter().take(SHOWN).map(usize::to_string).collect();
-    let more = all.saturating_sub(shown.len());
+    let more = total.saturating_sub(shown.len());
+
     match (shown.as_slice(), more) {
-        ([], _) => members(all),
-        ([one], 0) => format!("member {one}"),
+        ([], _) => members(total),
+        ([only], 0) => format!("member {only}"),
         ([first @ .., last], 0) => format!("members {} and {last}", first.join(", ")),
-        (some, more) => format!("members {} and {} more", some.join(", "), count(more as u64)),
+        _ => format!("members {} and {} more", shown.join(", "), count(more as u64)),
     }
 }
 

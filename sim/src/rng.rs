@@ -95,7 +95,7 @@ pub(crate) fn exponential(bits: u64) -> u64 {
     const LN2: u128 = 2_977_044_472; // ln 2 · 2³²
     let bits = bits | 1;
     let zeros = bits.leading_zeros();
-    let mantissa = (bits << zeros) << 1 >> 32; // u = 2^-(zeros+1) · (1 + mantissa / 2³²)
+    let mantissa = ((bits << zeros) << 1) >> 32; // u = 2^-(zeros+1) · (1 + mantissa / 2³²)
     let log2 = (u128::from(zeros + 1) << 32) - u128::from(mantissa);
     ((log2 * LN2) >> 32) as u64
 }

@@ -102,9 +102,12 @@ impl AdversaryCtx<'_> {
             remaining.retain(|bundle| {
                 let fits = page.len() < BUNDLES_PER_FRAME
                     && page.iter().all(|other| other.id != bundle.id);
-                page.extend(fits.then(|| (*bundle).clone()));
+                if fits {
+                    page.push((*bundle).clone());
+                }
                 !fits
             });
+
             self.send_frame(to, Lane::Urgent, records(&page));
         }
     }
@@ -132,6 +135,7 @@ impl AdversaryCtx<'_> {
         for accused in self.neighbours().into_iter().filter(|id| !except.contains(id)) {
             bundles.extend(self.accusations_of(accused));
         }
+
         let accused = bundles.iter().map(|bundle| bundle.id).collect();
         self.send_records_to_others(&bundles);
         accused
@@ -157,11 +161,13 @@ impl AdversaryCtx<'_> {
     ) -> bool {
         let Message::Frame(lane, frame) = message else { return true };
         let Some(mut bundles) = read_records(frame) else { return true };
+
         let before = bundles.len();
         bundles.retain(|bundle| !is_hidden(bundle));
         if bundles.len() == before {
             return true;
         }
+
         self.send_frame(to, lane, records(&bundles));
         false
     }
@@ -180,6 +186,7 @@ impl AdversaryCtx<'_> {
     ) -> bool {
         let Message::Frame(lane, frame) = message else { return true };
         let Some(mut bundles) = read_records(frame) else { return true };
+
         let before = bundles.clone();
         let is_own = |bytes: &Vec<u8>| {
             Accusation::parse(bytes, self.params)
@@ -191,6 +198,7 @@ impl AdversaryCtx<'_> {
         if bundles == before {
             return true;
         }
+
         bundles.retain(|bundle| !bundle.is_empty());
         self.send_frame(to, lane, records(&bundles));
         false

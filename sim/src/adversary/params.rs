@@ -13,6 +13,7 @@ const INTERVAL_MIN: Duration = Duration::from_micros(100);
 const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl StrategyInput<'_> {
+    /// Returns the scenario's value for `key`, or else its default.
     fn value(&self, params: &[Param], key: &str) -> Option<toml::Value> {
         let default = || {
             let (_, text, _) = params.iter().find(|(name, ..)| *name == key)?;
@@ -26,6 +27,7 @@ impl StrategyInput<'_> {
         let value = self.value(params, key);
         let text = value.as_ref().and_then(toml::Value::as_str);
         let span = text.and_then(crate::duration::parse_duration);
+
         match span {
             // Virtual time would never advance.
             Some(span) if key == "every" && span < INTERVAL_MIN => {

@@ -26,28 +26,40 @@ pub fn members_around(
 ) -> Result<Option<Vec<usize>>, String> {
     let Some(value) = params.get(AROUND) else { return Ok(None) };
     let number = value.as_integer().and_then(|number| usize::try_from(number).ok());
-    let Some((center, at)) = number.and_then(|number| Some((ids.get(number)?, number))) else {
+    let Some(target) = number.filter(|number| *number < ids.len()) else {
         return Err(format!("`{AROUND}` must be a valid member index"));
     };
+
     let inside = params.get(INSIDE).and_then(toml::Value::as_bool).unwrap_or(false);
     let Some(count) = count else {
         return Err(format!("`{AROUND}` requires `members = {{ count = … }}`"));
     };
-    let map = RingMap::new(ids.to_vec(), network);
-    let mut predecessors: BTreeMap<MemberId, (usize, u8)> = BTreeMap::new();
-    for (ring, id) in (0..map.k()).filter_map(|ring| Some((ring, map.before(ring, center)?))) {
-        predecessors.entry(id).or_insert((0, ring)).0 += 1;
-    }
-    let mut order: Vec<_> = predecessors.into_iter().map(|(id, rank)| (rank, id)).collect();
-    order.sort_unstable();
-    let before = count.saturating_sub(usize::from(inside));
-    if order.len() < before {
+
+    let candidates = ranked_predecessors(&RingMap::new(ids.to_vec(), network), &ids[target]);
+    let needed = count.saturating_sub(usize::from(inside));
+    if candidates.len() < needed {
         return Err(format!(
             "only {} members directly precede `{AROUND}` on some ring",
-            order.len()
+            candidates.len()
         ));
     }
-    let number = |id: &MemberId| ids.iter().position(|other| other == id);
-    let chosen = order[..before].iter().filter_map(|(_, id)| number(id));
-    Ok(Some(chosen.chain(inside.then_some(at)).collect()))
+
+    let index_of = |id: &MemberId| ids.iter().position(|other| other == id);
+    let chosen = candidates[..needed].iter().filter_map(index_of);
+    Ok(Some(chosen.chain(inside.then_some(target)).collect()))
+}
+
+/// Returns the direct predecessors of `target`, sorted by the number of rings on which they precede
+/// it, and then by the first of those rings.
+fn ranked_predecessors(map: &RingMap, target: &MemberId) -> Vec<MemberId> {
+    let mut ranks: BTreeMap<MemberId, (usize, u8)> = BTreeMap::new();
+    for ring in 0..map.k() {
+        let Some(id) = map.before(ring, target) else { continue };
+        let (ring_count, _first_ring) = ranks.entry(id).or_insert((0, ring));
+        *ring_count += 1;
+    }
+
+    let mut ranked: Vec<_> = ranks.into_iter().map(|(id, rank)| (rank, id)).collect();
+    ranked.sort_unstable();
+    ranked.into_iter().map(|(_, id)| id).collect()
 }

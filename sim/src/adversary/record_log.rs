@@ -9,7 +9,8 @@ const RECORDS_MAX: usize = 2000;
 /// Distinct records, in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct RecordLog {
-    all: Vec<Bundle>,
+    bundles: Vec<Bundle>,
+    /// The first record of each stored bundle.
     seen: BTreeSet<Vec<u8>>,
 }
 
@@ -19,8 +20,13 @@ impl RecordLog {
         let Some(first) = bundle.note.as_ref().or_else(|| bundle.accusations.first()) else {
             return;
         };
-        if self.all.len() < RECORDS_MAX && self.seen.insert(first.clone()) {
-            self.all.push(bundle);
+        if self.bundles.len() >= RECORDS_MAX {
+            return;
+        }
+
+        let is_new = self.seen.insert(first.clone());
+        if is_new {
+            self.bundles.push(bundle);
         }
     }
 
@@ -31,7 +37,7 @@ impl RecordLog {
         rng: &mut Rng,
         predicate: impl Fn(&Bundle) -> bool,
     ) -> Vec<Bundle> {
-        let candidates: Vec<_> = self.all.iter().filter(|bundle| predicate(bundle)).collect();
+        let candidates: Vec<_> = self.bundles.iter().filter(|bundle| predicate(bundle)).collect();
         (0..count).filter_map(|_| rng.pick(&candidates).copied().cloned()).collect()
     }
 }

@@ -12,8 +12,8 @@ pub(super) struct RingMap {
 impl RingMap {
     pub(super) fn new(ids: Vec<MemberId>, network: &NetworkParams) -> Self {
         let mut rings = Rings::new(network.id, network.rings);
-        let all: Vec<u32> = (0..ids.len() as u32).collect();
-        rings.insert_batch(&ids, &all);
+        let indices: Vec<u32> = (0..ids.len() as u32).collect();
+        rings.insert_batch(&ids, &indices);
         Self { ids, rings }
     }
 
@@ -27,11 +27,11 @@ impl RingMap {
         ring: u8,
         of: &MemberId,
     ) -> impl Iterator<Item = MemberId> + use<'a> {
-        self.rings.successors(&self.ids, ring, of).map(|at| self.ids[at as usize])
+        self.rings.successors(&self.ids, ring, of).map(|index| self.ids[index as usize])
     }
 
     /// Returns the direct predecessor of `of` on `ring`.
     pub(super) fn before(&self, ring: u8, of: &MemberId) -> Option<MemberId> {
-        self.rings.predecessors(&self.ids, ring, of).next().map(|at| self.ids[at as usize])
+        self.rings.predecessors(&self.ids, ring, of).next().map(|index| self.ids[index as usize])
     }
 }

@@ -27,15 +27,19 @@ pub(super) async fn run_adversary(
                 actions: Vec::new(),
                 wake_at: None,
             };
+
             interceptor.on_wake(&mut ctx);
-            let (actions, wake_at) = (ctx.actions, ctx.wake_at);
+            let AdversaryCtx { actions, wake_at, .. } = ctx;
             (interceptor, signer, actions, wake_at)
         });
+
+        // The query takes ownership of the interceptor and the signer, and hands them back.
         let Ok((next_interceptor, next_signer, actions, Some(wake_at))) = step.await else {
             return;
         };
         interceptor = next_interceptor;
         signer = next_signer;
+
         for action in actions {
             if let AdversaryAction::Frame(to, _, frame) = action
                 && client.send_raw(to, frame).await.is_err()
@@ -43,6 +47,7 @@ pub(super) async fn run_adversary(
                 return;
             }
         }
+
         let delay = wake_at.since(client.now().mono).max(TICK);
         runtime.sleep_until(runtime.now() + delay).await;
     }

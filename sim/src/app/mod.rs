@@ -36,8 +36,9 @@
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
 //! The following work unchanged:
-//! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal. [`Network::start_with`]
-//!   takes a [`Grant`] of names and roles, and each member has a [directory](Virtual::dir) that survives restarts;
+//! - the entire [`Client`] and [`Builder`] API, except for enrolment and renewal.
+//!   [`Network::start_with`] takes a [`Grant`] of names and roles, and each member has a
+//!   [directory](Virtual::dir) that survives restarts;
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
 //!
@@ -193,8 +194,9 @@ impl Network {
     }
 
     /// Starts `count` members that run `program`, and returns their clients once all have started.
-    /// `program` receives a builder with the identity, directory, address and seeds already set, completes the
-    /// configuration, and starts the member. It may also spawn tasks that use the client.
+    /// `program` receives a builder with the identity, directory, address and seeds already set,
+    /// completes the configuration, and starts the member. It may also spawn tasks that use the
+    /// client.
     ///
     /// # Panics
     /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would
@@ -235,6 +237,7 @@ impl Network {
             first + count <= MEMBERS_MAX,
             "network cannot have more than {MEMBERS_MAX} members"
         );
+
         for member in first..first + count {
             self.members.push(Machine {
                 program: program.clone(),
@@ -248,6 +251,7 @@ impl Network {
                 paused_until: Duration::ZERO,
             });
         }
+
         self.boot(first..first + count).into_iter().map(downcast).collect()
     }
 
@@ -258,7 +262,8 @@ impl Network {
     /// Panics under the same conditions as [`Network::start`].
     pub fn restart(&mut self, member: usize) -> Client {
         self.crash(member);
-        self.boot(member..member + 1).remove(0).0
+        let (client, _) = self.boot(member..member + 1).remove(0);
+        client
     }
 
     /// Like [`Network::restart`], but replaces the member's program, as an upgrade would.
@@ -277,8 +282,8 @@ impl Network {
         downcast(self.boot(member..member + 1).remove(0))
     }
 
-    /// Revokes a member's certificate. The first other member that is running gets the CA's list, and
-    /// passes it on.
+    /// Revokes a member's certificate. The first other member that is running gets the CA's list,
+    /// and passes it on.
     ///
     /// # Panics
     /// Panics if no other member accepts the list.
@@ -286,16 +291,18 @@ impl Network {
         self.revoked.push(member);
         let ids: Vec<_> = self.revoked.iter().map(|member| self.pki.enrol(*member).id).collect();
         let list = self.pki.revoke(ids.len() as u64, &ids);
+
         let others =
             self.members.iter().enumerate().filter(|(other, _)| !self.revoked.contains(other));
         let clients: Vec<_> = others.filter_map(|(_, machine)| machine.client.clone()).collect();
-        let accepts =
-            |client: &Client| self.run(client.set_revocations(list.signed().bytes())).is_ok();
-        assert!(clients.iter().any(accepts), "no other member is running");
+        let is_accepted = clients
+            .iter()
+            .any(|client| self.run(client.set_revocations(list.signed().bytes())).is_ok());
+        assert!(is_accepted, "no other member is running");
     }
 
-    /// Sets a member's wall clock ahead by `millis`, or behind if that is negative. The member need not
-    /// have started yet.
+    /// Sets a member's wall clock ahead by `millis`, or behind if that is negative. The member need
+    /// not have started yet.
     pub fn skew(&mut self, member: usize, millis: i64) {
         lock(&self.wire).skew_ms.insert(member, millis);
     }
@@ -328,8 +335,8 @@ impl Network {
         }
     }
 
-    /// Drops all further packets of a member's current connections, without telling either end, as a
-    /// firewall does that has lost its state. Probes and new connections work.
+    /// Drops all further packets of a member's current connections, without telling either end,
+    /// like a firewall that has lost its state. Probes and new connections work.
     pub fn sever(&mut self, member: usize) {
         lock(&self.wire).sever(member);
     }
@@ -367,15 +374,14 @@ impl Network {
     /// # Panics
     /// Panics if the strategy is not in [`LIES`] or the member is not running.
     pub fn lie(&mut self, member: usize, lie: &str) {
-        let strategy = LIES
-            .contains(&lie)
-            .then(|| adversary::strategy(lie))
-            .flatten()
+        let strategy = adversary::strategy(lie)
+            .filter(|_| LIES.contains(&lie))
             .expect("strategy must be in LIES");
         let Machine { runtime: Some(runtime), client: Some(client), .. } = &self.members[member]
         else {
             panic!("member {member} is not running")
         };
+
         let ids: Vec<_> = (0..self.members.len()).map(|other| self.pki.enrol(other).id).collect();
         let interceptor = (strategy.make)(StrategyInput {
             params: &toml::Table::new(),
@@ -387,12 +393,9 @@ impl Network {
         });
         let signer = self.pki.signer(&self.pki.enrol(member).scalar);
         let interceptor = interceptor.expect("default parameters are valid");
-        runtime.spawn(liar::run_adversary(
-            self.runtime(member),
-            client.clone(),
-            interceptor,
-            signer,
-        ));
+
+        let task = liar::run_adversary(self.runtime(member), client.clone(), interceptor, signer);
+        runtime.spawn(task);
     }
 
     /// Lets the test continue when a task or handler panics, as a production member would. Use it
@@ -429,6 +432,7 @@ impl Network {
             }
             self.tick();
         }
+
         panic!(
             "seed {}: test future did not complete within {WAIT_MAX:?} of virtual time",
             self.seed
@@ -467,17 +471,19 @@ impl Network {
             drop(guard);
             machine.runtime = Some(runtime);
         }
+
         let seed = self.seed;
         let clients = self.run(async {
             let mut clients = Vec::new();
             for (member, starting) in members.clone().zip(starting) {
-                let client = starting.await.unwrap_or_else(|error| Err(error.to_string()));
-                clients.push(
-                    client.unwrap_or_else(|error| panic!("seed {seed}: member {member}: {error}")),
-                );
+                let result = starting.await.unwrap_or_else(|error| Err(error.to_string()));
+                let started =
+                    result.unwrap_or_else(|error| panic!("seed {seed}: member {member}: {error}"));
+                clients.push(started);
             }
             clients
         });
+
         for (member, (client, _)) in members.zip(&clients) {
             self.members[member].addr = client.local_addr();
             self.members[member].client = Some(client.clone());
@@ -502,15 +508,18 @@ impl Network {
             &certificate.expect("grant must be valid"),
             signer,
         );
+
         let runtime = self.runtime(member);
         std::fs::create_dir_all(runtime.dir()).expect("failed to create the member's directory");
         let data_dir = runtime.dir().join("ifrit");
+
         let machine = &mut self.members[member];
         machine.starts += 1;
         machine.tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, member, machine.starts));
         machine.now = now;
         machine.paused_until = now;
         let addr = machine.addr;
+
         // On its first start, a member uses the earlier members as seeds. Member 0 founds the
         // network.
         let known = if machine.starts == 1 { member } else { self.members.len() };
@@ -525,7 +534,9 @@ impl Network {
 
     /// Runs every member until it is idle, then advances time by one tick.
     fn tick(&mut self) {
-        let (now, count) = (self.now(), self.members.len());
+        let now = self.now();
+        let count = self.members.len();
+
         // Start at a random member to expose races on state that the test shares between members.
         let first = lock(&self.wire).order.below(count.max(1));
         for member in (first..count).chain(0..first) {
@@ -534,6 +545,8 @@ impl Network {
                 continue;
             }
             let Some(runtime) = machine.runtime.as_ref() else { continue };
+
+            // The tokio clock stands still during a pause, so it must catch up afterwards.
             let behind = now - machine.now;
             machine.now = now + TICK;
             let ((), caught) = panics::collect(|| {
@@ -548,6 +561,7 @@ impl Network {
             });
             self.check_panics(Some(member), &caught);
         }
+
         lock(&self.wire).tick();
     }
 
@@ -559,10 +573,12 @@ impl Network {
     }
 
     fn check_panics(&self, member: Option<usize>, caught: &[String]) {
-        if let Some(first) = caught.first().filter(|_| !self.allows_panics) {
-            let whose =
+        if !self.allows_panics
+            && let Some(first) = caught.first()
+        {
+            let owner =
                 member.map_or_else(|| "the test".to_owned(), |member| format!("member {member}"));
-            panic!("seed {}, at {:?}: a task of {whose} {first}", self.seed, self.now());
+            panic!("seed {}, at {:?}: a task of {owner} {first}", self.seed, self.now());
         }
     }
 }

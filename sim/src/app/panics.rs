@@ -16,11 +16,14 @@ pub(super) fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
         panic::set_hook(Box::new(move |info| {
             // The thread may be shutting down, in which case nothing is being collected.
             _ = CAUGHT.try_with(|caught| {
-                caught.borrow_mut().as_mut().map(|caught| caught.push(info.to_string()))
+                if let Some(messages) = caught.borrow_mut().as_mut() {
+                    messages.push(info.to_string());
+                }
             });
             previous(info);
         }));
     });
+
     CAUGHT.set(Some(Vec::new()));
     let output = work();
     (output, CAUGHT.take().unwrap_or_default())

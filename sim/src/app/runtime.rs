@@ -31,13 +31,14 @@ pub struct Virtual {
 }
 
 impl Virtual {
-    /// Returns the member's number. Get the runtime from [`Builder::runtime`](ifrit_client::Builder::runtime).
+    /// Returns the member's number. Get the runtime from
+    /// [`Builder::runtime`](ifrit_client::Builder::runtime).
     pub fn member(&self) -> usize {
         self.member
     }
 
-    /// Returns a temporary directory for the member's files. It survives crashes, which lose no writes.
-    /// The data directory is its subdirectory `ifrit`.
+    /// Returns a temporary directory for the member's files. It survives crashes, which lose no
+    /// writes. The data directory is its subdirectory `ifrit`.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -61,9 +62,8 @@ impl Runtime for Virtual {
 
     fn wall(&self) -> SystemTime {
         let wire = lock(&self.wire);
-        let start = WALL_START
-            .0
-            .saturating_add_signed(wire.skew_ms.get(&self.member).copied().unwrap_or(0));
+        let skew_ms = wire.skew_ms.get(&self.member).copied().unwrap_or(0);
+        let start = WALL_START.0.saturating_add_signed(skew_ms);
         SystemTime::UNIX_EPOCH + Duration::from_millis(start) + wire.now
     }
 
@@ -116,9 +116,9 @@ impl Socket for VirtualSocket {
     }
 
     async fn readable(&self) -> io::Result<()> {
-        let readable = poll_fn(|cx| match lock(&self.wire).is_readable(&self.addr, cx.waker()) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        let readable = poll_fn(|cx| {
+            let is_readable = lock(&self.wire).is_readable(&self.addr, cx.waker());
+            if is_readable { Poll::Ready(()) } else { Poll::Pending }
         });
         readable.await;
         Ok(())

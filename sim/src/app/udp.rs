@@ -76,13 +76,9 @@ pub(super) fn machine(member: usize) -> IpAddr {
 
 /// Returns the index of the member at `addr`.
 fn member_at(addr: &SocketAddr) -> Option<usize> {
-    match addr.ip() {
-        IpAddr::V4(ip) => {
-            let [ten, 0, high, low] = ip.octets() else { return None };
-            (ten == 10).then(|| usize::from(u16::from_be_bytes([high, low])))
-        }
-        IpAddr::V6(_) => None,
-    }
+    let IpAddr::V4(ip) = addr.ip() else { return None };
+    let [10, 0, high, low] = ip.octets() else { return None };
+    Some(usize::from(u16::from_be_bytes([high, low])))
 }
 
 impl Wire {
@@ -112,6 +108,7 @@ impl Wire {
         if self.inboxes.contains_key(&addr) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
+
         self.inboxes.insert(addr, Inbox::default());
         Ok(addr)
     }
@@ -122,22 +119,24 @@ impl Wire {
 
     pub(super) fn send(&mut self, from: SocketAddr, datagrams: &Datagrams<'_>) {
         let Datagrams { to, bytes, segment, .. } = *datagrams;
-        let (Some(source), Some(destination)) = (member_at(&from), member_at(&to)) else { return };
+        let Some(source) = member_at(&from) else { return };
+        let Some(destination) = member_at(&to) else { return };
         if source.max(destination) >= MEMBERS_MAX {
             return;
         }
+
         for bytes in bytes.chunks(segment) {
-            let n = self.sent.entry((source, destination)).or_default();
-            *n += 1;
-            let n = *n;
+            let sent = self.sent.entry((source, destination)).or_default();
+            *sent += 1;
+            let count = *sent;
             self.total += 1;
 
             let flow = self.flow(source, destination, bytes);
             self.flows.extend(flow);
             let is_severed = flow.is_some_and(|flow| self.severed.contains(&flow));
 
-            if !is_severed && !self.conditions.loses(source, destination, n) {
-                let at = self.now + self.conditions.transit_time(source, destination, n);
+            if !is_severed && !self.conditions.loses(source, destination, count) {
+                let at = self.now + self.conditions.transit_time(source, destination, count);
                 self.in_flight.insert((at, self.total), Packet { from, to, bytes: bytes.to_vec() });
             }
         }
@@ -165,23 +164,29 @@ impl Wire {
             && next.key().0 <= self.now
         {
             let packet = next.remove();
-            let words = packet
-                .bytes
-                .chunks(8)
-                .map(|word| word.iter().fold(0, |all, b| all << 8 | u64::from(*b)));
-            let header = [
-                self.now.as_millis() as u64,
-                u64::from(packet.from.port()),
-                u64::from(packet.to.port()),
-            ];
-            self.digest =
-                header.into_iter().chain(words).fold(self.digest, |state, word| mix(state ^ word));
+            self.add_to_digest(&packet);
+
             if let Some(inbox) = self.inboxes.get_mut(&packet.to) {
                 inbox.packets.push_back(packet);
                 if let Some(reader) = inbox.reader.take() {
                     reader.wake();
                 }
             }
+        }
+    }
+
+    /// Mixes a packet that arrives now into the digest.
+    fn add_to_digest(&mut self, packet: &Packet) {
+        let header = [
+            self.now.as_millis() as u64,
+            u64::from(packet.from.port()),
+            u64::from(packet.to.port()),
+        ];
+        let to_word =
+            |chunk: &[u8]| chunk.iter().fold(0u64, |word, byte| (word << 8) | u64::from(*byte));
+
+        for word in header.into_iter().chain(packet.bytes.chunks(8).map(to_word)) {
+            self.digest = mix(self.digest ^ word);
         }
     }
 
@@ -198,6 +203,7 @@ impl Wire {
     pub(super) fn read(&mut self, socket: &SocketAddr, into: &mut ReadBuffer) -> io::Result<()> {
         let packets = self.inboxes.get_mut(socket).map(|inbox| &mut inbox.packets);
         let packets = packets.ok_or(io::ErrorKind::NotConnected)?;
+
         while let Some(packet) = packets.pop_front() {
             if !into.push(packet.from, Some(packet.to.ip()), &packet.bytes) {
                 return Ok(());

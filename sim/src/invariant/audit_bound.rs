@@ -40,26 +40,32 @@ impl Invariant for AuditBound {
         }
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, seen: &Observation, findings: &mut Findings) {
-        let Notification::Up { member, .. } = &seen.notice else { return };
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
+        let Notification::Up { member, .. } = &observation.notice else { return };
         let Some(subject) = snapshot.world.find(member) else { return };
         let Some(crashed) = snapshot.truth.facts[subject].crashed else { return };
-        let Some(view) = snapshot.correct_view(seen.observer) else { return };
+        let Some(view) = snapshot.correct_view(observation.observer) else { return };
 
-        // An answer may have been under way, or have waited for the observer's join or the end of its pause.
-        let observer = &snapshot.truth.facts[seen.observer];
+        // An answer may have been under way, or have waited for the observer's join or the end of
+        // its pause.
+        let observer = &snapshot.truth.facts[observation.observer];
         let can_learn_from =
-            crashed.max(observer.paused_until).max(observer.joined.unwrap_or(seen.at));
-        let is_answered = seen.at.since(can_learn_from)
+            crashed.max(observer.paused_until).max(observer.joined.unwrap_or(observation.at));
+        let is_answered = observation.at.since(can_learn_from)
             <= snapshot.params.test_duration() * snapshot.truth.slowdown;
 
         let run = Wall(view.member(member).map_or(0, |member| member.run));
-        let age = snapshot.world.clocks(seen.observer).wall.since(run);
+        let age = snapshot.world.clocks(observation.observer).wall.since(run);
         if !is_answered && age > YOUNG_RUN * snapshot.truth.slowdown {
             let detail = format!(
                 "{} lists {subject} {:?} after it crashed",
-                seen.observer,
-                seen.at.since(crashed)
+                observation.observer,
+                observation.at.since(crashed)
             );
             findings.violation(Some(subject), detail);
         }

@@ -21,12 +21,11 @@ impl Invariant for Blame {
             _ => return,
         };
         let Some(peer) = snapshot.world.find(peer) else { return };
-        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observation.observer].correct
-        {
-            findings.violation(
-                Some(peer),
-                format!("{} blames correct member {peer}: {fault}", observation.observer),
-            );
+
+        let observer = observation.observer;
+        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observer].correct {
+            let detail = format!("{observer} blames correct member {peer}: {fault}");
+            findings.violation(Some(peer), detail);
         }
     }
 }

@@ -17,18 +17,25 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
             format!("{observer} has {member} in its view, but that member was never enrolled");
         return Some(Finding { member: Some(*observer), detail });
     };
-    let (network, issued) = (snapshot.world.pki(), snapshot.world.certificate(subject));
+
+    let issued = snapshot.world.certificate(subject);
     if der == issued {
         return None;
     }
+
+    let network = snapshot.world.pki();
     let root =
         if view.root() == network.root() { network.root() } else { network.successor().root() };
     let parse = |der| Certificate::parse(der, root).ok();
     let genuine = parse(der).filter(|stored| stored.verify(root, &*network.verifier()));
-    let same =
+    let has_issued_key =
         genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
-    let detail = || {
-        format!("{observer} stores a certificate for {subject} that does not belong to that member")
-    };
-    (!same).then(|| Finding { member: Some(subject), detail: detail() })
+    if has_issued_key {
+        return None;
+    }
+
+    let detail = format!(
+        "{observer} stores a certificate for {subject} that does not belong to that member"
+    );
+    Some(Finding { member: Some(subject), detail })
 }

@@ -16,17 +16,19 @@ impl Invariant for Confirmed {
         findings: &mut Findings,
     ) {
         let Notification::Joined { unconfirmed: false } = observation.notice else { return };
-        let contacts = snapshot.world.seeds(observation.observer).len();
+
+        let observer = observation.observer;
+        let contacts = snapshot.world.seeds(observer).len();
         let too_few = (1..snapshot.params.contacts).contains(&contacts);
         if too_few
-            && !snapshot.world.had_records(observation.observer)
-            && snapshot.truth.facts[observation.observer].correct
+            && !snapshot.world.had_records(observer)
+            && snapshot.truth.facts[observer].correct
         {
             let detail = format!(
-                "{} joined through only {contacts} of {} required contacts",
-                observation.observer, snapshot.params.contacts
+                "{observer} joined through only {contacts} of {} required contacts",
+                snapshot.params.contacts
             );
-            findings.violation(Some(observation.observer), detail);
+            findings.violation(Some(observer), detail);
         }
     }
 }

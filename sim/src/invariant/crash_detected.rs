@@ -23,9 +23,12 @@ impl Invariant for CrashDetected {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
         // A member that leaves unheard is detected like a crash, once its process has exited.
-        let bound = |subject| match has_crashed(subject) {
-            true => snapshot.params.detection * truth.slowdown,
-            false => snapshot.bound(),
+        let bound = |subject| {
+            if has_crashed(subject) {
+                snapshot.params.detection * truth.slowdown
+            } else {
+                snapshot.bound()
+            }
         };
         let is_overdue = |observer, subject, listed_for| {
             let since = snapshot.now() - bound(subject);
@@ -40,9 +43,11 @@ impl Invariant for CrashDetected {
                         since,
                     ))
         };
+
         let gone = snapshot.bits(|fact| fact.started.is_some() && !is_member(fact));
         let listed = |word: usize, row: u64| gone[word] & row;
         let can_learn = |observer, subject| truth.can_detect_departure(observer, subject);
+
         for (observer, subject) in self.overdue.update(snapshot, listed, can_learn, is_overdue) {
             let detail = format!(
                 "{observer} still considers {subject} live more than {:?} after it departed",
@@ -65,16 +70,18 @@ fn is_monitored(
     subject: usize,
     since: Mono,
 ) -> bool {
-    let (world, truth) = (snapshot.world, snapshot.truth);
+    let Snapshot { world, truth, .. } = *snapshot;
     let Some(entry) = world.sees(observer, subject) else { return true };
+
     // A predecessor that is gone delays the next one until its own departure has been detected.
     let local_since = world.clocks(observer).mono - snapshot.now().since(since);
     let is_skipped = |member: usize| {
         !(is_member(&truth.facts[member]) && truth.connected(observer, member))
             && world
                 .sees(observer, member)
-                .is_none_or(|it| !it.state.is_live() && it.since <= local_since)
+                .is_none_or(|seen| !seen.state.is_live() && seen.since <= local_since)
     };
+
     let monitor = |ring| order.before(ring, subject).find(|member| !is_skipped(*member));
     let mut monitors = entry.mask.rings().filter_map(monitor);
     let is_reliable = |monitor| {

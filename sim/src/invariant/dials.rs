@@ -10,30 +10,34 @@ const INTERVAL_SECS: u64 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Dials {
-    at: Mono,
-    before: BTreeMap<(usize, usize), u64>,
+    /// Time of the last check.
+    checked_at: Mono,
+    /// Number of dials at the last check, by dialling and dialled member.
+    totals: BTreeMap<(usize, usize), u64>,
 }
 
 impl Invariant for Dials {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let span = snapshot.now().since(self.at);
+        let span = snapshot.now().since(self.checked_at);
         if span.as_secs() < INTERVAL_SECS {
             return;
         }
+
         // Allow two extra dials: one already due at the start, and one after an incoming handshake.
         let allowed = span.as_secs().div_ceil(DIAL_BACKOFF_MIN.as_secs()) + 2;
-        for (pair, dials) in snapshot.world.journal().all_dials() {
-            let before = self.before.insert(*pair, *dials).unwrap_or(0);
+        for (pair, total) in snapshot.world.journal().all_dials() {
             let (from, to) = *pair;
-            let restarted =
-                snapshot.truth.facts[from].started.is_some_and(|started| started >= self.at);
-            if dials - before > allowed && !restarted && snapshot.truth.facts[from].correct {
-                findings.violation(
-                    Some(from),
-                    format!("{from} dialled {to} {} times in {span:?}", dials - before),
-                );
+            let before = self.totals.insert(*pair, *total).unwrap_or(0);
+            let dials = total - before;
+
+            let fact = &snapshot.truth.facts[from];
+            let restarted = fact.started.is_some_and(|started| started >= self.checked_at);
+            if dials > allowed && !restarted && fact.correct {
+                let detail = format!("{from} dialled {to} {dials} times in {span:?}");
+                findings.violation(Some(from), detail);
             }
         }
-        self.at = snapshot.now();
+
+        self.checked_at = snapshot.now();
     }
 }

@@ -38,9 +38,11 @@ impl Invariant for Duty {
             let ready = joined && snapshot.truth.is_healthy(member, snapshot.now());
             *since = ready.then(|| since.unwrap_or(snapshot.now()));
         }
+
         if !self.was_exercised(snapshot) {
             return;
         }
+
         self.ring_order.fill(snapshot);
         for observer in
             snapshot.round_robin(1).filter(|observer| self.is_ready(*observer, snapshot))
@@ -61,6 +63,7 @@ impl Duty {
         self.ready[member].is_some_and(|since| since + snapshot.bound() < snapshot.now())
     }
 
+    /// Reports the ready monitors that should have accused a long-crashed member, but have not.
     fn check(
         &self,
         snapshot: &Snapshot<'_>,
@@ -74,12 +77,16 @@ impl Duty {
         if crashed.is_none_or(|at| snapshot.now() < at + snapshot.bound() * 2) {
             return;
         }
+
         let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
         let accused_on: Vec<u8> = valid.map(|stored| stored.accusation.ring).collect();
         let uncovered = suspicion.member.mask.rings().filter(|ring| !accused_on.contains(ring));
+
         for ring in uncovered.take(SUPPORTS.saturating_sub(accused_on.len())) {
-            let live = |member: &usize| is_monitor(snapshot.world, view, *member);
-            let Some(closest) = self.ring_order.before(ring, subject).find(live) else { continue };
+            let can_monitor = |member: &usize| is_monitor(snapshot.world, view, *member);
+            let Some(closest) = self.ring_order.before(ring, subject).find(can_monitor) else {
+                continue;
+            };
             if self.is_ready(closest, snapshot) {
                 let detail = format!(
                     "{observer} has no accusation against {subject} on ring {ring}; {closest} should have issued one"

@@ -12,24 +12,39 @@ const OBSERVERS_PER_SECOND: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
-    /// Each observer's start time and the epoch it has stored for each subject.
-    stored: BTreeMap<usize, (Option<Mono>, BTreeMap<usize, u64>)>,
-    /// Each member's start time and local epoch.
-    own: Vec<(Option<Mono>, u64)>,
+    /// Per observer, the epochs in its view at the last check.
+    stored: BTreeMap<usize, StoredEpochs>,
+    /// Per member, its own epoch at the last check.
+    own: Vec<OwnEpoch>,
+}
+
+#[derive(Debug, Default)]
+struct StoredEpochs {
+    /// Start time of the observer's run.
+    started: Option<Mono>,
+    by_subject: BTreeMap<usize, u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct OwnEpoch {
+    /// Start time of the member's run.
+    started: Option<Mono>,
+    epoch: u64,
 }
 
 impl Invariant for Epochs {
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
         if let Notification::Expired { member } | Notification::Revoked { member } =
             &observation.notice
-            && let Some((_, stored)) = self.stored.get_mut(&observation.observer)
+            && let Some(stored) = self.stored.get_mut(&observation.observer)
         {
-            stored.remove(&snapshot.world.index(member));
+            stored.by_subject.remove(&snapshot.world.index(member));
         }
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.check_local_epochs(snapshot, findings);
+
         let stride = snapshot.world.len().div_ceil(OBSERVERS);
         for turn in snapshot.round_robin(OBSERVERS_PER_SECOND) {
             self.check_stored_epochs(snapshot, turn * stride % snapshot.world.len(), findings);
@@ -39,19 +54,19 @@ impl Invariant for Epochs {
 
 impl Epochs {
     fn check_local_epochs(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        self.own.resize(snapshot.world.len(), (None, 0));
-        for (member, (last_start, last)) in self.own.iter_mut().enumerate() {
+        self.own.resize(snapshot.world.len(), OwnEpoch::default());
+        for (member, last) in self.own.iter_mut().enumerate() {
             let Some(view) = snapshot.correct_view(member) else { continue };
-            let (started, epoch) = (snapshot.truth.facts[member].started, view.epoch());
-            let repeats = *last_start != started && epoch == *last;
-            if epoch < *last || repeats {
-                findings.violation(
-                    Some(member),
-                    format!("{member}'s own epoch went from {last} to {epoch}"),
-                );
+            let started = snapshot.truth.facts[member].started;
+            let epoch = view.epoch();
+
+            let repeats = last.started != started && epoch == last.epoch;
+            if epoch < last.epoch || repeats {
+                let detail = format!("{member}'s own epoch went from {} to {epoch}", last.epoch);
+                findings.violation(Some(member), detail);
             }
-            *last_start = started;
-            *last = epoch;
+
+            *last = OwnEpoch { started, epoch };
         }
     }
 
@@ -63,14 +78,15 @@ impl Epochs {
     ) {
         let Some(view) = snapshot.correct_view(observer) else { return };
         let started = snapshot.truth.facts[observer].started;
-        let (last_start, stored) = self.stored.entry(observer).or_default();
-        if *last_start != started {
-            *last_start = started;
-            *stored = BTreeMap::new();
+        let stored = self.stored.entry(observer).or_default();
+        if stored.started != started {
+            stored.started = started;
+            stored.by_subject.clear();
         }
+
         for member in view.members() {
             let subject = snapshot.world.index(&member.id);
-            let before = stored.insert(subject, member.epoch).unwrap_or(0);
+            let before = stored.by_subject.insert(subject, member.epoch).unwrap_or(0);
             if member.epoch < before {
                 let detail = format!(
                     "{observer}'s stored epoch for {subject} decreased from {before} to {}",

@@ -3,7 +3,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{MemberId, view::View};
+use ifrit_core::{MemberId, crypto::Hash, view::View};
 use std::collections::BTreeMap;
 
 const PAIRS_PER_SECOND: usize = 2;
@@ -13,24 +13,27 @@ pub(super) struct EqualRoots;
 
 impl Invariant for EqualRoots {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for a in snapshot.round_robin(PAIRS_PER_SECOND) {
-            let b = (a + 1) % snapshot.world.len();
-            let (Some(one), Some(other)) = (snapshot.correct_view(a), snapshot.correct_view(b))
-            else {
-                continue;
-            };
-            let list = |view: &View<'_>| -> Vec<_> {
-                view.revocations().lists().map(|list| *list.hash()).collect()
-            };
-            let records = records(&one) == records(&other) && list(&one) == list(&other);
-            let roots = one.digest() == other.digest();
-            if roots != records {
-                let detail =
-                    format!("{a} and {b} have equal records: {records}, equal roots: {roots}");
-                findings.violation(Some(a), detail);
+        for first in snapshot.round_robin(PAIRS_PER_SECOND) {
+            let second = (first + 1) % snapshot.world.len();
+            let Some(first_view) = snapshot.correct_view(first) else { continue };
+            let Some(second_view) = snapshot.correct_view(second) else { continue };
+
+            let equal_records = records(&first_view) == records(&second_view)
+                && revocation_lists(&first_view) == revocation_lists(&second_view);
+            let equal_roots = first_view.digest() == second_view.digest();
+            if equal_roots != equal_records {
+                let detail = format!(
+                    "{first} and {second} have equal records: {equal_records}, equal roots: {equal_roots}"
+                );
+                findings.violation(Some(first), detail);
             }
         }
     }
+}
+
+/// Returns the hashes of the revocation lists in `view`.
+fn revocation_lists(view: &View<'_>) -> Vec<Hash> {
+    view.revocations().lists().map(|list| *list.hash()).collect()
 }
 
 /// Per-member data covered by a digest: certificate, note and valid accusations.
@@ -47,13 +50,14 @@ fn records<'a>(view: &'a View<'_>) -> BTreeMap<MemberId, Record<'a>> {
         note: view.note(id),
         accusations: Vec::new(),
     };
-    let mut all: BTreeMap<_, _> =
+    let mut by_member: BTreeMap<_, _> =
         view.members().map(|member| (member.id, record(&member.id))).collect();
+
     for suspicion in view.suspicions() {
         let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
-        if let Some(record) = all.get_mut(&suspicion.member.id) {
+        if let Some(record) = by_member.get_mut(&suspicion.member.id) {
             record.accusations = valid.map(|stored| *stored.accusation.hash()).collect();
         }
     }
-    all
+    by_member
 }

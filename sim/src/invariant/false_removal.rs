@@ -31,26 +31,31 @@ impl Invariant for FalseRemoval {
         findings: &mut Findings,
     ) {
         let Notification::Down { member, epoch, .. } = observation.notice else { return };
-        let (observer, subject) = (observation.observer, snapshot.world.index(&member));
+        let observer = observation.observer;
+        let subject = snapshot.world.index(&member);
         let now = snapshot.now();
+
         let is_excused = match snapshot.truth.removal(observer, subject, epoch, now) {
             Removal::False => false,
             Removal::Excused(Excuse::SlowNetwork) => true,
             Removal::Excused(_) | Removal::Legitimate => return,
         };
-        if !self.seen.insert((subject, is_excused)) {
+        let is_new = self.seen.insert((subject, is_excused));
+        if !is_new {
             return;
         }
+
         let attackers = self.ring_order.fill(snapshot).byzantine_predecessors(snapshot, subject);
         let t = snapshot.params.tolerance;
         let describe = |(ring, attackers): &Row| format!("{attackers:?} on ring {ring}");
         let positions: Vec<_> = attackers.iter().map(describe).collect();
-        let before = match &positions[..] {
+        let predecessors = match &positions[..] {
             [] => "no Byzantine predecessors".into(),
             positions => format!("Byzantine predecessors: {}; t = {t}", positions.join(", ")),
         };
+
         let excuse = if is_excused { "; round trips exceed the ping timeout" } else { "" };
-        let detail = format!("{observer} falsely reports it as down; {before}{excuse}");
+        let detail = format!("{observer} falsely reports it as down; {predecessors}{excuse}");
         if is_excused {
             findings.excused(Some(subject), detail);
         } else {

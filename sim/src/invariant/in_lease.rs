@@ -11,20 +11,25 @@ use ifrit_core::records::Note;
 pub(super) const IN_LEASE: NoteRule = NoteRule { check };
 
 fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
-    let (observer, max_clock_skew) = (stored.observer, snapshot.params.max_clock_skew);
+    let StoredRecords { observer, member: owner, .. } = *stored;
     // A lease computed while the clock was wrong keeps its original expiry.
     if stored.notified_ago.is_none() && !snapshot.truth.is_healthy(observer, snapshot.now()) {
         return None;
     }
+
+    let note = Note::parse(stored.view.note(&owner)?, snapshot.world.pki().params()).ok()?;
+    let max_clock_skew = snapshot.params.max_clock_skew;
     let slack = stored.notified_ago.unwrap_or(max_clock_skew);
-    let note =
-        Note::parse(stored.view.note(&stored.member)?, snapshot.world.pki().params()).ok()?;
-    let (own, world) = (snapshot.world.clocks(observer).wall, snapshot.world.wall());
-    let is_expired =
-        note.issued() + snapshot.params.lease + max_clock_skew + slack < own.min(world);
-    let detail = || {
-        let (owner, issued) = (stored.member, note.issued().0 as i64 - world.0 as i64);
-        format!("{observer} stores a note from {owner} dated {issued} ms from now")
-    };
-    is_expired.then(|| Finding { member: snapshot.world.find(&stored.member), detail: detail() })
+    let deadline = note.issued() + snapshot.params.lease + max_clock_skew + slack;
+
+    let observer_time = snapshot.world.clocks(observer).wall;
+    let true_time = snapshot.world.wall();
+    let is_expired = deadline < observer_time.min(true_time);
+    if !is_expired {
+        return None;
+    }
+
+    let issued = note.issued().0 as i64 - true_time.0 as i64;
+    let detail = format!("{observer} stores a note from {owner} dated {issued} ms from now");
+    Some(Finding { member: snapshot.world.find(&owner), detail })
 }

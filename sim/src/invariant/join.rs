@@ -42,22 +42,12 @@ struct Synced {
 
 impl Invariant for Join {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let (now, truth) = (snapshot.now(), snapshot.truth);
-        for (member, fact) in truth.facts.iter().enumerate() {
-            let Some(started) = fact.started.filter(|_| fact.is_present()) else {
-                self.newcomers.remove(&member);
-                continue;
-            };
-            // Members of a converged world joined before they started.
-            let is_new = self.starts.insert(member, started) != Some(started)
-                && fact.joined.is_none_or(|joined| joined >= started);
-            if is_new
-                && (self.newcomers.len() < NEWCOMERS_MAX || self.newcomers.contains_key(&member))
-            {
-                self.newcomers.insert(member, None);
-            }
-        }
+        self.update_newcomers(snapshot);
+
+        let now = snapshot.now();
+        let truth = snapshot.truth;
         let bound = BOUND.max(snapshot.params.patience * 5 / 2) * truth.slowdown;
+
         self.newcomers.retain(|newcomer, synced| {
             let fault = match synced {
                 Some(synced) if now.since(synced.at) < bound => return true,
@@ -66,18 +56,44 @@ impl Invariant for Join {
                     *synced = Synced::find(snapshot, *newcomer);
                     let since = now - snapshot.params.detection * truth.slowdown;
                     let is_late = synced.is_none() && self.starts[newcomer] < since;
-                    let Some(contact) = contacts(snapshot, *newcomer, since).find(|_| is_late)
-                    else {
+                    if !is_late {
+                        return true;
+                    }
+
+                    let Some(contact) = contacts(snapshot, *newcomer, since).next() else {
                         return true;
                     };
                     Some(format!("has not synced with {contact} within the detection bound"))
                 }
             };
+
             if let Some(fault) = fault {
                 findings.violation(Some(*newcomer), format!("{newcomer} {fault}"));
             }
             false
         });
+    }
+}
+
+impl Join {
+    /// Follows the members that have just started, and forgets those that are no longer present.
+    fn update_newcomers(&mut self, snapshot: &Snapshot<'_>) {
+        for (member, fact) in snapshot.truth.facts.iter().enumerate() {
+            let Some(started) = fact.started.filter(|_| fact.is_present()) else {
+                self.newcomers.remove(&member);
+                continue;
+            };
+
+            let last_start = self.starts.insert(member, started);
+            // Members of a converged world joined before they started.
+            let is_new =
+                last_start != Some(started) && fact.joined.is_none_or(|joined| joined >= started);
+            let has_room =
+                self.newcomers.len() < NEWCOMERS_MAX || self.newcomers.contains_key(&member);
+            if is_new && has_room {
+                self.newcomers.insert(member, None);
+            }
+        }
     }
 }
 
@@ -91,21 +107,30 @@ fn contacts(snapshot: &Snapshot<'_>, newcomer: usize, since: Mono) -> impl Itera
 }
 
 impl Synced {
+    /// Returns the view of the first contact with which `newcomer` has synced, if any.
     fn find(snapshot: &Snapshot<'_>, newcomer: usize) -> Option<Self> {
-        let (world, facts, at) = (snapshot.world, &snapshot.truth.facts, snapshot.now());
+        let world = snapshot.world;
+        let facts = &snapshot.truth.facts;
+        let at = snapshot.now();
+
         // Records from disk prove no sync. A link to the contact or a completed join does.
-        let (links, has_joined) = (world.linked(newcomer), facts[newcomer].joined.is_some());
+        let links = world.linked(newcomer);
+        let has_joined = facts[newcomer].joined.is_some();
         let is_known = |member: &usize| {
-            world.sees(newcomer, *member).is_some_and(|it| it.epoch >= facts[*member].first_epoch)
+            world
+                .sees(newcomer, *member)
+                .is_some_and(|seen| seen.epoch >= facts[*member].first_epoch)
         };
+
         contacts(snapshot, newcomer, at).find_map(|contact| {
             let is_live = |member: &usize| {
                 facts[*member].is_present() && snapshot.views.live(contact, *member)
             };
             let is_down = |member: &usize| {
                 facts[*member].crashed.is_some()
-                    && world.sees(contact, *member).is_some_and(|it| it.state == State::Down)
+                    && world.sees(contact, *member).is_some_and(|seen| seen.state == State::Down)
             };
+
             let live: Vec<_> = (0..world.len()).filter(is_live).collect();
             let has_synced = (has_joined || links.contains(&contact)) && live.iter().all(is_known);
             has_synced.then(|| Self {
@@ -119,8 +144,11 @@ impl Synced {
 
     /// Describes what is wrong with the view of `newcomer`, if anything.
     fn fault(&self, snapshot: &Snapshot<'_>, newcomer: usize) -> Option<String> {
-        let (truth, Self { at, contact, .. }) = (snapshot.truth, self);
-        let is_same_run = |member: usize| truth.facts[member].started.is_some_and(|it| it <= *at);
+        let Self { at, contact, .. } = self;
+        let truth = snapshot.truth;
+
+        let is_same_run =
+            |member: usize| truth.facts[member].started.is_some_and(|started| started <= *at);
         let is_missing = |member: &&usize| {
             !snapshot.views.live(newcomer, **member)
                 && truth.facts[**member].is_present()
@@ -129,11 +157,16 @@ impl Synced {
         };
         let is_revived =
             |member: &&usize| snapshot.views.live(newcomer, **member) && is_same_run(**member);
+
         let missing: Vec<_> = self.live.iter().filter(is_missing).collect();
         let revived: Vec<_> = self.down.iter().filter(is_revived).collect();
+        if missing.is_empty() && revived.is_empty() {
+            return None;
+        }
+
         let after = snapshot.now().since(*at);
-        (!missing.is_empty() || !revived.is_empty()).then(|| {
-            format!("lacks {missing:?} and lists the dead {revived:?}, {after:?} after syncing with {contact}")
-        })
+        Some(format!(
+            "lacks {missing:?} and lists the dead {revived:?}, {after:?} after syncing with {contact}"
+        ))
     }
 }

@@ -21,6 +21,7 @@ impl Invariant for LeastFixpoint {
         self.ring_order.fill(snapshot);
         for observer in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
+
             let suspicions: Vec<_> = view.suspicions().collect();
             for suspicion in &suspicions {
                 if let Some(problem) = self.find_inconsistency(snapshot, &view, suspicion) {
@@ -29,6 +30,7 @@ impl Invariant for LeastFixpoint {
                         .violation(Some(subject), format!("{observer} on {subject}: {problem}"));
                 }
             }
+
             let down = down(snapshot, &view);
             let least = self.least_fixpoint(snapshot, &view, &suspicions);
             if down != least {
@@ -41,6 +43,7 @@ impl Invariant for LeastFixpoint {
     }
 }
 
+/// Returns the members that are skippable in `view` because of an accusation.
 fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
     let down = view.members().filter(|member| is_timed_out(view, member));
     down.map(|member| snapshot.world.index(&member.id)).collect()
@@ -52,17 +55,16 @@ fn is_timed_out(view: &View<'_>, member: &MemberView) -> bool {
 }
 
 impl LeastFixpoint {
+    /// Returns the members that an accusation skips.
     fn between(
         &self,
         snapshot: &Snapshot<'_>,
         stored: &StoredAccusation,
     ) -> impl Iterator<Item = usize> {
-        let (accuser, accused) = (&stored.accusation.accuser, &stored.accusation.accused);
-        self.ring_order.between(
-            stored.accusation.ring,
-            snapshot.world.index(accuser),
-            snapshot.world.index(accused),
-        )
+        let accusation = &stored.accusation;
+        let accuser = snapshot.world.index(&accusation.accuser);
+        let accused = snapshot.world.index(&accusation.accused);
+        self.ring_order.between(accusation.ring, accuser, accused)
     }
 
     /// Describes the first part of `suspicion` that does not follow from the records, if any.
@@ -80,6 +82,7 @@ impl LeastFixpoint {
                     accusation.epoch, suspicion.member.epoch
                 ));
             }
+
             let clear = is_clear(snapshot.world, view, self.between(snapshot, stored));
             let valid = suspicion.member.mask.enabled(accusation.ring) && clear;
             if valid != stored.valid {
@@ -91,6 +94,7 @@ impl LeastFixpoint {
                 ));
             }
         }
+
         let oldest = suspicion.accusations.iter().filter_map(|stored| stored.since).min();
         let timer = oldest.map(|since| since + snapshot.params.rebuttal_timeout);
         let timer_is_running = !view.is_skippable(&suspicion.member.id);
@@ -118,6 +122,7 @@ impl LeastFixpoint {
                 let mut valid = suspicion.accusations.iter().filter(|stored| stored.valid);
                 valid.any(|stored| self.between(snapshot, stored).all(supports))
             };
+
             let down = suspicions.iter().filter(|suspicion| is_timed_out(view, &suspicion.member));
             let next: BTreeSet<_> = down
                 .filter(is_supported)

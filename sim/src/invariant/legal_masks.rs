@@ -10,14 +10,18 @@ pub(super) const LEGAL_MASKS: NoteRule = NoteRule { check };
 
 fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
     let note = stored.view.member(&stored.member)?;
-    let (k, t) = (snapshot.params.rings, snapshot.params.tolerance);
+    let k = snapshot.params.rings;
+    let t = snapshot.params.tolerance;
+
     let (enabled, beyond): (Vec<u8>, Vec<u8>) = note.mask.rings().partition(|ring| *ring < k);
-    let detail = || {
-        let (observer, owner) = (stored.observer, stored.member);
-        format!(
-            "{observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (k = {k})"
-        )
-    };
-    let legal = enabled.len() >= usize::from(k - t) && beyond.is_empty();
-    (!legal).then(|| Finding { member: snapshot.world.find(&stored.member), detail: detail() })
+    let is_legal = enabled.len() >= usize::from(k - t) && beyond.is_empty();
+    if is_legal {
+        return None;
+    }
+
+    let StoredRecords { observer, member: owner, .. } = stored;
+    let detail = format!(
+        "{observer} stores a note from {owner} that enables rings {enabled:?} and out-of-range rings {beyond:?} (k = {k})"
+    );
+    Some(Finding { member: snapshot.world.find(owner), detail })
 }

@@ -164,6 +164,7 @@ impl Snapshot<'_> {
             |fact: &MemberFacts| !fact.correct && fact.is_running() && fact.left.is_none();
         let is_calm =
             (0..self.world.len()).all(|member| !self.truth.is_disturbed(member, self.now()));
+
         self.now() > self.truth.last_disturbance + self.bound() * 2
             && is_calm
             && !self.truth.is_slow(self.now())
@@ -186,9 +187,10 @@ impl Snapshot<'_> {
 
     /// Returns the `count` members to check in the current second, round-robin.
     fn round_robin(&self, count: usize) -> impl Iterator<Item = usize> + use<> {
-        let (len, second) = (self.world.len(), self.now().0 / 1_000_000_000);
+        let len = self.world.len();
+        let second = self.now().0 / 1_000_000_000;
         let first = usize::try_from(second).expect("seconds fit in usize") * count;
-        (0..count.min(len)).map(move |n| (first + n) % len)
+        (0..count.min(len)).map(move |offset| (first + offset) % len)
     }
 }
 

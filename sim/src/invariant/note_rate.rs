@@ -15,10 +15,17 @@ use ifrit_core::{
 
 #[derive(Debug, Default)]
 pub(super) struct NoteRate {
-    /// Each member's start time and number of rebuttals since then.
-    current: Vec<(Option<Mono>, u64)>,
+    /// Each member's latest run.
+    current: Vec<Run>,
     /// Total number of rebuttals issued before the members' latest restarts.
     past: u64,
+}
+
+/// The start time of a member's run, and the number of rebuttals since then.
+#[derive(Clone, Copy, Debug, Default)]
+struct Run {
+    started: Option<Mono>,
+    rebuttals: u64,
 }
 
 impl Invariant for NoteRate {
@@ -27,19 +34,20 @@ impl Invariant for NoteRate {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        self.current.resize(snapshot.world.len(), (None, 0));
+        self.current.resize(snapshot.world.len(), Run::default());
         for member in 0..snapshot.world.len() {
             if snapshot.correct_view(member).is_none() {
                 continue;
             }
-            let (counters, started) =
-                (snapshot.world.member(member).counters(), snapshot.truth.facts[member].started);
-            let (last_start, rebuttals) = &mut self.current[member];
-            if *last_start != started {
-                self.past += *rebuttals;
+
+            let counters = snapshot.world.member(member).counters();
+            let started = snapshot.truth.facts[member].started;
+            let run = &mut self.current[member];
+            if run.started != started {
+                self.past += run.rebuttals;
             }
-            *last_start = started;
-            *rebuttals = counters.rebuttals;
+            *run = Run { started, rebuttals: counters.rebuttals };
+
             let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
             let allowed = uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos()
                 + u128::from(NOTE_BUCKET)
@@ -55,15 +63,16 @@ impl Invariant for NoteRate {
     }
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         if !self.was_exercised(snapshot) {
             return;
         }
+
+        let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         let periods = snapshot.now().0 / RING_DISABLE_MIN.as_nanos() as u64 + 1;
         let correct = snapshot.truth.facts.len() - attackers;
         let allowed = 2 * correct as u64 * u64::from(snapshot.params.rings) * periods;
-        let rebuttals =
-            self.past + self.current.iter().map(|(_, rebuttals)| rebuttals).sum::<u64>();
+
+        let rebuttals = self.past + self.current.iter().map(|run| run.rebuttals).sum::<u64>();
         if rebuttals > allowed {
             let detail = format!(
                 "{attackers} attackers provoked {rebuttals} rebuttals, exceeding the bound of {allowed}"
@@ -78,6 +87,7 @@ impl Invariant for NoteRate {
 pub(super) fn can_disable_byzantine_rings(snapshot: &Snapshot<'_>) -> bool {
     let mut ring_order = RingOrder::default();
     ring_order.fill(snapshot);
+
     let mut correct =
         (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
     correct.all(|member| {

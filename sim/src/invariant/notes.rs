@@ -48,13 +48,12 @@ impl Invariant for NoteRule {
         else {
             return;
         };
-        let Some(view) = snapshot.correct_view(observation.observer) else { return };
+        let observer = observation.observer;
+        let Some(view) = snapshot.correct_view(observer) else { return };
+
         let notified_ago = Some(snapshot.now().since(observation.at));
-        self.apply(
-            snapshot,
-            &StoredRecords { observer: observation.observer, view, member: *member, notified_ago },
-            findings,
-        );
+        let stored = StoredRecords { observer, view, member: *member, notified_ago };
+        self.apply(snapshot, &stored, findings);
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
@@ -62,11 +61,8 @@ impl Invariant for NoteRule {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             for subject in snapshot.round_robin(NOTES_PER_SECOND) {
                 let member = snapshot.world.id(subject);
-                self.apply(
-                    snapshot,
-                    &StoredRecords { observer, view, member, notified_ago: None },
-                    findings,
-                );
+                let stored = StoredRecords { observer, view, member, notified_ago: None };
+                self.apply(snapshot, &stored, findings);
             }
         }
     }

@@ -12,6 +12,7 @@ impl Invariant for Notifications {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
+
             // There are no notifications about the observer itself.
             for subject in (0..snapshot.world.len()).filter(|subject| *subject != observer) {
                 let state = view.state_of(&snapshot.world.id(subject));

@@ -30,27 +30,35 @@ impl Overdue {
         let now = snapshot.now();
         let mut since = BTreeMap::new();
         let mut overdue = Vec::new();
+
         for (observer, fact) in snapshot.truth.facts.iter().enumerate() {
             if !fact.is_present() || fact.joined.is_none() {
                 continue;
             }
+
             for (word, bits) in snapshot.views.row(observer).iter().enumerate() {
                 let mut remaining = wrong(word, *bits);
                 while remaining != 0 && since.len() < PAIRS_MAX {
+                    // Take the lowest set bit.
                     let subject = word * 64 + remaining.trailing_zeros() as usize;
                     remaining &= remaining - 1;
                     if subject == observer || !counts(observer, subject) {
                         continue;
                     }
-                    let mut first = self.since.get(&(observer, subject)).copied().unwrap_or(now);
-                    if first != Mono::NEVER && is_overdue(observer, subject, now.since(first)) {
+
+                    let mut wrong_since =
+                        self.since.get(&(observer, subject)).copied().unwrap_or(now);
+                    if wrong_since != Mono::NEVER
+                        && is_overdue(observer, subject, now.since(wrong_since))
+                    {
                         overdue.push((observer, subject));
-                        first = Mono::NEVER;
+                        wrong_since = Mono::NEVER;
                     }
-                    since.insert((observer, subject), first);
+                    since.insert((observer, subject), wrong_since);
                 }
             }
         }
+
         self.since = since;
         overdue
     }

@@ -28,9 +28,16 @@ const RECORD_BYTES: f64 = 750.0 * FAN_OUT as f64;
 #[derive(Debug, Default)]
 pub(super) struct Provoked {
     /// Start time of the measurement and the [`totals`] at that time.
-    start: Option<(Mono, (u64, u64))>,
+    start: Option<(Mono, Totals)>,
     /// Whether members joined during the run. Newcomers may fetch the view from any member.
     has_newcomers: bool,
+}
+
+/// Counters, summed over all correct members.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    bytes_sent: u64,
+    records_accepted: u64,
 }
 
 impl Invariant for Provoked {
@@ -46,45 +53,53 @@ impl Invariant for Provoked {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &mut Findings) {
-        self.start.get_or_insert_with(|| (snapshot.now(), totals(snapshot)));
+        if self.start.is_none() {
+            self.start = Some((snapshot.now(), totals(snapshot)));
+        }
     }
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        let Some((start, before)) = self.start else { return };
+        if !self.was_exercised(snapshot) {
+            return;
+        }
+
+        let params = snapshot.params;
+        let members = snapshot.truth.facts.len() as f64;
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         let correct = snapshot.truth.facts.len() - attackers;
-        let Some((start, before)) = self.start.filter(|_| self.was_exercised(snapshot)) else {
-            return;
-        };
+
         let span = snapshot.now().since(start).as_secs_f64();
-        let (params, members) = (snapshot.params, snapshot.truth.facts.len() as f64);
         let per_member = |total: u64| total as f64 / correct.max(1) as f64;
         let budget = |burst: u64, rate: u64| burst as f64 + span * rate as f64;
-        let (sent, records) = totals(snapshot);
+        let after = totals(snapshot);
 
-        // R13: bytes served to each attacker by its suppliers, its ring neighbours and all other
-        // members.
-        let [supply, reserve] = [1536, 1024].map(|each| SERVED_MIN.max(each * members as u64));
+        // Each attacker can use up its quotas at its suppliers, its ring neighbours and all other
+        // members (R13).
+        let supply = SERVED_MIN.max(1536 * members as u64);
+        let reserve = SERVED_MIN.max(1024 * members as u64);
         let suppliers = if self.has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
         let neighbours = per_member(2 * u64::from(params.rings)).min(1.0);
         let served = suppliers * supply as f64 * (span / 3600.0).ceil()
             + neighbours * budget(SERVED_BURST, SERVED_RATE)
             + budget(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
-        // R3, R12: each attacker's notes and the rebuttals it provokes, each with an accusation,
-        // capped at the number of records actually accepted.
+
+        // Each attacker can sign notes (R12) and provoke rebuttals (R3), each with an accusation.
+        // This is capped at the number of records actually accepted.
         let notes = f64::from(NOTE_BUCKET) + span / params.note_refill().as_secs_f64();
         let rebuttals =
             2.0 * f64::from(params.rings) * (span / RING_DISABLE_MIN.as_secs_f64()).ceil();
-        let records = per_member(records.saturating_sub(before.1))
+        let records = per_member(after.records_accepted.saturating_sub(before.records_accepted))
             .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
-        // R36: each member that an alarm names costs a probe and an answer, at most once per rest.
+        // Each member named in an alarm costs a probe and an answer, at most once per rest (R36).
         let rests = 1.0 + span / params.alarm_rest(members as usize, true).as_secs_f64();
         let checks = per_member(named_in_alarms(snapshot)).min(members * rests);
         let alarms = checks * 2.0 * PROBE_LEN as f64;
 
         let shared = alarms + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;
-        let mean = per_member(sent.saturating_sub(before.0));
+        let mean = per_member(after.bytes_sent.saturating_sub(before.bytes_sent));
         if mean > allowed {
             let detail = format!(
                 "with {attackers} attackers, each member sent {mean:.0} bytes in {span:.0} s, exceeding the bound of {allowed:.0}"
@@ -95,16 +110,18 @@ impl Invariant for Provoked {
 }
 
 /// Returns the total bytes sent and records accepted by all correct members.
-fn totals(snapshot: &Snapshot<'_>) -> (u64, u64) {
+fn totals(snapshot: &Snapshot<'_>) -> Totals {
     let members =
         (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
-    members.map(|member| snapshot.world.member(member).counters()).fold(
-        (0, 0),
-        |(bytes, records), counters| {
-            let sent: u64 = counters.sent.each().map(|(_, bytes)| bytes).sum();
-            (bytes + sent, records + counters.new_records)
-        },
-    )
+
+    let mut totals = Totals::default();
+    for member in members {
+        let counters = snapshot.world.member(member).counters();
+        let sent: u64 = counters.sent.each().map(|(_, bytes)| bytes).sum();
+        totals.bytes_sent += sent;
+        totals.records_accepted += counters.new_records;
+    }
+    totals
 }
 
 /// Returns the number of short ids in the alarms that all correct members have received.

@@ -22,8 +22,8 @@ impl RingOrder {
 
     /// Returns the predecessors of `of` on `ring`, closest first.
     pub(super) fn before(&self, ring: u8, of: usize) -> impl Iterator<Item = usize> {
-        let (order, position) =
-            (&self.order[usize::from(ring)], self.position[usize::from(ring)][of]);
+        let order = &self.order[usize::from(ring)];
+        let position = self.position[usize::from(ring)][of];
         let len = order.len();
         (1..len).map(move |step| order[(position + len - step) % len])
     }
@@ -50,10 +50,11 @@ impl RingOrder {
         let is_byzantine = |member: &usize| !facts[*member].correct;
         let is_eligible = |member: &usize| {
             let is_running = facts[*member].is_running() && facts[*member].left.is_none();
-            let is_in = is_running && is_byzantine(member)
+            let is_active = (is_running && is_byzantine(member))
                 || snapshot.truth.is_well(*member, snapshot.now());
-            is_in && snapshot.truth.connected(*member, of)
+            is_active && snapshot.truth.connected(*member, of)
         };
+
         let row = |ring| {
             (ring, self.before(ring, of).filter(is_eligible).take_while(is_byzantine).collect())
         };

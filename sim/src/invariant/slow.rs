@@ -26,22 +26,23 @@ impl Invariant for Slow {
             self.since = None;
             return;
         }
+
         let since = *self.since.get_or_insert_with(|| snapshot.now());
         if snapshot.now() < since + snapshot.bound() {
             return;
         }
-        let all = 0..snapshot.world.len();
-        for member in all.filter(|member| snapshot.truth.is_healthy(*member, snapshot.now())) {
+
+        let members = 0..snapshot.world.len();
+        for member in members.filter(|member| snapshot.truth.is_healthy(*member, snapshot.now())) {
             let is_established = snapshot.truth.facts[member]
                 .started
                 .is_some_and(|at| at + snapshot.bound() < snapshot.now());
             let is_pinging = snapshot
                 .view(member)
                 .is_some_and(|view| view.joined() && view.monitored().next().is_some());
-            if is_established
-                && is_pinging
-                && self.reported.get(&member).is_none_or(|reported| *reported < since)
-            {
+            let is_silent = self.reported.get(&member).is_none_or(|reported| *reported < since);
+
+            if is_established && is_pinging && is_silent {
                 let detail = format!(
                     "{member} did not report that its round trips take longer than {:?}",
                     snapshot.params.slow_rtt()

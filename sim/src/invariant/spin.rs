@@ -10,16 +10,17 @@ use std::collections::BTreeSet;
 const SPIN_THRESHOLD: u32 = 20;
 
 #[derive(Debug, Default)]
-pub(super) struct Spin(BTreeSet<usize>);
+pub(super) struct Spin {
+    /// Members already reported, so that each is reported only once.
+    reported: BTreeSet<usize>,
+}
 
 impl Invariant for Spin {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
             let wakeups = snapshot.world.idle_wakeups(member);
-            if wakeups >= SPIN_THRESHOLD
-                && snapshot.truth.facts[member].correct
-                && self.0.insert(member)
-            {
+            let is_spinning = wakeups >= SPIN_THRESHOLD && snapshot.truth.facts[member].correct;
+            if is_spinning && self.reported.insert(member) {
                 let detail =
                     format!("{member} requested {wakeups} consecutive wakeups with nothing to do");
                 findings.violation(Some(member), detail);

@@ -40,34 +40,55 @@ struct Sample {
 
 impl Invariant for Spread {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let (world, facts, now) = (snapshot.world, &snapshot.truth.facts, snapshot.now());
+        self.check_due_samples(snapshot, findings);
+        for source in snapshot.round_robin(1) {
+            self.take_samples(snapshot, source);
+        }
+    }
+}
+
+impl Spread {
+    /// Reports the records that have not spread within their limit.
+    fn check_due_samples(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        let now = snapshot.now();
         let is_due = |sample: &mut Sample| now.since(sample.taken) >= sample.limit(snapshot);
         for sample in self.pending.extract_if(.., is_due) {
             for (observer, subject) in sample.missing(snapshot) {
-                if self.reported.insert(subject) {
-                    let record = if sample.are_accused { "valid accusation" } else { "note" };
-                    let (source, age) = (sample.source, now.since(sample.taken));
-                    let detail =
-                        format!("{observer} is missing the {record} that {source} had {age:?} ago");
-                    findings.violation(world.find(&subject), detail);
+                let is_new = self.reported.insert(subject);
+                if !is_new {
+                    continue;
                 }
+
+                let record = if sample.are_accused { "valid accusation" } else { "note" };
+                let source = sample.source;
+                let age = now.since(sample.taken);
+                let detail =
+                    format!("{observer} is missing the {record} that {source} had {age:?} ago");
+                findings.violation(snapshot.world.find(&subject), detail);
             }
         }
-        for source in snapshot.round_robin(1) {
-            let Some(view) = steady_view(snapshot, source, now) else { continue };
-            let attackers = (0..world.len()).filter(|member| !facts[*member].correct);
-            let subjects: BTreeSet<_> =
-                snapshot.round_robin(SAMPLE).chain(attackers.take(SAMPLE)).collect();
-            let ids = subjects.into_iter().map(|subject| world.id(subject));
-            let notes: Vec<_> = ids.filter_map(|id| Some((id, view.note(&id)?.to_vec()))).collect();
-            let is_evidence = |(id, _): &&(MemberId, _)| {
-                facts[world.index(id)].crashed.is_some() && is_accused(&view, id, now)
-            };
-            let accused = notes.iter().filter(is_evidence).cloned().collect();
-            for (are_accused, notes) in [(true, accused), (false, notes)] {
-                self.pending.push(Sample { source, taken: now, are_accused, notes });
-            }
-        }
+    }
+
+    /// Samples the notes that `source` stores, and separately those of accused, crashed members.
+    fn take_samples(&mut self, snapshot: &Snapshot<'_>, source: usize) {
+        let world = snapshot.world;
+        let facts = &snapshot.truth.facts;
+        let now = snapshot.now();
+        let Some(view) = steady_view(snapshot, source, now) else { return };
+
+        let attackers = (0..world.len()).filter(|member| !facts[*member].correct);
+        let subjects: BTreeSet<_> =
+            snapshot.round_robin(SAMPLE).chain(attackers.take(SAMPLE)).collect();
+        let ids = subjects.into_iter().map(|subject| world.id(subject));
+        let notes: Vec<_> = ids.filter_map(|id| Some((id, view.note(&id)?.to_vec()))).collect();
+
+        let is_evidence = |(id, _): &&(MemberId, _)| {
+            facts[world.index(id)].crashed.is_some() && is_accused(&view, id, now)
+        };
+        let accused = notes.iter().filter(is_evidence).cloned().collect();
+
+        self.pending.push(Sample { source, taken: now, are_accused: true, notes: accused });
+        self.pending.push(Sample { source, taken: now, are_accused: false, notes });
     }
 }
 
@@ -82,19 +103,20 @@ impl Sample {
             return Vec::new();
         };
         let linked_since = self.taken - snapshot.truth.grace;
-        let (mut missing, mut components) = (Vec::new(), None);
+        let mut missing = Vec::new();
+        let mut components = None;
+
         for observer in snapshot.round_robin(SAMPLE) {
             let Some(view) = steady_view(snapshot, observer, self.taken) else { continue };
             if !snapshot.truth.history.could_talk(observer, self.source, linked_since) {
                 continue;
             }
+
             for (id, note) in &self.notes {
                 let is_missing = if self.are_accused {
                     [&source, &view].iter().all(|view| view.note(id) == Some(note))
                         && is_accused(&source, id, self.taken)
-                        && !view
-                            .suspicion(id)
-                            .is_some_and(|it| it.accusations.iter().any(|it| it.valid))
+                        && !has_valid_accusation(&view, id)
                 } else {
                     !has_note(snapshot, &view, id, note)
                 };
@@ -116,16 +138,23 @@ impl Sample {
 /// rings close only once the other side is skippable (R17, condition 2).
 fn is_path_partitioned(snapshot: &Snapshot<'_>, from: usize, to: usize) -> bool {
     let mut edges = Vec::new();
-    for member in (0..snapshot.world.len()).filter(|it| snapshot.truth.connected(from, *it)) {
+    for member in (0..snapshot.world.len()).filter(|member| snapshot.truth.connected(from, *member))
+    {
         let successor = |ring| snapshot.world.find(&snapshot.view(member)?.successor(ring)?);
         edges.extend((0..snapshot.params.rings).filter_map(successor).map(|next| [member, next]));
     }
-    let cut = edges.extract_if(.., |[a, b]| !snapshot.truth.connected(*a, *b)).count();
+
+    let edge_count = edges.len();
+    edges.retain(|[member, next]| snapshot.truth.connected(*member, *next));
+    let is_cut = edges.len() < edge_count;
+
     let mut reached = BTreeSet::from([from]);
-    while let Some(at) = edges.iter().position(|edge| edge.iter().any(|it| reached.contains(it))) {
-        reached.extend(edges.swap_remove(at));
+    while let Some(index) =
+        edges.iter().position(|edge| edge.iter().any(|end| reached.contains(end)))
+    {
+        reached.extend(edges.swap_remove(index));
     }
-    cut > 0 && !reached.contains(&to)
+    is_cut && !reached.contains(&to)
 }
 
 /// Returns the view of `member` if it has not paused since `since`, and had by then had a detection
@@ -146,6 +175,12 @@ fn is_ending(snapshot: &Snapshot<'_>, view: &View<'_>, id: &MemberId) -> bool {
 
 fn is_revoked(view: &View<'_>, id: &MemberId) -> bool {
     view.state_of(id) == Some(State::Revoked)
+}
+
+/// Returns `true` if `view` stores a valid accusation against `id`, however recent.
+fn has_valid_accusation(view: &View<'_>, id: &MemberId) -> bool {
+    view.suspicion(id)
+        .is_some_and(|suspicion| suspicion.accusations.iter().any(|stored| stored.valid))
 }
 
 /// Returns `true` if an accusation against `id` has been valid since `since` and none of the

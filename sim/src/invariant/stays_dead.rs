@@ -25,19 +25,18 @@ impl Invariant for StaysDead {
             return;
         };
         let Some(subject) = snapshot.world.find(member) else { return };
+
         let crashed = snapshot.truth.facts[subject].crashed;
         if crashed.is_some()
             && self.dead.get(&subject) == crashed.as_ref()
             && snapshot.truth.facts[observation.observer].correct
         {
             self.dead.remove(&subject);
-            findings.violation(
-                Some(subject),
-                format!(
-                    "{} reports it as up after it was down in every view",
-                    observation.observer
-                ),
+            let detail = format!(
+                "{} reports it as up after it was down in every view",
+                observation.observer
             );
+            findings.violation(Some(subject), detail);
         }
     }
 
@@ -48,6 +47,7 @@ impl Invariant for StaysDead {
             else {
                 continue;
             };
+
             // Require the member's last note, because an older note may belong to an earlier
             // incarnation.
             let is_down = |observer: usize| {
@@ -56,6 +56,7 @@ impl Invariant for StaysDead {
                     entry.state == State::Down && entry.epoch >= fact.last_epoch
                 })
             };
+
             let mut observers =
                 (0..facts.len()).filter(|observer| facts[*observer].is_present()).peekable();
             if observers.peek().is_some() && observers.all(is_down) {

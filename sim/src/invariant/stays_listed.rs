@@ -20,26 +20,28 @@ pub(super) struct StaysListed {
 
 impl Invariant for StaysListed {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let (world, truth) = (snapshot.world, snapshot.truth);
+        let Snapshot { world, truth, .. } = *snapshot;
+        let bound = snapshot.bound() * truth.slowdown;
+
         let present = snapshot.bits(MemberFacts::is_present);
+        let missing = |word: usize, row: u64| present[word] & !row;
         let counts = |observer, subject: usize| {
             truth.connected(observer, subject)
                 && truth.facts[subject].expires.is_none_or(|at| world.clocks(observer).wall < at)
                 && !is_lost(snapshot, subject)
         };
+
         let mut components = None;
         let is_overdue = |observer, subject, missing_for| {
-            let bound = snapshot.bound() * truth.slowdown;
             missing_for > bound
                 && truth.history.could_talk(observer, subject, snapshot.now() - bound - truth.grace)
                 && !are_strangers(snapshot, &mut components, observer, subject)
         };
-        let missing = |word: usize, row: u64| present[word] & !row;
+
         for (observer, subject) in self.overdue.update(snapshot, missing, counts, is_overdue) {
             let state = world.sees(observer, subject).map(|view| view.state);
             let detail = format!(
-                "{observer} has not considered {subject} live for more than {:?}: {state:?}",
-                snapshot.bound() * truth.slowdown
+                "{observer} has not considered {subject} live for more than {bound:?}: {state:?}"
             );
             findings.violation(Some(subject), detail);
         }

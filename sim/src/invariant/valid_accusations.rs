@@ -7,7 +7,7 @@ use super::{
     ring_order::{RingOrder, is_clear},
 };
 use crate::world::{Observation, snapshot::Snapshot};
-use ifrit_core::Notification;
+use ifrit_core::{Notification, view::StoredAccusation};
 
 #[derive(Debug, Default)]
 pub(super) struct ValidAccusations {
@@ -30,23 +30,27 @@ impl Invariant for ValidAccusations {
         if !observation.observer.is_multiple_of(world.len().div_ceil(1000)) {
             return;
         }
+
         let Some(view) = snapshot.correct_view(observation.observer) else { return };
         let Some(suspicion) = view.suspicion(&accusation.accused) else { return };
-        let is_still_valid = |stored: &&ifrit_core::view::StoredAccusation| {
+        let is_still_valid = |stored: &StoredAccusation| {
             stored.valid && stored.accusation.hash() == accusation.hash()
         };
-        if suspicion.accusations.iter().find(is_still_valid).is_none() {
+        if !suspicion.accusations.iter().any(is_still_valid) {
             return; // the accusation has since been dropped
         }
-        let (accuser, accused) =
-            (world.index(&accusation.accuser), world.index(&accusation.accused));
-        let (ring, observer) = (accusation.ring, observation.observer);
+
+        let observer = observation.observer;
+        let accuser = world.index(&accusation.accuser);
+        let accused = world.index(&accusation.accused);
+        let ring = accusation.ring;
         let mut blame = |reason: &str| {
             let detail = format!(
                 "{observer} considers {accuser}'s accusation against {accused} on ring {ring} valid, but {reason}"
             );
             findings.violation(Some(accused), detail);
         };
+
         if !suspicion.member.mask.enabled(ring) {
             blame("the ring is disabled");
         }
@@ -56,7 +60,9 @@ impl Invariant for ValidAccusations {
         if view.state_of(&accusation.accuser).is_none() {
             blame("the accuser is unknown");
         }
-        if !is_clear(world, &view, self.ring_order.fill(snapshot).between(ring, accuser, accused)) {
+
+        let skipped = self.ring_order.fill(snapshot).between(ring, accuser, accused);
+        if !is_clear(world, &view, skipped) {
             blame("there is a live member between them");
         }
     }

@@ -42,20 +42,25 @@ impl ValuesEqual {
             };
             latest == 0 || seen.is_some_and(is_old)
         };
+
         snapshot.is_settled() && (0..snapshot.world.len()).all(is_spread)
     }
 
+    /// Records the latest set of `owner`, and checks that its sets reach every reader in time.
     fn check_delay(&mut self, snapshot: &Snapshot<'_>, owner: usize, findings: &mut Findings) {
-        let (now, id) = (snapshot.now(), snapshot.world.id(owner));
+        let now = snapshot.now();
+        let id = snapshot.world.id(owner);
         let Some(own) = snapshot.correct_view(owner) else { return };
         let latest = own.values_number(&id);
         if latest == 0 {
             return;
         }
+
         let signed = self.signed.entry(owner).or_default();
         if signed.last().is_none_or(|(last, _)| *last < latest) {
             signed.push((latest, now));
         }
+
         let per_hop = snapshot.params.ping_interval() + snapshot.params.delta * 4;
         let is_steady = |reader, since: Mono| {
             snapshot.truth.is_steady(owner, since)
@@ -63,9 +68,11 @@ impl ValuesEqual {
                 // A healed network first has to reconnect.
                 && snapshot.truth.history.could_talk(reader, owner, since - snapshot.truth.grace)
         };
+
         let mut hops = None;
         for reader in 0..snapshot.world.len() {
             let Some(view) = snapshot.correct_view(reader) else { continue };
+
             // A stored set can still be hidden from the application (R24).
             let stored = view.values_number(&id);
             let is_hidden =
@@ -75,6 +82,7 @@ impl ValuesEqual {
             if age <= per_hop || !is_steady(reader, now - per_hop) {
                 continue;
             }
+
             let hops = hops.get_or_insert_with(|| hops_to(snapshot, owner, now - per_hop));
             let Some(bound) = hops[reader].map(|hops| per_hop * hops) else { continue };
             if age > bound && is_steady(reader, now - bound) && self.reported.insert(owner) {
@@ -84,17 +92,16 @@ impl ValuesEqual {
         }
     }
 
+    /// Checks that steady members have all values one detection bound after they have joined.
     fn check_completeness(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         // The extra second covers the timer's own delay.
         let bound = snapshot.params.detection + Duration::from_secs(1);
         for member in 0..snapshot.world.len() {
-            if snapshot.view(member).is_some_and(|view| !view.has_all_values())
-                && snapshot.truth.facts[member]
-                    .started
-                    .is_some_and(|at| at + bound < snapshot.now())
-                && snapshot.truth.is_steady(member, snapshot.now() - bound)
-                && self.reported.insert(member)
-            {
+            let started = snapshot.truth.facts[member].started;
+            let is_late = snapshot.view(member).is_some_and(|view| !view.has_all_values())
+                && started.is_some_and(|at| at + bound < snapshot.now())
+                && snapshot.truth.is_steady(member, snapshot.now() - bound);
+            if is_late && self.reported.insert(member) {
                 let detail = format!("{member} does not have all values {bound:?} after it joined");
                 findings.violation(Some(member), detail);
             }
@@ -105,7 +112,8 @@ impl ValuesEqual {
 /// Returns, per member, the length of its shortest path to `owner` along correct monitors that have
 /// been steady since `since`.
 fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32>> {
-    let (world, truth) = (snapshot.world, snapshot.truth);
+    let Snapshot { world, truth, .. } = *snapshot;
+
     let mut monitors = vec![Vec::new(); world.len()];
     let is_relay =
         |member: &usize| truth.is_steady(*member, since) && truth.connected(*member, owner);
@@ -114,7 +122,9 @@ fn hops_to(snapshot: &Snapshot<'_>, owner: usize, since: Mono) -> Vec<Option<u32
             monitors[world.index(&monitored.id)].push(monitor);
         }
     }
-    let (mut hops, mut queue) = (vec![None; world.len()], VecDeque::from([(owner, 0)]));
+
+    let mut hops = vec![None; world.len()];
+    let mut queue = VecDeque::from([(owner, 0)]);
     while let Some((member, distance)) = queue.pop_front() {
         if hops[member].is_none() {
             hops[member] = Some(distance);
@@ -134,31 +144,10 @@ impl Invariant for ValuesEqual {
             self.check_delay(snapshot, owner, findings);
         }
         self.check_completeness(snapshot, findings);
-        for one in snapshot.round_robin(PAIRS_PER_SECOND) {
-            let other = (one + 1) % snapshot.world.len();
-            let (Some(a), Some(b)) = (snapshot.correct_view(one), snapshot.correct_view(other))
-            else {
-                continue;
-            };
-            // Skip the two members' own values, because the latest may not be signed yet.
-            let is_third_party = |owner: &usize| {
-                ![one, other].contains(owner) && snapshot.truth.facts[*owner].correct
-            };
-            for owner in snapshot.round_robin(OWNERS).filter(is_third_party) {
-                let id = snapshot.world.id(owner);
-                // R24: a view hides an outdated set, but keeps its number.
-                let version = |view: &View<'_>| {
-                    let number = view.values_number(&id);
-                    let is_stale = view.member(&id).is_some_and(|member| number < member.run);
-                    (number, is_stale || view.carried_over_values(&id).is_some())
-                };
-                if version(&a) == version(&b) && !are_equal(&a, &b, &id) {
-                    let detail = format!(
-                        "{one} and {other} have different values for {owner} with the same version"
-                    );
-                    findings.violation(Some(owner), detail);
-                }
-            }
+
+        for first in snapshot.round_robin(PAIRS_PER_SECOND) {
+            let second = (first + 1) % snapshot.world.len();
+            check_pair(snapshot, first, second, findings);
         }
     }
 
@@ -166,12 +155,14 @@ impl Invariant for ValuesEqual {
         if !self.has_settled(snapshot) {
             return;
         }
+
         let is_present = |member: &usize| {
             snapshot.truth.facts[*member].left.is_none()
                 && snapshot.correct_view(*member).is_some()
                 && !is_lost(snapshot, *member)
         };
         let members: Vec<usize> = (0..snapshot.world.len()).filter(is_present).collect();
+
         // After a restart, peers may still store values that the owner itself has lost.
         let has_published = |owner: &usize| {
             let id = snapshot.world.id(*owner);
@@ -184,13 +175,14 @@ impl Invariant for ValuesEqual {
         if owners.is_empty() {
             return;
         }
-        let groups = Components::of(snapshot);
+
+        let components = Components::of(snapshot);
         for owner in owners {
-            let (Some(own), id) = (snapshot.view(owner), snapshot.world.id(owner)) else {
-                continue;
-            };
+            let Some(own) = snapshot.view(owner) else { continue };
+            let id = snapshot.world.id(owner);
+
             let is_stale = |member: &usize| {
-                !groups.are_disconnected(owner, *member)
+                !components.are_disconnected(owner, *member)
                     && snapshot.view(*member).is_some_and(|view| !are_equal(&own, &view, &id))
             };
             let stale: Vec<usize> = members.iter().copied().filter(is_stale).collect();
@@ -201,6 +193,34 @@ impl Invariant for ValuesEqual {
     }
 }
 
-fn are_equal(one: &View<'_>, other: &View<'_>, owner: &MemberId) -> bool {
-    one.values(owner).eq(other.values(owner))
+/// Checks that two members have the same values wherever they store the same version of a set.
+fn check_pair(snapshot: &Snapshot<'_>, first: usize, second: usize, findings: &mut Findings) {
+    let Some(first_view) = snapshot.correct_view(first) else { return };
+    let Some(second_view) = snapshot.correct_view(second) else { return };
+
+    // Skip the two members' own values, because the latest may not be signed yet.
+    let is_third_party =
+        |owner: &usize| ![first, second].contains(owner) && snapshot.truth.facts[*owner].correct;
+    for owner in snapshot.round_robin(OWNERS).filter(is_third_party) {
+        let id = snapshot.world.id(owner);
+        let is_same_version = version(&first_view, &id) == version(&second_view, &id);
+        if is_same_version && !are_equal(&first_view, &second_view, &id) {
+            let detail = format!(
+                "{first} and {second} have different values for {owner} with the same version"
+            );
+            findings.violation(Some(owner), detail);
+        }
+    }
+}
+
+/// Returns the number of the stored set of `owner`, and whether that set is outdated. A view hides
+/// an outdated set, but keeps its number (R24).
+fn version(view: &View<'_>, owner: &MemberId) -> (u64, bool) {
+    let number = view.values_number(owner);
+    let is_stale = view.member(owner).is_some_and(|member| number < member.run);
+    (number, is_stale || view.carried_over_values(owner).is_some())
+}
+
+fn are_equal(view: &View<'_>, other: &View<'_>, owner: &MemberId) -> bool {
+    view.values(owner).eq(other.values(owner))
 }

@@ -11,7 +11,9 @@ use crate::{
 use maud::{Markup, html};
 use std::fmt::Write as _;
 
+/// Height of a plot.
 const PLOT: f64 = 190.0;
+/// Height of the plot of wrong pairs.
 const SMALL: f64 = 120.0;
 /// Space above a plot for its title.
 const NAME: f64 = 30.0;
@@ -21,35 +23,41 @@ pub(super) fn convergence(trace: &Trace) -> Markup {
     let lanes = Lanes::new(trace);
     let time = time::scale(trace);
     let top = 24.0 + lanes.height() + NAME;
-    let (middle, below) = (top + PLOT, top + PLOT + 50.0 + NAME);
+    let middle = top + PLOT;
+    let below = middle + 50.0 + NAME;
     let bottom = below + SMALL;
-    let views = view_scale(&trace.samples, middle, top);
-    let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
-    let wrong = Scale { from: 0.0, to: nice(most.max(1) as f64), start: bottom, end: below };
+
     let samples = &trace.samples;
     let end = samples.last().map_or(0.0, |sample| sample.at_s);
-    let lies = trace.bands.iter().any(|band| band.kind == "lie");
+    let views = view_scale(samples, middle, top);
+    let most = samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
+    let wrong = Scale { from: 0.0, to: nice(most.max(1) as f64), start: bottom, end: below };
+
+    let has_adversary = trace.bands.iter().any(|band| band.kind == "lie");
     let faults = || trace.bands.iter().filter(|band| band.kind != "lie");
-    let lasts = faults().any(|band| band.until_s != Some(band.from_s));
-    let moments = faults().any(|band| band.until_s == Some(band.from_s));
+    let has_ongoing = faults().any(|band| band.until_s != Some(band.from_s));
+    let has_instantaneous = faults().any(|band| band.until_s == Some(band.from_s));
+
     let low = levels(samples, |sample| sample.view.min.into());
     let high = levels(samples, |sample| sample.view.max.into());
-    let from = if views.from > 0.0 {
+    let axis_note = if views.from > 0.0 {
         format!(" (axis starts at {:.0})", views.from)
     } else {
         String::new()
     };
+
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label=(alt_text(trace, most)) {
             (lanes.draw(20.0, &[(top, middle), (below, bottom)]))
             (time::axis(time, top, middle))
-            (time::values(views, time, &format!("live members in a correct view{from}"), time::label))
+            (time::values(views, time, &format!("live members in a correct view{axis_note}"), time::label))
             path.spread d=(area(&low, &high, end, time, views)) {}
             path.mean d=(steps(&levels(samples, |sample| sample.view.mean), end, time, views)) {}
             path.expected d=(steps(&levels(samples, |sample| sample.expected.max.into()), end, time, views)) {}
             @if samples.iter().any(|sample| sample.expected.min != sample.expected.max) {
                 path.expected d=(steps(&levels(samples, |sample| sample.expected.min.into()), end, time, views)) {}
             }
+
             (time::axis(time, below, bottom))
             (time::name(time, bottom, "virtual time, seconds"))
             (time::values(wrong, time, "wrong pairs: live in the view but not in reality, or vice versa", time::label))
@@ -63,9 +71,9 @@ pub(super) fn convergence(trace: &Trace) -> Markup {
         }
         p.legend {
             (key("mean", "mean view")) (key("spread", "smallest to largest view")) (key("expected", "expected view"))
-            @if lies { (key("lie band", "adversary active")) }
-            @if lasts { (key("fault band", "ongoing disturbance")) }
-            @if moments { (key("mark", "instantaneous event")) }
+            @if has_adversary { (key("lie band", "adversary active")) }
+            @if has_ongoing { (key("fault band", "ongoing disturbance")) }
+            @if has_instantaneous { (key("mark", "instantaneous event")) }
         }
         @if lanes.hidden > 0 {
             p.soft { (numbers::plural(lanes.hidden, "event")) " omitted for lack of space." }
@@ -91,7 +99,9 @@ fn view_scale(samples: &[Sample], bottom: f64, top: f64) -> Scale {
         samples.iter().map(|sample| sample.view.min.min(sample.expected.min)).min().unwrap_or(0);
     let high =
         samples.iter().map(|sample| sample.view.max.max(sample.expected.max)).max().unwrap_or(1);
-    let (low, high) = (f64::from(low), f64::from(high.max(1)));
+    let low = f64::from(low);
+    let high = f64::from(high.max(1));
+
     let margin = nice((high * 0.03).max(1.0));
     let from = if low < high * 0.6 { 0.0 } else { ((low - margin) / margin).floor() * margin };
     Scale { from: from.max(0.0), to: high + margin, start: bottom, end: top }
@@ -102,13 +112,15 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     let time = time::scale(trace);
     let top = 24.0 + lanes.height() + NAME;
     let bottom = top + PLOT;
+
     let samples = &trace.samples;
     let end = samples.last().map_or(0.0, |sample| sample.at_s);
-    let rates_of = |of: fn(&Sample) -> f64| samples.iter().map(of).filter(|rate| *rate > 0.0);
+    let rates_of = |field: fn(&Sample) -> f64| samples.iter().map(field).filter(|rate| *rate > 0.0);
     let most = rates_of(|sample| sample.bytes.max).fold(10.0, f64::max);
-    let scale =
-        log_scale(rates_of(|sample| sample.bytes.mean).fold(most, f64::min), most, bottom, top);
+    let least = rates_of(|sample| sample.bytes.mean).fold(most, f64::min);
+    let scale = log_scale(least, most, bottom, top);
     let at = |bytes: f64| bytes.max(1.0).log10();
+
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Bytes sent per second per correct member, over time" {
             (lanes.draw(20.0, &[(top, bottom)]))
@@ -126,7 +138,8 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
 /// Returns a logarithmic scale, because traffic during a disturbance can be a thousand times the
 /// idle rate.
 pub(super) fn log_scale(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
-    let (from, to) = (least.max(1.0).log10().floor(), most.max(10.0).log10().ceil());
+    let from = least.max(1.0).log10().floor();
+    let to = most.max(10.0).log10().ceil();
     Scale { from, to: to.max(from + 1.0), start: bottom, end: top }
 }
 
@@ -172,6 +185,7 @@ pub(super) fn steps(points: &[(f64, f64)], end: f64, time: Scale, scale: Scale) 
     let Some((at, value)) = points.first() else { return String::new() };
     let mut path = format!("M{} {}", time.at(*at), scale.at(*value));
     let mut drawn = scale.at(*value);
+
     for (at, value) in &points[1..] {
         let y = scale.at(*value);
         if y != drawn {
@@ -179,6 +193,7 @@ pub(super) fn steps(points: &[(f64, f64)], end: f64, time: Scale, scale: Scale) 
             drawn = y;
         }
     }
+
     path + &format!("H{}", time.at(end))
 }
 

@@ -17,17 +17,18 @@ const STEPS: usize = 7;
 const TALL: f64 = 300.0;
 /// Row height in a heat map with few rows.
 const ROW: f64 = 18.0;
-/// Side length of the matrix, and maximum number of cells per side.
+/// Side length of the matrix.
 const SIDE: f64 = 440.0;
+/// Maximum number of cells per side of the matrix.
 const CELLS: usize = 100;
 /// Space for the axis titles.
 const MARGIN: f64 = 56.0;
 
 /// Renders the observer and subject heat maps.
 pub(super) fn heat(trace: &Trace) -> Markup {
-    let any = |heat: &HeatMap| heat.cells.iter().flatten().any(|cell| *cell > 0);
+    let has_errors = |heat: &HeatMap| heat.cells.iter().flatten().any(|cell| *cell > 0);
     html! {
-        @if any(&trace.observers) || any(&trace.subjects) {
+        @if has_errors(&trace.observers) || has_errors(&trace.subjects) {
             (map(trace, &trace.observers, "Wrong views: one row per observer", "of its view is wrong"))
             (map(trace, &trace.subjects, "Misjudged members: one row per subject", "of the observers are wrong about it"))
             p.legend {
@@ -52,21 +53,23 @@ fn name(step: usize) -> &'static str {
     ["≤ 0.1 %", "≤ 1 %", "≤ 3 %", "≤ 10 %", "≤ 25 %", "≤ 50 %", "more"][step]
 }
 
-fn map(trace: &Trace, heat: &HeatMap, title: &str, of: &str) -> Markup {
+fn map(trace: &Trace, heat: &HeatMap, title: &str, measure: &str) -> Markup {
     let lanes = Lanes::new(trace);
     let time = time::scale(trace);
     let rows = heat.cells.len();
     let top = 20.0 + lanes.height() + 30.0;
     let bottom = top + (rows as f64 * ROW).min(TALL);
     let members = Scale { from: 0.0, to: trace.header.members as f64, start: top, end: bottom };
+
     let worst = heat.cells.iter().flatten().max().copied().unwrap_or(0);
-    let each = match heat.members_per_row {
+    let grouping = match heat.members_per_row {
         1 => String::new(),
-        each => format!("; {each} members per row"),
+        per_row => format!("; {per_row} members per row"),
     };
+
     html! {
         figure {
-            svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label={ (title) ". At worst " (f64::from(worst) / 10.0) " % " (of) "." } {
+            svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label={ (title) ". At worst " (f64::from(worst) / 10.0) " % " (measure) "." } {
                 rect.sheet x=(time.start) y=(top) width=(time.end - time.start) height=(bottom - top) {}
                 (lanes.draw(20.0, &[(top, bottom)]))
                 (time::axis(time, top, bottom))
@@ -79,7 +82,7 @@ fn map(trace: &Trace, heat: &HeatMap, title: &str, of: &str) -> Markup {
                         text.tick x=(time.start - 8.0) y=(members.at(tick) + 9.0) text-anchor="end" { (time::label(tick)) }
                     }
                 }
-                text.axis-name x="4" y=(top - 10.0) { (title) (each) }
+                text.axis-name x="4" y=(top - 10.0) { (title) (grouping) }
             }
         }
     }
@@ -91,18 +94,20 @@ fn paths(heat: &HeatMap, time: Scale, members: Scale) -> [String; STEPS] {
     let mut paths: [String; STEPS] = Default::default();
     for (row, cells) in heat.cells.iter().enumerate() {
         let y = members.at((row * heat.members_per_row) as f64);
-        let high = members.at(((row + 1) * heat.members_per_row) as f64) - y;
+        let height = members.at(((row + 1) * heat.members_per_row) as f64) - y;
+
         let mut column = 0;
         while column < cells.len() {
             let step = self::step(cells[column]);
             let is_wrong = cells[column] > 0;
             let alike = |cell: &&u16| (**cell > 0) == is_wrong && self::step(**cell) == step;
             let run = cells[column..].iter().take_while(alike).count();
+
             if is_wrong {
                 // A sample is taken at the end of each second and drawn over the following second.
                 let x = time.at(column as f64 * heat.column_s + 1.0);
-                let wide = time.at((column + run) as f64 * heat.column_s + 1.0) - x;
-                write!(paths[step], "M{x} {y}h{wide:.1}v{high:.1}h{:.1}z", -wide)
+                let width = time.at((column + run) as f64 * heat.column_s + 1.0) - x;
+                write!(paths[step], "M{x} {y}h{width:.1}v{height:.1}h{:.1}z", -width)
                     .expect("writing to a String cannot fail");
             }
             column += run;
@@ -123,17 +128,19 @@ pub(super) fn accusations(trace: &Trace) -> Markup {
 
 fn matrix(trace: &Trace) -> Markup {
     let members = trace.header.members.max(1);
-    let each = members.div_ceil(CELLS);
-    let cells = members.div_ceil(each);
-    let long = SIDE / cells as f64;
-    let at = |member: usize| ((MARGIN + (member / each) as f64 * long) * 10.0).round() / 10.0;
+    let per_cell = members.div_ceil(CELLS);
+    let cells = members.div_ceil(per_cell);
+    let pitch = SIDE / cells as f64;
+    let at = |member: usize| ((MARGIN + (member / per_cell) as f64 * pitch) * 10.0).round() / 10.0;
     let place = Scale { from: 0.0, to: members as f64, start: MARGIN, end: MARGIN + SIDE };
+
     // Draw the least significant edges first, so that the most significant stays visible in a
     // shared cell.
     let mut drawn: Vec<_> = trace.edges.iter().collect();
     drawn.sort_by_key(|edge| (edge.downs > 0, edge.count));
-    let name = |edge: &Edge| if edge.downs > 0 { "fatal" } else { "answered" };
-    let cell = long.max(3.0);
+    let class = |edge: &Edge| if edge.downs > 0 { "fatal" } else { "answered" };
+    let cell = pitch.max(3.0);
+
     html! {
         svg viewBox={ "0 0 " (MARGIN + SIDE + 12.0) " " (MARGIN + SIDE + 12.0) } role="img" aria-label={ "Matrix of " (numbers::plural(trace.edges.len(), "accuser/accused pair")) } {
             rect.sheet x=(MARGIN) y=(MARGIN) width=(SIDE) height=(SIDE) {}
@@ -148,7 +155,7 @@ fn matrix(trace: &Trace) -> Markup {
             text.axis-name x=(MARGIN) y="18" { "accused member →" }
             text.axis-name x="5" y=(MARGIN) transform={ "rotate(90 5 " (MARGIN) ")" } { "accusing member →" }
             @for edge in drawn {
-                rect.pair-cell.(name(edge)) x=(at(edge.accused)) y=(at(edge.accuser)) width=(format!("{cell:.1}")) height=(format!("{cell:.1}")) {
+                rect.pair-cell.(class(edge)) x=(at(edge.accused)) y=(at(edge.accuser)) width=(format!("{cell:.1}")) height=(format!("{cell:.1}")) {
                     title { (edge.accuser) " accused " (edge.accused) ": " (edge.count) ", rebutted " (edge.rebutted) ", declared down by " (edge.downs) }
                 }
             }
@@ -157,7 +164,7 @@ fn matrix(trace: &Trace) -> Markup {
             "One mark per pair: "
             span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect.pair-cell.answered x="7" y="1" width="12" height="12" {} } "no removal" }
             span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect.pair-cell.fatal x="7" y="1" width="12" height="12" {} } "led to a removal" }
-            @if each > 1 { " Each cell covers " (each) " × " (each) " members." }
+            @if per_cell > 1 { " Each cell covers " (per_cell) " × " (per_cell) " members." }
         }
     }
 }
@@ -171,11 +178,20 @@ fn list(edges: &[Edge]) -> Markup {
                     @if edges.len() > SHOWN { "Top " (SHOWN) " of " (numbers::plural(edges.len(), "pair")) }
                     @else { "All pairs" }
                 }
-                thead { tr { th.n scope="col" { "accuser" } th.n scope="col" { "accused" } th.n scope="col" { "count" } th.n scope="col" { "rebutted" } th.n scope="col" { "removed by" } th.n scope="col" { "first – last" } } }
+                thead { tr {
+                    th.n scope="col" { "accuser" }
+                    th.n scope="col" { "accused" }
+                    th.n scope="col" { "count" }
+                    th.n scope="col" { "rebutted" }
+                    th.n scope="col" { "removed by" }
+                    th.n scope="col" { "first – last" }
+                } }
                 tbody {
                     @for edge in edges.iter().take(SHOWN) {
                         tr {
-                            td.n { (edge.accuser) } td.n { (edge.accused) } td.n { (numbers::count(edge.count.into())) }
+                            td.n { (edge.accuser) }
+                            td.n { (edge.accused) }
+                            td.n { (numbers::count(edge.count.into())) }
                             td.n { (numbers::count(edge.rebutted.into())) }
                             td.n { @if edge.downs == 0 { "none" } @else { (numbers::count(edge.downs.into())) } }
                             td.n { (numbers::time_range(edge.first_s.into(), edge.last_s.into())) }

@@ -31,19 +31,25 @@ pub fn report_page(trace: &Trace) -> String {
     let is_pass = outcome.passed();
     let verdict = if is_pass { "pass" } else { "fail" };
     let title = format!("{}: {}, seed {}", header.name, verdict, header.seed);
+
     let body = html! {
         header {
             @if is_pass { div.verdict.pass { "✓ pass" } } @else { div.verdict.fail { "✗ fail" } }
             h1 { (header.name) }
             p.soft {
-                (numbers::members(header.members)) " · seed " (header.seed) " · " (numbers::seconds(header.until_s)) " of virtual time · digest "
+                (numbers::members(header.members)) " · seed " (header.seed) " · "
+                (numbers::seconds(header.until_s)) " of virtual time · digest "
                 code { (outcome.digest) } " · ifrit-sim " (header.version)
             }
             div.command { code { (words::command(trace)) } }
         }
-        @if let Some(shows) = crate::scenario::description(&header.scenario) { p.shows { (shows) } }
+        @if let Some(description) = crate::scenario::description(&header.scenario) {
+            p.shows { (description) }
+        }
         section { (tables::expectations(trace)) }
-        @if let Some(pair) = &trace.wrong_pair { section { h2 { "What went wrong" } (wrong_pair(trace, pair)) } }
+        @if let Some(pair) = &trace.wrong_pair {
+            section { h2 { "What went wrong" } (wrong_pair(trace, pair)) }
+        }
         section { h2 { "What happened" } (sentences(&words::story(trace))) }
         section { h2 { "Convergence" } figure { (curves::convergence(trace)) } }
         section { h2 { "Rings" } (ring::diagrams(trace)) }
@@ -55,6 +61,7 @@ pub fn report_page(trace: &Trace) -> String {
         section { h2 { "Statistics" } (tables::stats(trace)) }
         section { h2 { "Scenario" } (scenario(trace)) }
     };
+
     document(&title, &body)
 }
 
@@ -92,7 +99,7 @@ fn sentences(sentences: &[words::Sentence]) -> Markup {
     html! {
         ol.story {
             @for sentence in sentences {
-                li { span.when { (sentence.when) } span { (sentence.what) } }
+                li { span.when { (sentence.when) } span { (sentence.text) } }
             }
         }
     }
@@ -103,7 +110,7 @@ fn scenario(trace: &Trace) -> Markup {
         details { summary { (trace.header.path) } pre { (trace.header.scenario) } }
         @if !trace.left_out.is_empty() {
             p.soft { "Omitted from the trace to keep it small:" }
-            ul.soft { @for what in &trace.left_out { li { (what) } } }
+            ul.soft { @for omission in &trace.left_out { li { (omission) } } }
         }
     }
 }

@@ -47,6 +47,7 @@ pub(super) fn diagrams(trace: &Trace) -> Markup {
     let summaries: BTreeMap<_, _> =
         trace.members.iter().map(|summary| (summary.member, summary)).collect();
     let used = |class: &str| summaries.values().any(|summary| self::class(summary) == class);
+
     html! {
         div.pair { @for ring in &trace.rings { (diagram(trace, ring, &summaries)) } }
         p.legend {
@@ -69,6 +70,7 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
         ring.order.iter().enumerate().map(|(place, member)| (*member, place)).collect();
     let count = ring.order.len().max(1) as f64;
     let angle = |member: usize| TAU * places[&member] as f64 / count - TAU / 4.0;
+
     let on_ring = |edge: &&Edge| {
         edge.rings.contains(&ring.ring)
             && places.contains_key(&edge.accuser)
@@ -77,23 +79,11 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
     let chords: Vec<_> = trace.edges.iter().filter(on_ring).collect();
     // Chords that led to a removal are drawn last, so that they appear on top.
     let drawn: Vec<_> = chords.iter().take(CHORDS).rev().collect();
+
     let size = mark_size(ring.order.len());
-    let specials = summaries.values().filter(|summary| is_special(summary)).count();
-    let wants_number = |member: &usize| {
-        ring.order.len() <= SMALL
-            || specials <= NUMBERS
-                && summaries.get(member).is_some_and(|summary| is_special(summary))
-    };
-    // If two labels would overlap, only the first is drawn. The marker's tooltip still shows the
-    // index.
-    let apart = (NUMBER * count / (TAU * RADIUS)).ceil() as usize;
-    let mut numbered: Vec<usize> = Vec::new();
-    for place in (0..ring.order.len()).filter(|place| wants_number(&ring.order[*place])) {
-        if numbered.last().is_none_or(|last| place - last >= apart) {
-            numbered.push(place);
-        }
-    }
+    let numbered = numbered_places(ring, summaries);
     let has_number = |member: usize| numbered.binary_search(&places[&member]).is_ok();
+
     html! {
         figure {
             svg viewBox={ "0 0 " (SIZE) " " (SIZE) } role="img" aria-label=(alt_text(ring, chords.len())) {
@@ -107,8 +97,11 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
                 @for member in &ring.order {
                     @if let Some(summary) = summaries.get(member) {
                         @let (x, y) = place(angle(*member), RADIUS);
-                        g { title { (tooltip(summary)) } (mark(class(summary), x, y, if class(summary) == "correct" { size } else { size.max(4.5) })) }
-                        @if has_number(*member) { (numeral(*member, angle(*member), ring.order.len() <= SMALL, is_special(summary))) }
+                        @let radius = if class(summary) == "correct" { size } else { size.max(4.5) };
+                        g { title { (tooltip(summary)) } (mark(class(summary), x, y, radius)) }
+                        @if has_number(*member) {
+                            (numeral(*member, angle(*member), ring.order.len() <= SMALL, is_special(summary)))
+                        }
                     }
                 }
             }
@@ -119,6 +112,28 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
             }
         }
     }
+}
+
+/// Returns the places on the ring whose members are labelled with their index, in ascending order.
+fn numbered_places(ring: &Ring, summaries: &BTreeMap<usize, &MemberSummary>) -> Vec<usize> {
+    let specials = summaries.values().filter(|summary| is_special(summary)).count();
+    let wants_number = |member: &usize| {
+        ring.order.len() <= SMALL
+            || (specials <= NUMBERS
+                && summaries.get(member).is_some_and(|summary| is_special(summary)))
+    };
+
+    // If two labels would overlap, only the first is drawn. The marker's tooltip still shows the
+    // index.
+    let count = ring.order.len().max(1) as f64;
+    let min_gap = (NUMBER * count / (TAU * RADIUS)).ceil() as usize;
+    let mut numbered: Vec<usize> = Vec::new();
+    for (place, member) in ring.order.iter().enumerate() {
+        if wants_number(member) && numbered.last().is_none_or(|last| place - last >= min_gap) {
+            numbered.push(place);
+        }
+    }
+    numbered
 }
 
 fn alt_text(ring: &Ring, chords: usize) -> String {
@@ -170,6 +185,7 @@ fn numeral(member: usize, angle: f64, is_upright: bool, is_special: bool) -> Mar
             text.numeral.special[is_special] x=(x) y=(y) text-anchor="middle" dominant-baseline="central" { (member) }
         };
     }
+
     let (x, y) = place(angle, RADIUS + 12.0);
     let degrees = (angle.to_degrees() * 10.0).round() / 10.0;
     let is_left = angle.cos() < -1e-9;
@@ -182,12 +198,16 @@ fn numeral(member: usize, angle: f64, is_upright: bool, is_special: bool) -> Mar
 }
 
 fn chord(edge: &Edge, ring: u8, from: f64, to: f64) -> Markup {
-    let ((x1, y1), (x2, y2)) = (place(from, RADIUS - 7.0), place(to, RADIUS - 7.0));
+    let (x1, y1) = place(from, RADIUS - 7.0);
+    let (x2, y2) = place(to, RADIUS - 7.0);
+
     // A chord between neighbours bends less towards the centre.
     let apart = ((from - to) / 2.0).sin().abs();
-    let (mx, my) = ((x1 + x2) / 2.0, (y1 + y2) / 2.0);
     let bend = 0.05 + 0.55 * apart;
-    let (cx, cy) = (mx + (SIZE / 2.0 - mx) * bend, my + (SIZE / 2.0 - my) * bend);
+    let towards_centre = |middle: f64| middle + (SIZE / 2.0 - middle) * bend;
+    let cx = towards_centre((x1 + x2) / 2.0);
+    let cy = towards_centre((y1 + y2) / 2.0);
+
     let class = if edge.downs > 0 { "fatal" } else { "answered" };
     html! {
         path.chord.(class) d=(format!("M{x1} {y1}Q{cx:.1} {cy:.1} {x2} {y2}")) marker-end={ "url(#tip" (ring) ")" } {

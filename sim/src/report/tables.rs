@@ -17,7 +17,12 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
         } @else {
             table {
                 caption { "Scenario expectations" }
-                thead { tr { th scope="col" { "" } th scope="col" { "expectation" } th.n scope="col" { "limit" } th.n scope="col" { "observed" } } }
+                thead { tr {
+                    th scope="col" { "" }
+                    th scope="col" { "expectation" }
+                    th.n scope="col" { "limit" }
+                    th.n scope="col" { "observed" }
+                } }
                 tbody {
                     @for expectation in &trace.expectations {
                         tr {
@@ -52,11 +57,16 @@ pub(super) fn violations(trace: &Trace) -> Markup {
     }
 }
 
-fn violation_table(violations: &[Violation], what: &str, more: &str) -> Markup {
+fn violation_table(violations: &[Violation], noun: &str, remark: &str) -> Markup {
     html! {
         table {
-            caption { (numbers::plural(violations.len(), what)) (more) }
-            thead { tr { th.n scope="col" { "time" } th scope="col" { "invariant" } th.n scope="col" { "member" } th scope="col" { "details" } } }
+            caption { (numbers::plural(violations.len(), noun)) (remark) }
+            thead { tr {
+                th.n scope="col" { "time" }
+                th scope="col" { "invariant" }
+                th.n scope="col" { "member" }
+                th scope="col" { "details" }
+            } }
             tbody {
                 @for violation in violations.iter().take(ROWS) {
                     tr {
@@ -73,7 +83,11 @@ fn violation_table(violations: &[Violation], what: &str, more: &str) -> Markup {
 }
 
 fn rest(rows: usize) -> Markup {
-    html! { @if rows > ROWS { p.soft { (numbers::count((rows - ROWS) as u64)) " more are in the trace." } } }
+    html! {
+        @if rows > ROWS {
+            p.soft { (numbers::count((rows - ROWS) as u64)) " more are in the trace." }
+        }
+    }
 }
 
 /// Renders the removed members and the evidence against them.
@@ -86,14 +100,24 @@ pub(super) fn removals(trace: &Trace) -> Markup {
             table {
                 caption { "Members declared down by correct members, false removals first, with the first observer's evidence" }
                 thead { tr {
-                    th.n scope="col" { "member" } th scope="col" { "actual state" } th.n scope="col" { "observers" } th.n scope="col" { "first – last" }
-                    th scope="col" { "first observer" } th scope="col" { "evidence" }
+                    th.n scope="col" { "member" }
+                    th scope="col" { "actual state" }
+                    th.n scope="col" { "observers" }
+                    th.n scope="col" { "first – last" }
+                    th scope="col" { "first observer" }
+                    th scope="col" { "evidence" }
                 } }
                 tbody {
                     @for removal in removals.iter().take(ROWS) {
                         tr {
                             td.n { (removal.subject) }
-                            td { @if removal.was == SubjectState::Healthy { strong.fail { (state_label(removal.was)) } } @else { (state_label(removal.was)) } }
+                            td {
+                                @if removal.was == SubjectState::Healthy {
+                                    strong.fail { (state_label(removal.was)) }
+                                } @else {
+                                    (state_label(removal.was))
+                                }
+                            }
                             td.n { (numbers::count(removal.observers as u64)) }
                             td.n { (numbers::time_range(removal.first_s.into(), removal.last_s.into())) }
                             td { "member " (removal.observer) }
@@ -119,8 +143,18 @@ fn state_label(state: SubjectState) -> &'static str {
 
 pub(super) fn stats(trace: &Trace) -> Markup {
     let rows = rows(trace);
-    let half = rows.len().div_ceil(2);
-    html! { div.pair { @for half in rows.chunks(half) { table { tbody { @for (name, value) in half { tr { th scope="row" { (name) } td.n { (value) } } } } } } } }
+    let per_table = rows.len().div_ceil(2);
+    html! {
+        div.pair {
+            @for half in rows.chunks(per_table) {
+                table { tbody {
+                    @for (name, value) in half {
+                        tr { th scope="row" { (name) } td.n { (value) } }
+                    }
+                } }
+            }
+        }
+    }
 }
 
 fn or_dash<T>(value: Option<T>, render: impl Fn(T) -> String) -> String {
@@ -132,6 +166,7 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
     let seconds = |value| or_dash(value, numbers::seconds);
     let bytes = outcome.traffic.bytes_per_member_per_s;
     let view = outcome.view;
+
     vec![
         (
             "final view size: min, mean, max",

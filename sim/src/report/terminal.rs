@@ -40,6 +40,7 @@ pub fn report_summary(trace: &Trace) -> String {
     }
     lines.extend(timeline(trace));
     lines.push(String::new());
+
     let outcome = &trace.outcome;
     lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
     lines.extend(wrong_pair(trace));
@@ -49,6 +50,7 @@ pub fn report_summary(trace: &Trace) -> String {
         let names = escape(&outcome.not_exercised.join(" · "));
         lines.push(paint(DIM, format!("not exercised: {names}")));
     }
+
     lines.extend(worst(trace));
     lines.push(stats(trace));
     lines.push(format!("{}  {}", paint(DIM, "rerun"), escape(&words::command(trace))));
@@ -82,11 +84,13 @@ fn truncate(text: &str, width: usize) -> String {
 }
 
 fn verdict(trace: &Trace) -> String {
-    let (header, outcome) = (&trace.header, &trace.outcome);
+    let header = &trace.header;
+    let outcome = &trace.outcome;
     let verdict = if outcome.passed() { paint(GOOD, "✓ PASS") } else { paint(BAD, "✗ FAIL") };
     let took =
         format!("{} in {}", numbers::seconds(header.until_s), numbers::seconds(outcome.wall_s));
     let rest = format!("seed {} · {} · {took}", header.seed, numbers::members(header.members));
+
     let name = truncate(&header.name, WIDTH.saturating_sub(12 + rest.chars().count()));
     format!("{verdict}  {}  {rest}", paint(BOLD, name))
 }
@@ -102,19 +106,22 @@ fn expectation(expectation: &Expectation) -> String {
 
 /// Renders the events, view sizes and view errors over time.
 fn timeline(trace: &Trace) -> Vec<String> {
-    let columns = columns(trace);
-    let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
     let mut lines: Vec<_> =
         trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
     if trace.bands.len() > EVENTS {
         let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
         lines.push(paint(DIM, format!("{:LEFT$}… and {more}", "")));
     }
+
+    let columns = columns(trace);
+    let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
     lines.push(format!("{:<LEFT$}{}", "view", views(&columns)));
     lines.push(format!("{:<LEFT$}{}", "wrong", wrong(&columns, most)));
+
     let end = numbers::seconds(trace.header.until_s);
     let room = LINE - 1;
     lines.push(paint(DIM, format!("{:LEFT$}0{end:>room$}", "")));
+
     let sizes = trace.outcome.view;
     let size = if sizes.min == sizes.max {
         sizes.min.to_string()
@@ -141,8 +148,9 @@ fn columns(trace: &Trace) -> Vec<Option<&Sample>> {
         let from = if at == 0 { 0.0 } else { sample.at_s };
         let until = trace.samples.get(at + 1).map_or(sample.at_s, |next| next.at_s - 1e-9);
         for place in &mut columns[column(from, end)..=column(until, end)] {
-            let is_worse = place.is_none_or(|current: &Sample| sample.wrong > current.wrong);
-            *place = if is_worse { Some(sample) } else { *place };
+            if place.is_none_or(|current: &Sample| sample.wrong > current.wrong) {
+                *place = Some(sample);
+            }
         }
     }
     columns
@@ -160,11 +168,15 @@ fn views(columns: &[Option<&Sample>]) -> String {
             text.push(' ');
             continue;
         };
-        let (least, expected) = (f64::from(sample.view.min), f64::from(sample.expected.max.max(1)));
-        let is_right = sample.wrong == 0;
-        let level = ((least / expected * 7.0) as usize).min(if is_right { 7 } else { 6 });
-        let level = if is_right { 7 } else { level };
-        text += &paint(if is_right { GOOD } else { FAULT }, BARS[level]);
+
+        if sample.wrong == 0 {
+            text += &paint(GOOD, BARS[7]);
+        } else {
+            // The full bar is reserved for accurate views.
+            let share = f64::from(sample.view.min) / f64::from(sample.expected.max.max(1));
+            let level = ((share * 7.0) as usize).min(6);
+            text += &paint(FAULT, BARS[level]);
+        }
     }
     text
 }
@@ -185,9 +197,14 @@ fn wrong(columns: &[Option<&Sample>], most: u64) -> String {
 fn event(trace: &Trace, band: &Band) -> String {
     let end = trace.header.until_s;
     let until = band.until_s.unwrap_or(end);
-    let (from, to) = (column(band.from_s, end), column(until, end));
+    let from = column(band.from_s, end);
+    let to = column(until, end);
+
     let is_moment = until <= band.from_s;
     let marks = if is_moment { "▼".to_owned() } else { "━".repeat(to - from + 1) };
+    let style = if band.kind == "lie" { BAD } else { FAULT };
+    let marks = paint(style, marks);
+
     let whom = if band.struck == 0 || band.struck > NAMED {
         String::new()
     } else {
@@ -195,10 +212,10 @@ fn event(trace: &Trace, band: &Band) -> String {
     };
     let words =
         escape(&format!("{} {}{whom}", band.label, numbers::time_range(band.from_s, until)));
-    let style = if band.kind == "lie" { BAD } else { FAULT };
+
     let last = if is_moment { from } else { to };
-    let (left, right) = (LEFT + from, WIDTH - (LEFT + last) - 2);
-    let marks = paint(style, marks);
+    let left = LEFT + from;
+    let right = WIDTH - (LEFT + last) - 2;
     if words.chars().count() <= right {
         format!("{:left$}{marks} {words}", "")
     } else if words.chars().count() < left {
@@ -209,12 +226,13 @@ fn event(trace: &Trace, band: &Band) -> String {
     }
 }
 
-fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) -> Vec<String> {
+fn violations(violations: &[Violation], style: Style, sign: &str, noun: &str) -> Vec<String> {
     if violations.is_empty() {
         return Vec::new();
     }
+
     let mut lines =
-        vec![paint(style, format!("{sign} {}", numbers::plural(violations.len(), what)))];
+        vec![paint(style, format!("{sign} {}", numbers::plural(violations.len(), noun)))];
     for violation in violations.iter().take(VIOLATIONS) {
         let about = violation.member.map_or(String::new(), |member| format!("member {member}: "));
         let text = format!(
@@ -225,6 +243,7 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
         );
         lines.push(format!("  {}", truncate(&text, WIDTH - 2)));
     }
+
     if violations.len() > VIOLATIONS {
         lines.push(paint(DIM, format!("  … and {} more", violations.len() - VIOLATIONS)));
     }
@@ -245,7 +264,7 @@ fn wrong_pair(trace: &Trace) -> Vec<String> {
     if !faults.is_empty() {
         lines.push(paint(DIM, "  faults until then"));
     }
-    lines.extend(faults.iter().map(|fault| wrap(&format!("{}: {}", fault.when, fault.what), 4)));
+    lines.extend(faults.iter().map(|fault| wrap(&format!("{}: {}", fault.when, fault.text), 4)));
 
     lines.push(String::new());
     lines
@@ -272,51 +291,51 @@ fn wrap(text: &str, indent: usize) -> String {
 /// Lists falsely removed members, followed by members whose views were wrong for longer than the
 /// median.
 fn worst(trace: &Trace) -> Vec<String> {
-    let wronged = trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy).map(
-        |removal| {
-            let (by, first) =
-                (numbers::members(removal.observers), numbers::seconds(removal.first_s.into()));
-            let why = removal.cause();
-            format!(
-                "  member {}: falsely removed by {by}, first at {first}, {why}",
-                removal.subject
-            )
-        },
-    );
+    let mut lines = Vec::new();
+    for removal in trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy) {
+        let by = numbers::members(removal.observers);
+        let first = numbers::seconds(removal.first_s.into());
+        let why = removal.cause();
+        lines.push(format!(
+            "  member {}: falsely removed by {by}, first at {first}, {why}",
+            removal.subject
+        ));
+    }
+
     let mut spans: Vec<_> = trace.members.iter().map(|summary| summary.wrong_s).collect();
     spans.sort_unstable();
-    let usual = spans.get(spans.len() / 2).copied().unwrap_or(0);
-    let mut blind: Vec<_> =
-        trace.members.iter().filter(|summary| summary.wrong_s > usual).collect();
-    blind.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
-    let view = |summary: &&MemberSummary| {
-        format!(
-            "  member {}: view was wrong for {} s (median: {usual} s)",
-            summary.member, summary.wrong_s
-        )
-    };
-    let lines: Vec<_> = wronged
-        .chain(blind.iter().map(view))
-        .take(WORST)
-        .map(|line| truncate(&line, WIDTH))
-        .collect();
+    let median = spans.get(spans.len() / 2).copied().unwrap_or(0);
+
+    let mut outliers: Vec<_> =
+        trace.members.iter().filter(|summary| summary.wrong_s > median).collect();
+    outliers.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
+    for MemberSummary { member, wrong_s, .. } in outliers {
+        lines.push(format!(
+            "  member {member}: view was wrong for {wrong_s} s (median: {median} s)"
+        ));
+    }
+
     if lines.is_empty() {
         return lines;
     }
-    [paint(DIM, "worst affected")].into_iter().chain(lines).chain([String::new()]).collect()
+
+    let mut section = vec![paint(DIM, "worst affected")];
+    section.extend(lines.iter().take(WORST).map(|line| truncate(line, WIDTH)));
+    section.push(String::new());
+    section
 }
 
 fn stats(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     let bytes = outcome.traffic.bytes_per_member_per_s;
     let detection = match outcome.detection.all_s {
-        Some(all) => format!(" · crash detected by all in {}", numbers::seconds(all)),
+        Some(all_s) => format!(" · crash detected by all in {}", numbers::seconds(all_s)),
         None => String::new(),
     };
-    let sent = format!(
-        "{}/s sent per member, max {}/s",
+
+    format!(
+        "{}/s sent per member, max {}/s{detection}",
         numbers::bytes(bytes.mean),
         numbers::bytes(bytes.max)
-    );
-    format!("{}{detection}", sent)
+    )
 }

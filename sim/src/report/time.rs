@@ -86,8 +86,10 @@ struct Placed<'a> {
 impl<'a> Lanes<'a> {
     pub(super) fn new(trace: &'a Trace) -> Self {
         let time = scale(trace);
-        let mut ends: Vec<f64> = Vec::new();
         let mut lanes = Self { time, placed: Vec::new(), lanes: 0, hidden: 0 };
+
+        // Per lane, the x coordinate up to which it is occupied.
+        let mut ends: Vec<f64> = Vec::new();
         for band in &trace.bands {
             let placed = Placed::new(band, time);
             let (left, right) = placed.extent();
@@ -103,6 +105,7 @@ impl<'a> Lanes<'a> {
                 None => lanes.hidden += 1,
             }
         }
+
         lanes.lanes = ends.len();
         lanes
     }
@@ -156,10 +159,14 @@ fn width(placed: &Placed<'_>) -> f64 {
 impl<'a> Placed<'a> {
     fn new(band: &'a Band, time: Scale) -> Self {
         let until = band.until_s.unwrap_or(time.to);
-        let (from, to) = (time.at(band.from_s), time.at(until));
+        let from = time.at(band.from_s);
+        let to = time.at(until);
+
         let label = format!("{}, {}", band.label, numbers::time_range(band.from_s, until));
         let label_width = label.chars().count() as f64 * CHARACTER;
         let is_mark = to - from <= MARK;
+
+        // The label goes inside the bar if it fits, otherwise to its right, otherwise to its left.
         let (label_at, anchor) = if !is_mark && to - from >= label_width + 12.0 {
             (from + 6.0, "start")
         } else if to + 8.0 + label_width <= time.end {
@@ -167,6 +174,7 @@ impl<'a> Placed<'a> {
         } else {
             (from - 8.0, "end")
         };
+
         Self { band, from, to, label, label_at, anchor }
     }
 
@@ -175,6 +183,7 @@ impl<'a> Placed<'a> {
         (self.from..self.to).contains(&self.label_at)
     }
 
+    /// Returns the left and right ends of the event, including its label.
     fn extent(&self) -> (f64, f64) {
         let label_width = self.label.chars().count() as f64 * CHARACTER;
         let (left, right) = if self.anchor == "end" {

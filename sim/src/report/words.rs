@@ -2,7 +2,7 @@
 
 use crate::{
     numbers,
-    trace::{Band, SubjectState, Trace, WrongPair, WrongPairKind},
+    trace::{Band, Edge, SubjectState, Trace, WrongPair, WrongPairKind},
 };
 use std::collections::BTreeSet;
 
@@ -16,16 +16,15 @@ const FAULTS_BEFORE: usize = 5;
 pub(crate) struct Sentence {
     /// The formatted time. Empty if the sentence is about the whole run.
     pub(crate) when: String,
-    pub(crate) what: String,
+    pub(crate) text: String,
 }
 
-fn untimed(what: String) -> Sentence {
-    Sentence { when: String::new(), what }
+fn untimed(text: String) -> Sentence {
+    Sentence { when: String::new(), text }
 }
 
 /// Describes the events of the run, their consequences and the final state.
 pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
-    let mut story = vec![untimed(setting(trace))];
     let end = trace.header.until_s;
     let mut timed: Vec<_> =
         trace.bands.iter().take(EVENTS).map(|band| (band.from_s, event(band, end))).collect();
@@ -38,6 +37,8 @@ pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
     ];
     timed.extend(states.into_iter().filter_map(|was| removed(trace, was)));
     timed.sort_by(|a, b| a.0.total_cmp(&b.0));
+
+    let mut story = vec![untimed(setting(trace))];
     story.extend(timed.into_iter().map(|(_, sentence)| sentence));
     if trace.bands.len() > EVENTS {
         let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
@@ -78,8 +79,8 @@ pub(super) fn knowledge(pair: &WrongPair) -> String {
     format!("what member {} knew at {}", pair.observer, numbers::seconds(pair.at_s.into()))
 }
 
-/// Returns the latest faults that began before a pair was explained. Those that struck the pair itself
-/// take priority.
+/// Returns the latest faults that began before a pair was explained. Those that struck the pair
+/// itself take priority.
 pub(super) fn faults_before(trace: &Trace, pair: &WrongPair) -> Vec<Sentence> {
     let is_earlier = |band: &&Band| band.from_s <= pair.at_s.into() && !band.is_workload();
     let strikes_pair = |band: &Band| {
@@ -104,6 +105,7 @@ fn setting(trace: &Trace) -> String {
         1 => "One member is Byzantine.".to_owned(),
         liars => format!("{liars} members are Byzantine."),
     };
+
     format!(
         "{} on {} rings, tolerating {} among a member's {} predecessors. Δ is {}, and all members should detect a crash within {}, given a correct monitor. {byzantine}",
         numbers::members(header.members),
@@ -121,19 +123,21 @@ fn event(band: &Band, end: f64) -> Sentence {
         0 => String::new(),
         struck => format!(": {}", numbers::member_list(&band.members, struck)),
     };
-    let what =
+    let label =
         if band.kind == "lie" { format!("adversary {}", band.label) } else { band.label.clone() };
-    Sentence { when: numbers::time_range(band.from_s, until), what: format!("{what}{whom}.") }
+    Sentence { when: numbers::time_range(band.from_s, until), text: format!("{label}{whom}.") }
 }
 
 fn accused(trace: &Trace) -> String {
-    let sum = |of: fn(&crate::trace::Edge) -> u32| {
-        trace.edges.iter().map(|edge| u64::from(of(edge))).sum::<u64>()
+    let sum = |field: fn(&Edge) -> u32| {
+        trace.edges.iter().map(|edge| u64::from(field(edge))).sum::<u64>()
     };
-    let (count, rebutted) = (sum(|edge| edge.count), sum(|edge| edge.rebutted));
+    let count = sum(|edge| edge.count);
+    let rebutted = sum(|edge| edge.rebutted);
     if count == 0 {
         return "No member was accused.".into();
     }
+
     let removed: BTreeSet<_> = trace.removals.iter().map(|removal| removal.subject).collect();
     let outcome = match removed.len() {
         0 => "No member was removed.".to_owned(),
@@ -153,15 +157,18 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
     let removals: Vec<_> = trace.removals.iter().filter(|removal| removal.was == was).collect();
     let first = removals.iter().map(|removal| removal.first_s).min()?;
     let last = removals.iter().map(|removal| removal.last_s).max()?;
+
     let members: Vec<_> = removals.iter().map(|removal| removal.subject).collect();
     let who = numbers::member_list(&members, members.len());
-    let by = match (
-        removals.iter().map(|removal| removal.observers).min()?,
-        removals.iter().map(|removal| removal.observers).max()?,
-    ) {
-        (least, most) if least == most => numbers::members(most),
-        (least, most) => format!("{least} to {} each", numbers::members(most)),
+
+    let fewest = removals.iter().map(|removal| removal.observers).min()?;
+    let most = removals.iter().map(|removal| removal.observers).max()?;
+    let by = if fewest == most {
+        numbers::members(most)
+    } else {
+        format!("{fewest} to {} each", numbers::members(most))
     };
+
     let why = match was {
         SubjectState::Healthy => "FALSELY: correct, running and reachable",
         SubjectState::Apart => "cut off from the observer",
@@ -169,43 +176,44 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<(f64, Sentence)> {
         SubjectState::Liar => "Byzantine and unresponsive",
         SubjectState::Gone => "crashed or left",
     };
-    Some((
-        first.into(),
-        Sentence {
-            when: numbers::time_range(first.into(), last.into()),
-            what: format!("Removed ({why}): {who}, by {by}."),
-        },
-    ))
+
+    let sentence = Sentence {
+        when: numbers::time_range(first.into(), last.into()),
+        text: format!("Removed ({why}): {who}, by {by}."),
+    };
+    Some((first.into(), sentence))
 }
 
 fn views(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     let view = &outcome.view;
-    let sizes = match (view.min, view.max) {
-        (min, max) if min == max => {
-            format!("every correct member sees {}", numbers::members(max as usize))
-        }
-        (min, max) => format!("correct members see {min} to {}", numbers::members(max as usize)),
+    let largest = numbers::members(view.max as usize);
+    let sizes = if view.min == view.max {
+        format!("every correct member sees {largest}")
+    } else {
+        format!("correct members see {} to {largest}", view.min)
     };
-    let last = trace
+
+    let calm_s = trace
         .bands
         .iter()
         .filter(|band| !band.is_workload())
         .map(|band| band.until_s.unwrap_or(trace.header.until_s))
         .fold(0.0, f64::max);
-    let right = match outcome.converged_at_s {
+    let accuracy = match outcome.converged_at_s {
         None => "some views are still wrong".to_owned(),
         Some(0.0) => "no view was ever wrong".to_owned(),
-        Some(at) if at >= last && last > 0.0 => {
+        Some(at) if at >= calm_s && calm_s > 0.0 => {
             format!(
                 "all views have been accurate since {}, {} after the last event ended",
                 numbers::seconds(at),
-                numbers::seconds(at - last)
+                numbers::seconds(at - calm_s)
             )
         }
         Some(at) => format!("all views have been accurate since {}", numbers::seconds(at)),
     };
-    format!("At the end {sizes} (expected: {}); {right}.", view.expected)
+
+    format!("At the end {sizes} (expected: {}); {accuracy}.", view.expected)
 }
 
 /// Returns the command that reproduces the run recorded in `trace`.

@@ -11,6 +11,7 @@ pub(super) struct ActivePeriod {
     /// Start of the period, on the member's own clock.
     from: Mono,
     until: Mono,
+    /// Whether the period was open when last checked. `read_delay` has no clock to check it with.
     is_open: bool,
 }
 

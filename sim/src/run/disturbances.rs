@@ -45,16 +45,24 @@ pub(super) struct Disturbances {
     max_clock_skew: u64,
     delta: Duration,
     active: BTreeMap<u64, Disturbance>,
+    /// Number of disturbances begun so far, which is also the id of the latest.
     begun: u64,
-    /// Per member, the end times of its last disturbance and of the last partition that included
-    /// it.
-    ended: Vec<(Mono, Mono)>,
+    /// Per member, when it was last disturbed and partitioned.
+    ended: Vec<Ended>,
+    /// Id of the partition that is in force.
     partition: Option<u64>,
     /// Members whose clocks differ from other clocks by more than the maximum clock skew.
     skewed: BTreeSet<usize>,
     /// Per member, whether its view and its state in other views are exempt from checks. See
     /// [`Expected`](crate::Expected).
     pub(super) exempt: Vec<bool>,
+}
+
+/// The end times of a member's last disturbance and of the last partition that included it.
+#[derive(Clone, Copy, Debug)]
+struct Ended {
+    disturbance: Mono,
+    partition: Mono,
 }
 
 impl Disturbances {
@@ -66,7 +74,7 @@ impl Disturbances {
             delta: params.delta,
             active: BTreeMap::new(),
             begun: 0,
-            ended: vec![(Mono(0), Mono(0)); members],
+            ended: vec![Ended { disturbance: Mono(0), partition: Mono(0) }; members],
             partition: None,
             skewed: BTreeSet::new(),
             exempt: vec![false; members],
@@ -85,9 +93,10 @@ impl Disturbances {
         let disturbance = self.active.remove(&number)?;
         for member in disturbance.members.iter().flatten() {
             match disturbance.kind {
-                DisturbanceKind::Partition { .. } => self.ended[*member].1 = now,
+                DisturbanceKind::Partition { .. } => self.ended[*member].partition = now,
+                // Only some skews disturb a member, so `mark_disturbed` records their end.
                 DisturbanceKind::Skew(_) => {}
-                _ => self.ended[*member].0 = now,
+                _ => self.ended[*member].disturbance = now,
             }
         }
         Some(disturbance)
@@ -105,17 +114,43 @@ impl Disturbances {
                 disturbance.members.iter().flatten().any(|other| *other == member)
             })
         };
-        let found = self
-            .active
+
+        self.active
             .iter()
-            .filter(|(_, disturbance)| is_kind(&disturbance.kind) && concerns(disturbance));
-        found.map(|(number, _)| *number).collect()
+            .filter(|(_, disturbance)| is_kind(&disturbance.kind) && concerns(disturbance))
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// Applies the active disturbances to the world and the ground truth.
     pub(super) fn apply(&mut self, world: &mut World, truth: &mut GroundTruth) {
-        self.disturb(truth, world.now());
+        self.mark_disturbed(truth, world.now());
         self.apply_partition(world, truth);
+
+        let Period { mut network, members } = self.conditions(truth);
+        world.net.conditions.loss_ppm = ppm(network.loss);
+        world.net.conditions.latency = self.latency.plus(network.delay);
+        for (member, conditions) in members.iter().enumerate() {
+            world.net.conditions.member_loss_ppm[member] = ppm(conditions.packets.loss);
+            world.net.conditions.member_delay[member] = conditions.packets.delay;
+        }
+
+        // With longer round trips, Δ may be too short for a probe and its response.
+        let latency = world.net.conditions.latency;
+        let is_long = latency.mean() * 2 > self.delta / 2;
+        if is_long || !latency.delivers_within(self.delta, network.loss) {
+            truth.slow_until = Mono::NEVER;
+        } else if truth.slow_until == Mono::NEVER {
+            truth.slow_until = world.now();
+        }
+
+        // The history records the whole delay, including the links' own latency.
+        network.delay = latency.mean();
+        truth.history.record(world.now(), Period { network, members });
+    }
+
+    /// Combines the active disturbances. The network's delay is only what they add to the links.
+    fn conditions(&self, truth: &GroundTruth) -> Period {
         let mut network = Impairment { loss: self.loss, delay: Duration::ZERO };
         let conditions =
             |fact: &MemberFacts| MemberConditions { group: fact.group, ..Default::default() };
@@ -123,12 +158,14 @@ impl Disturbances {
         for member in &self.skewed {
             members[*member].is_rejected = true;
         }
+
         for Disturbance { members: affected, kind, .. } in self.active.values() {
             let packets = match *kind {
                 DisturbanceKind::Loss(loss) => Impairment { loss, delay: Duration::ZERO },
                 DisturbanceKind::Delay(delay) => Impairment { loss: 0.0, delay },
                 _ => Impairment::default(),
             };
+
             if affected.is_none() {
                 network = network.and(packets);
             }
@@ -139,41 +176,34 @@ impl Disturbances {
                 member.is_rejected |= *kind == DisturbanceKind::Expired;
             }
         }
-        world.net.conditions.loss_ppm = ppm(network.loss);
-        world.net.conditions.latency = self.latency.plus(network.delay);
-        // With longer round trips, Δ may be too short for a probe and its response.
-        let is_long = world.net.conditions.latency.mean() * 2 > self.delta / 2;
-        if is_long || !world.net.conditions.latency.delivers_within(self.delta, network.loss) {
-            truth.slow_until = Mono::NEVER;
-        } else if truth.slow_until == Mono::NEVER {
-            truth.slow_until = world.now();
-        }
-        for (member, conditions) in members.iter().enumerate() {
-            world.net.conditions.member_loss_ppm[member] = ppm(conditions.packets.loss);
-            world.net.conditions.member_delay[member] = conditions.packets.delay;
-        }
-        network.delay = world.net.conditions.latency.mean();
-        truth.history.record(world.now(), Period { network, members });
+
+        Period { network, members }
     }
 
-    fn disturb(&mut self, truth: &mut GroundTruth, now: Mono) {
-        let far = self.skewed_members();
-        for member in core::mem::replace(&mut self.skewed, far).difference(&self.skewed) {
-            self.ended[*member].0 = now;
+    /// Works out which members are exempt, and until when each is disturbed or partitioned.
+    fn mark_disturbed(&mut self, truth: &mut GroundTruth, now: Mono) {
+        let skewed = self.skewed_members();
+        for member in self.skewed.difference(&skewed) {
+            self.ended[*member].disturbance = now;
         }
+        self.skewed = skewed;
+
         self.exempt.fill(false);
         for (fact, ended) in truth.facts.iter_mut().zip(&self.ended) {
-            (fact.disturbed_until, fact.partitioned_until) = *ended;
+            fact.disturbed_until = ended.disturbance;
+            fact.partitioned_until = ended.partition;
         }
+
         for member in &self.skewed {
             self.exempt[*member] = true;
             truth.facts[*member].disturbed_until = Mono::NEVER;
         }
-        for disturbance in self
-            .active
-            .values()
-            .filter(|disturbance| !matches!(disturbance.kind, DisturbanceKind::Skew(_)))
-        {
+
+        for disturbance in self.active.values() {
+            if matches!(disturbance.kind, DisturbanceKind::Skew(_)) {
+                continue;
+            }
+
             for member in disturbance.members.iter().flatten() {
                 let fact = &mut truth.facts[*member];
                 if let DisturbanceKind::Partition { .. } = disturbance.kind {
@@ -197,15 +227,19 @@ impl Disturbances {
         let clocks: Vec<_> = skews
             .flat_map(|(members, ahead)| members.map(move |member| (*member, ahead)))
             .collect();
+
+        // The range of the clocks that are within bounds, which includes the true time.
         let near = || {
             clocks
                 .iter()
                 .map(|(_, ahead)| *ahead)
                 .filter(|ahead| ahead.unsigned_abs() <= self.max_clock_skew)
         };
-        let (first, last) = (near().min().unwrap_or(0).min(0), near().max().unwrap_or(0).max(0));
+        let slowest = near().min().unwrap_or(0).min(0);
+        let fastest = near().max().unwrap_or(0).max(0);
+
         let is_far =
-            |ahead: i64| ahead.abs_diff(first).max(ahead.abs_diff(last)) > self.max_clock_skew;
+            |ahead: i64| ahead.abs_diff(slowest).max(ahead.abs_diff(fastest)) > self.max_clock_skew;
         clocks.iter().filter(|(_, ahead)| is_far(*ahead)).map(|(member, _)| *member).collect()
     }
 
@@ -221,22 +255,25 @@ impl Disturbances {
             return;
         }
         self.partition = number;
+
         world.heal();
         for fact in &mut truth.facts {
             fact.group = 0;
         }
         truth.oneway = false;
-        if let Some((_, groups, oneway)) = latest {
-            world.partition(groups, oneway);
-            truth.oneway = oneway;
-            let last = u32::try_from(groups.len()).expect("group count fits in u32");
-            for fact in &mut truth.facts {
-                fact.group = last;
-            }
-            for (number, group) in (0..).zip(groups) {
-                for member in group {
-                    truth.facts[*member].group = number;
-                }
+
+        let Some((_, groups, oneway)) = latest else { return };
+        world.partition(groups, oneway);
+        truth.oneway = oneway;
+
+        // The members that no group lists form a final group.
+        let last = u32::try_from(groups.len()).expect("group count fits in u32");
+        for fact in &mut truth.facts {
+            fact.group = last;
+        }
+        for (number, group) in (0..).zip(groups) {
+            for member in group {
+                truth.facts[*member].group = number;
             }
         }
     }

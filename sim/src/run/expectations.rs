@@ -2,7 +2,7 @@
 
 use super::{Outcome, Verdict, Violation, messages::MessageTotals, outcome::round};
 use crate::{numbers::plural, scenario::Expect};
-use core::time::Duration;
+use core::{fmt::Display, time::Duration};
 use ifrit_core::internals::MESSAGE_DIAL_TIMEOUT;
 use serde::{Deserialize, Serialize};
 
@@ -53,11 +53,13 @@ pub(super) fn evaluate(
 ) -> (Outcome, Vec<Expectation>) {
     let expectations = compare(expect, &outcome, extra);
     let missed: Vec<_> = expectations.iter().filter(|expectation| !expectation.holds).collect();
-    let excused = |name: &String| {
+
+    let is_allowed = |name: &String| {
         expect.violations.contains(name) || expect.violations_allowed.contains(name)
     };
-    let bad = outcome.violations.iter().any(|violation| !excused(&violation.invariant));
-    outcome.verdict = if bad || !missed.is_empty() { Verdict::Fail } else { Verdict::Pass };
+    let is_violated = outcome.violations.iter().any(|violation| !is_allowed(&violation.invariant));
+    outcome.verdict = if is_violated || !missed.is_empty() { Verdict::Fail } else { Verdict::Pass };
+
     outcome.violations.extend(missed.into_iter().map(|expectation| Violation {
         invariant: format!("expect.{}", expectation.name),
         at_s: round(extra.until.as_secs_f64()),
@@ -67,109 +69,146 @@ pub(super) fn evaluate(
     (outcome, expectations)
 }
 
+/// Compares each of the scenario's expectations with the observed value.
 fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation> {
-    let mut expectations = Vec::new();
-    let mut check = |key: &str, expected: Option<(bool, String)>, seen: String| {
-        expectations.extend(expected.map(|(holds, limit)| Expectation {
-            name: key.into(),
-            limit,
-            seen,
-            holds,
-        }));
-    };
-    let most = |value: f64, most: f64| (value <= most, format!("≤ {most}"));
-    let count = |value: u64, most: u64| (value <= most, format!("≤ {most}"));
-    let pairs = outcome.false_removals.pairs;
-    let members = plural(outcome.false_removals.members as usize, "member");
-    let removed = format!("{}, {members}", plural(pairs as usize, "pair"));
-    check("false_removals", expect.false_removals.map(|most| count(pairs, most)), removed.clone());
-    let holds = expect.false_removals_min.map(|least| (pairs >= least, format!("≥ {least}")));
-    check("false_removals_min", holds, removed);
-    let reports = outcome.held_out.reports;
-    check("removals", expect.removals.map(|most| count(reports, most)), reports.to_string());
-    let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
-    if let Some(most) = expect.detected_by_all {
-        let (holds, found) = detection(most, outcome.detection.all_s, extra);
-        check("detected_by_all", Some((holds, within(most))), found);
+    let mut checks = Checks::default();
+    checks.removals(expect, outcome);
+    if let Some(max) = expect.detected_by_all {
+        let (holds, seen) = detection(max, outcome.detection.all_s, extra);
+        checks.add("detected_by_all", holds, within(max), seen);
     }
-    let late = outcome.converged_after_s;
-    let found = match late {
-        None => "some view is wrong at the end".into(),
-        Some(late) if late <= 0.0 => "before the last disturbance ended".into(),
-        Some(late) => format!("{late} s after the last disturbance"),
-    };
-    if let Some(most) = expect.converged_within {
-        let holds = late.is_some_and(|late| late <= most.as_secs_f64());
-        let is_cut_short = late.is_none() && extra.until < extra.calm + most;
-        let found =
-            if is_cut_short { not_exercised("the run is too short") } else { found.clone() };
-        check("converged_within", Some((holds, within(most))), found);
-    }
-    let holds = expect
-        .not_converged
-        .map(|wanted| (wanted == late.is_none(), if wanted { "yes" } else { "no" }.into()));
-    check("not_converged", holds, found);
-    let view = outcome.view;
-    let found = format!("{} to {} of {}", view.min, view.max, view.expected);
-    let share = |share: f64| share * view.expected as f64;
-    let holds = expect
-        .view_min
-        .map(|least| (view.min as f64 >= share(least), format!("≥ {} %", round(least * 100.0))));
-    check("view_min", holds, found.clone());
-    let holds = expect
-        .view_max
-        .map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
-    check("view_max", holds, found);
-    let MessageTotals { requested, delivered, failed, undeliverable, wrong } = extra.messages;
-    let holds = expect
-        .messages_delivered
-        .map(|least| (delivered >= least && wrong == 0, format!("≥ {least}")));
-    let faults = if wrong > 0 {
-        format!(", and {wrong} duplicated, reordered or corrupted")
-    } else {
-        String::new()
-    };
-    let is_pending = |least: u64| {
-        delivered < least && least + failed <= requested && extra.since_send <= MESSAGE_DIAL_TIMEOUT
-    };
-    let found = match expect.messages_delivered.filter(|_| wrong == 0) {
-        Some(least) if requested < least => not_exercised(&format!("only {requested} sent")),
-        Some(least) if undeliverable > 0 && delivered < least && least + failed <= requested => {
-            not_exercised("a recipient was not running")
-        }
-        Some(least) if is_pending(least) => not_exercised("the run is too short"),
-        _ => format!("{delivered} of {requested}{faults}"),
-    };
-    check("messages_delivered", holds, found);
+    checks.convergence(expect, outcome, extra);
+    checks.view_sizes(expect, outcome);
+    checks.messages(expect, extra);
+    checks.transitions(expect, outcome, extra);
+    checks.traffic(expect, outcome, extra);
 
-    let healthy = outcome.transitions.healthy;
-    check(
-        "transitions_healthy",
-        expect.transitions_healthy.map(|most| count(healthy, most)),
-        healthy.to_string(),
-    );
-    let disturbed = outcome.transitions.disturbed_max;
-    let holds = expect.disturbed_transitions_max.map(|most| count(disturbed, most));
-    let holds = holds.map(|(holds, limit)| (holds && extra.has_disturbed, limit));
-    let found = if extra.has_disturbed {
-        disturbed.to_string()
-    } else {
-        not_exercised("no disturbed member")
-    };
-    check("disturbed_transitions_max", holds, found);
-    let rates = outcome.traffic.bytes_per_member_per_s;
-    let holds = expect.bytes_per_member_per_s.map(|limit| most(rates.mean, limit));
-    check("bytes_per_member_per_s", holds, rates.mean.to_string());
-    let holds = expect.bytes_per_member_per_s_max.map(|limit| most(rates.max, limit));
-    check("bytes_per_member_per_s_max", holds, rates.max.to_string());
-    let holds = expect.bytes_per_records.map(|limit| most(extra.bytes_per_records, limit));
-    check("bytes_per_records", holds, round(extra.bytes_per_records).to_string());
     for name in &expect.violations {
-        let found = outcome.violations.iter().any(|violation| violation.invariant == *name);
-        let words = if found { "violated" } else { "was not violated" };
-        check("violations", Some((found, "expected".into())), format!("{name} {words}"));
+        let holds = outcome.violations.iter().any(|violation| violation.invariant == *name);
+        let words = if holds { "violated" } else { "was not violated" };
+        checks.add("violations", holds, "expected".into(), format!("{name} {words}"));
     }
-    expectations
+    checks.0
+}
+
+/// The expectations that have been judged so far, in the order in which they are reported.
+#[derive(Default)]
+struct Checks(Vec<Expectation>);
+
+impl Checks {
+    fn add(&mut self, key: &str, holds: bool, limit: String, seen: String) {
+        self.0.push(Expectation { name: key.into(), limit, seen, holds });
+    }
+
+    /// Checks `value` against an upper limit, if the scenario sets one.
+    fn at_most<T: PartialOrd + Display>(&mut self, key: &str, value: T, max: Option<T>) {
+        if let Some(max) = max {
+            self.add(key, value <= max, format!("≤ {max}"), value.to_string());
+        }
+    }
+
+    fn removals(&mut self, expect: &Expect, outcome: &Outcome) {
+        let pairs = outcome.false_removals.pairs;
+        let members = plural(outcome.false_removals.members as usize, "member");
+        let seen = format!("{}, {members}", plural(pairs as usize, "pair"));
+
+        if let Some(max) = expect.false_removals {
+            self.add("false_removals", pairs <= max, format!("≤ {max}"), seen.clone());
+        }
+        if let Some(min) = expect.false_removals_min {
+            self.add("false_removals_min", pairs >= min, format!("≥ {min}"), seen);
+        }
+        self.at_most("removals", outcome.held_out.reports, expect.removals);
+    }
+
+    fn convergence(&mut self, expect: &Expect, outcome: &Outcome, extra: Extra) {
+        let after_s = outcome.converged_after_s;
+        let seen = match after_s {
+            None => "some view is wrong at the end".into(),
+            Some(after_s) if after_s <= 0.0 => "before the last disturbance ended".into(),
+            Some(after_s) => format!("{after_s} s after the last disturbance"),
+        };
+
+        if let Some(max) = expect.converged_within {
+            let holds = after_s.is_some_and(|after_s| after_s <= max.as_secs_f64());
+            let is_cut_short = after_s.is_none() && extra.until < extra.calm + max;
+            let seen =
+                if is_cut_short { not_exercised("the run is too short") } else { seen.clone() };
+            self.add("converged_within", holds, within(max), seen);
+        }
+
+        if let Some(wanted) = expect.not_converged {
+            let limit = if wanted { "yes" } else { "no" };
+            self.add("not_converged", wanted == after_s.is_none(), limit.into(), seen);
+        }
+    }
+
+    fn view_sizes(&mut self, expect: &Expect, outcome: &Outcome) {
+        let view = outcome.view;
+        let seen = format!("{} to {} of {}", view.min, view.max, view.expected);
+
+        if let Some(share) = expect.view_min {
+            let holds = view.min as f64 >= share * view.expected as f64;
+            self.add("view_min", holds, format!("≥ {} %", round(share * 100.0)), seen.clone());
+        }
+        if let Some(share) = expect.view_max {
+            let holds = view.max as f64 <= share * view.expected as f64;
+            self.add("view_max", holds, format!("≤ {} %", round(share * 100.0)), seen);
+        }
+    }
+
+    fn messages(&mut self, expect: &Expect, extra: Extra) {
+        let Some(min) = expect.messages_delivered else { return };
+        let MessageTotals { requested, delivered, failed, undeliverable, wrong } = extra.messages;
+
+        // Too few messages arrived, but failures alone do not account for that.
+        let is_inconclusive = || delivered < min && min + failed <= requested;
+        let seen = if wrong > 0 {
+            format!("{delivered} of {requested}, and {wrong} duplicated, reordered or corrupted")
+        } else if requested < min {
+            not_exercised(&format!("only {requested} sent"))
+        } else if undeliverable > 0 && is_inconclusive() {
+            not_exercised("a recipient was not running")
+        } else if is_inconclusive() && extra.since_send <= MESSAGE_DIAL_TIMEOUT {
+            not_exercised("the run is too short")
+        } else {
+            format!("{delivered} of {requested}")
+        };
+
+        self.add("messages_delivered", delivered >= min && wrong == 0, format!("≥ {min}"), seen);
+    }
+
+    fn transitions(&mut self, expect: &Expect, outcome: &Outcome, extra: Extra) {
+        let transitions = outcome.transitions;
+        self.at_most("transitions_healthy", transitions.healthy, expect.transitions_healthy);
+
+        let key = "disturbed_transitions_max";
+        if extra.has_disturbed {
+            self.at_most(key, transitions.disturbed_max, expect.disturbed_transitions_max);
+        } else if let Some(max) = expect.disturbed_transitions_max {
+            self.add(key, false, format!("≤ {max}"), not_exercised("no disturbed member"));
+        }
+    }
+
+    fn traffic(&mut self, expect: &Expect, outcome: &Outcome, extra: Extra) {
+        let rates = outcome.traffic.bytes_per_member_per_s;
+        self.at_most("bytes_per_member_per_s", rates.mean, expect.bytes_per_member_per_s);
+        self.at_most("bytes_per_member_per_s_max", rates.max, expect.bytes_per_member_per_s_max);
+
+        if let Some(max) = expect.bytes_per_records {
+            let ratio = extra.bytes_per_records;
+            self.add(
+                "bytes_per_records",
+                ratio <= max,
+                format!("≤ {max}"),
+                round(ratio).to_string(),
+            );
+        }
+    }
+}
+
+fn within(max: Duration) -> String {
+    format!("≤ {} s", max.as_secs_f64())
 }
 
 fn not_exercised(why: &str) -> String {
@@ -177,13 +216,11 @@ fn not_exercised(why: &str) -> String {
 }
 
 /// Judges `detected_by_all`, given the slowest of the detections that took place.
-fn detection(most: Duration, slowest_s: Option<f64>, extra: Extra) -> (bool, String) {
+fn detection(max: Duration, slowest_s: Option<f64>, extra: Extra) -> (bool, String) {
     let waited = extra.unnoticed.unwrap_or_default().max(extra.unnoticed_at_restart);
     match slowest_s {
-        _ if waited > most => {
-            (false, format!("not by all after {} s", round(waited.as_secs_f64())))
-        }
-        Some(slowest) if slowest > most.as_secs_f64() => (false, format!("after {slowest} s")),
+        _ if waited > max => (false, format!("not by all after {} s", round(waited.as_secs_f64()))),
+        Some(slowest) if slowest > max.as_secs_f64() => (false, format!("after {slowest} s")),
         _ if extra.unnoticed.is_some() => (false, not_exercised("the run is too short")),
         Some(slowest) => (true, format!("after {slowest} s")),
         None => (false, not_exercised("no crash to detect")),

@@ -39,32 +39,39 @@ pub struct Expected {
 
 #[derive(Debug)]
 struct Side {
+    /// Bitset of the members that should be live.
     live: Vec<u64>,
+    /// Bitset of the members whose state is checked.
     matters: Vec<u64>,
 }
 
 fn has(bits: &[u64], member: usize) -> bool {
-    bits[member / 64] >> (member % 64) & 1 == 1
+    (bits[member / 64] >> (member % 64)) & 1 == 1
 }
 
 impl Side {
     fn new(side: u32, truth: &GroundTruth, exempt: &[bool]) -> Self {
         let words = truth.facts.len().div_ceil(64);
-        let (mut live, mut matters) = (vec![0; words], vec![0; words]);
+        let mut live = vec![0; words];
+        let mut matters = vec![0; words];
+
         let lists = truth.facts.iter().filter(|fact| fact.group == side).map(|fact| fact.list);
-        let list = lists.max().unwrap_or(0);
+        let newest_list = lists.max().unwrap_or(0);
+
         for (member, fact) in truth.facts.iter().enumerate() {
             let bit = 1 << (member % 64);
             let here = fact.group == side;
             if fact.is_running() && fact.left.is_none() && here {
                 live[member / 64] |= bit;
             }
+
             let is_revocation_unknown =
-                here && fact.is_running() && fact.revoked.is_some_and(|named| named > list);
+                here && fact.is_running() && fact.revoked.is_some_and(|named| named > newest_list);
             if !exempt[member] && !is_revocation_unknown && (here || !truth.oneway) {
                 matters[member / 64] |= bit;
             }
         }
+
         Self { live, matters }
     }
 
@@ -94,11 +101,12 @@ impl Expected {
         now: Mono,
     ) {
         self.touch(now);
-        let sides = truth.facts.iter().map(|fact| fact.group).max().unwrap_or(0);
-        self.sides = (0..=sides).map(|side| Side::new(side, truth, exempt)).collect();
+
+        let last_side = truth.facts.iter().map(|fact| fact.group).max().unwrap_or(0);
+        self.sides = (0..=last_side).map(|side| Side::new(side, truth, exempt)).collect();
+
         for (member, fact) in truth.facts.iter().enumerate() {
-            let observes =
-                fact.correct && fact.is_running() && fact.left.is_none() && !exempt[member];
+            let observes = fact.is_present() && !exempt[member];
             self.observes[member] = observes.then_some(fact.group);
             self.wrong[member] =
                 if observes { self.sides[fact.group as usize].wrong(views.row(member)) } else { 0 };
@@ -113,13 +121,18 @@ impl Expected {
         if !has(&side.matters, subject) {
             return;
         }
-        let right = has(&side.live, subject) == live;
+
+        let is_right = has(&side.live, subject) == live;
         self.touch(now);
+
         let was_wrong = self.wrong[observer] > 0;
-        self.wrong[observer] =
-            if right { self.wrong[observer] - 1 } else { self.wrong[observer] + 1 };
-        self.wrong_views =
-            self.wrong_views + usize::from(self.wrong[observer] > 0) - usize::from(was_wrong);
+        if is_right {
+            self.wrong[observer] -= 1;
+        } else {
+            self.wrong[observer] += 1;
+        }
+        let is_wrong = self.wrong[observer] > 0;
+        self.wrong_views = self.wrong_views + usize::from(is_wrong) - usize::from(was_wrong);
     }
 
     /// Advances `last_wrong` to `now` if any view is wrong. Must be called before every change.

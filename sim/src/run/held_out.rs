@@ -46,9 +46,12 @@ impl HeldOutCounter {
 
     /// Samples all views. Called once per virtual second.
     pub(super) fn sample(&mut self, snapshot: &Snapshot<'_>) {
-        if core::mem::replace(&mut self.last_sampled, snapshot.now()) == snapshot.now() {
+        // The runner samples again when the run ends, which may be at the same instant.
+        if self.last_sampled == snapshot.now() {
             return;
         }
+        self.last_sampled = snapshot.now();
+
         let joined = |member: &usize| {
             snapshot.world.running_member(*member).is_some_and(|member| member.view().joined())
         };
@@ -56,25 +59,28 @@ impl HeldOutCounter {
             .filter(|member| is_present(snapshot, *member))
             .filter(joined)
             .collect();
+
+        // Per side of the partition, a bitset of the members that are present.
         let mut sides: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
         for member in &present {
             let words = || vec![0; snapshot.world.len().div_ceil(64)];
             let side = sides.entry(snapshot.truth.facts[*member].group).or_insert_with(words);
             side[member / 64] |= 1 << (member % 64);
         }
+
         for observer in &present {
             let side = &sides[&snapshot.truth.facts[*observer].group];
-            for (word, (live, present)) in
-                snapshot.views.row(*observer).iter().zip(side).enumerate()
-            {
-                let mut out = present & !live;
-                while out != 0 {
-                    *self.seconds.entry(word * 64 + out.trailing_zeros() as usize).or_default() +=
-                        1;
-                    out &= out - 1;
+            let view = snapshot.views.row(*observer);
+            for (word, (live, present)) in view.iter().zip(side).enumerate() {
+                let mut missing = present & !live;
+                while missing != 0 {
+                    let subject = word * 64 + missing.trailing_zeros() as usize;
+                    *self.seconds.entry(subject).or_default() += 1;
+                    missing &= missing - 1;
                 }
             }
         }
+
         self.observers = self.observers.max(present.len());
     }
 

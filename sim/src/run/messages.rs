@@ -26,11 +26,18 @@ pub(super) struct MessageTotals {
 
 #[derive(Debug, Default)]
 struct Pair {
-    /// Size and number of the messages that the sender has not accepted yet.
-    backlog: VecDeque<(usize, u32)>,
+    /// The messages that the sender has not accepted yet.
+    backlog: VecDeque<Batch>,
     sent: u64,
     /// Lowest sequence number that may still arrive.
     expected: u64,
+}
+
+/// `count` messages of `len` bytes each.
+#[derive(Debug)]
+struct Batch {
+    len: usize,
+    count: u32,
 }
 
 /// Returns a message that starts with its sequence number, and is filled with a pattern.
@@ -50,22 +57,32 @@ impl Messages {
     ) {
         self.last_send = world.now();
         self.totals.requested += u64::from(count);
-        self.pairs.entry(pair).or_default().backlog.push_back((bytes, count));
+        self.pairs.entry(pair).or_default().backlog.push_back(Batch { len: bytes, count });
         self.resume(world, pair);
     }
 
     /// Sends the backlog until the sender applies back-pressure.
     pub(super) fn resume(&mut self, world: &mut World, (from, to): (usize, usize)) {
         let Some(pair) = self.pairs.get_mut(&(from, to)) else { return };
-        while let Some((len, count)) = pair.backlog.pop_front() {
-            for left in (1..=count).rev() {
+
+        while let Some(Batch { len, count }) = pair.backlog.pop_front() {
+            for remaining in (1..=count).rev() {
                 if world.running_member(from).is_none() {
-                    return pair.backlog.clear();
+                    pair.backlog.clear();
+                    return;
                 }
+
                 match world.send_message(from, to, &payload(pair.sent, len)) {
                     Ok(()) => pair.sent += 1,
-                    Err(Refused::Backpressure) => return pair.backlog.push_front((len, left)),
-                    Err(_) => return pair.backlog.clear(), // the sender has left
+                    Err(Refused::Backpressure) => {
+                        pair.backlog.push_front(Batch { len, count: remaining });
+                        return;
+                    }
+                    Err(_) => {
+                        // The sender has left.
+                        pair.backlog.clear();
+                        return;
+                    }
                 }
             }
         }
@@ -81,11 +98,14 @@ impl Messages {
     pub(super) fn on_delivered(&mut self, pair: (usize, usize), bytes: &[u8]) {
         // Byzantine members may send messages of their own.
         let Some(pair) = self.pairs.get_mut(&pair) else { return };
+
         let is_next = |sequence: &u64| {
             (pair.expected..pair.sent).contains(sequence)
                 && bytes == payload(*sequence, bytes.len())
         };
-        match bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes)).filter(is_next) {
+        let sequence = bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
+
+        match sequence.filter(is_next) {
             Some(sequence) => {
                 pair.expected = sequence + 1;
                 self.totals.delivered += 1;

@@ -37,17 +37,17 @@ use crate::{
 /// Observes a run without affecting it. Reports are built from the data that a listener collects.
 pub trait Listener {
     /// Called before the run starts, with an adversary and the members that it controls.
-    fn on_adversary(&mut self, _how: &Adversary, _liars: &[usize]) {}
+    fn on_adversary(&mut self, _adversary: &Adversary, _liars: &[usize]) {}
 
     /// Called when the run starts.
     fn on_start(&mut self, _snapshot: &Snapshot<'_>) {}
 
     /// Called after a timeline entry is applied to the given members. The list is empty if the
     /// entry affects all members.
-    fn on_action(&mut self, _snapshot: &Snapshot<'_>, _what: &Action, _members: &[usize]) {}
+    fn on_action(&mut self, _snapshot: &Snapshot<'_>, _action: &Action, _members: &[usize]) {}
 
     /// Called when an application receives a notification. The views already reflect it.
-    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _what: &Observation) {}
+    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _observation: &Observation) {}
 
     /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &Snapshot<'_>, _expected: &Expected) {}

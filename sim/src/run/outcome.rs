@@ -185,6 +185,7 @@ impl Outcome {
         bare.cpu_us_per_member_per_s = None;
         bare.wall_s = 0.0;
         bare.peak_rss_bytes = None;
+
         let hash =
             Sha256::new().chain_update(actions.to_be_bytes()).chain_update(bare.line()).finalize();
         self.digest = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();

@@ -44,7 +44,7 @@ impl Chooser {
 
     /// Returns the members that `selector` selects, in ascending order. The sample from `pool` is
     /// determined by the seed and `place`, which holds the index of the scenario table and its
-    /// occurrence number. Fractions are relative to `all`.
+    /// occurrence number. Fractions are relative to `population`.
     ///
     /// # Errors
     /// Fails if the pool is too small or a listed member does not exist.
@@ -53,7 +53,7 @@ impl Chooser {
         selector: &Selector,
         place: (usize, u64),
         pool: &[usize],
-        all: usize,
+        population: usize,
     ) -> Result<Vec<usize>, String> {
         let mut chosen = match selector {
             Selector::Ids(ids) => match ids.iter().find(|member| **member >= self.taken.len()) {
@@ -66,18 +66,20 @@ impl Chooser {
             }
             Selector::Count(count) => self.sample_unnamed(place, pool, *count),
             Selector::Fraction(share) => {
-                let count = ((all as f64 * share).round() as usize).max(1);
+                let count = ((population as f64 * share).round() as usize).max(1);
                 self.sample_unnamed(place, pool, count)
             }
         };
         chosen.sort_unstable();
         chosen.dedup();
+
         for member in &chosen {
             self.taken[*member] = true;
         }
         Ok(chosen)
     }
 
+    /// Like [`sample`](Self::sample), but takes named members last.
     fn sample_unnamed(&self, place: (usize, u64), pool: &[usize], count: usize) -> Vec<usize> {
         let mut ranked = self.sample(place, pool, pool.len());
         ranked.sort_by_key(|member| self.named.contains(member));

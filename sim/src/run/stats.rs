@@ -20,6 +20,7 @@ pub(super) struct Stats {
     met: Views,
     /// Per observer, the subjects that it stopped seeing as live while they were disturbed.
     gone: Views,
+    /// Number of state changes in which both observer and subject were healthy.
     healthy: u64,
     /// Per member, the time at which it joined after its last start. A member does not declare
     /// peers down until it has joined.
@@ -94,7 +95,7 @@ impl Stats {
     /// Records that a restart is about to end the wait for the detection of a crash.
     pub(super) fn on_restart(&mut self, member: usize, truth: &GroundTruth, now: Mono) {
         let waiting =
-            self.crashes.get(&member).into_iter().flat_map(|it| self.waiting(it, truth, now));
+            self.crashes.get(&member).into_iter().flat_map(|crash| self.waiting(crash, truth, now));
         let longest = waiting.map(|(_, waited)| waited).max().unwrap_or_default();
         self.unnoticed_at_restart = self.unnoticed_at_restart.max(longest);
     }
@@ -112,7 +113,7 @@ impl Stats {
     pub(super) fn on_exit(
         &mut self,
         member: usize,
-        crash: bool,
+        has_crashed: bool,
         truth: &GroundTruth,
         views: &Views,
         now: Mono,
@@ -121,7 +122,8 @@ impl Stats {
         for crash in self.crashes.values_mut() {
             crash.waiting[member] = false;
         }
-        if crash {
+
+        if has_crashed {
             let should_detect = |observer: usize| {
                 observer != member
                     && truth.is_healthy(observer, now)
@@ -148,9 +150,11 @@ impl Stats {
             Removal::Legitimate => {}
             Removal::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
             Removal::False => {
-                self.removals.pairs += u64::from(self.removed.set(observer, subject, true, now))
+                let is_new_pair = self.removed.set(observer, subject, true, now);
+                self.removals.pairs += u64::from(is_new_pair);
             }
         }
+
         if epoch < truth.facts[subject].first_epoch {
             self.met.set(observer, subject, false, now);
         }
@@ -168,25 +172,27 @@ impl Stats {
         if !live {
             self.record_detection(observer, subject, truth, now);
         }
+
         // Records from an earlier incarnation are irrelevant to the current incarnation.
         let first_sight = if live {
             self.met.set(observer, subject, true, now)
         } else {
             !self.met.live(observer, subject)
         };
-        let fact = &truth.facts[observer];
-        if first_sight || !fact.correct || !fact.is_running() || fact.left.is_some() {
+        if first_sight || !truth.facts[observer].is_present() {
             return;
         }
+
         // If a member went down while disturbed, attribute its return to the same disturbance,
         // however late it is.
-        let returns =
-            self.gone.set(observer, subject, !live && truth.is_disturbed(subject, now), now)
-                && live;
-        let disturbed = truth.is_disturbed(subject, now) || returns;
+        let is_disturbed = truth.is_disturbed(subject, now);
+        let gone_changed = self.gone.set(observer, subject, !live && is_disturbed, now);
+        let returns = gone_changed && live;
+
+        let fact = &truth.facts[subject];
         if truth.is_healthy(observer, now) && truth.is_healthy(subject, now) && !returns {
             self.healthy += 1;
-        } else if truth.facts[subject].correct && truth.facts[subject].is_running() && disturbed {
+        } else if fact.correct && fact.is_running() && (is_disturbed || returns) {
             let seen = self.disturbed.entry(subject).or_insert_with(|| vec![0; truth.facts.len()]);
             seen[observer] = seen[observer].saturating_add(1);
         }
@@ -200,9 +206,13 @@ impl Stats {
         now: Mono,
     ) {
         let Some(crash) = self.crashes.get_mut(&subject) else { return };
-        if core::mem::take(&mut crash.waiting[observer]) && truth.is_healthy(observer, now) {
-            self.detected
-                .extend(self.joined[observer].map(|joined| now.since(crash.at.max(joined))));
+        let was_waiting = core::mem::take(&mut crash.waiting[observer]);
+
+        if was_waiting
+            && truth.is_healthy(observer, now)
+            && let Some(joined) = self.joined[observer]
+        {
+            self.detected.push(now.since(crash.at.max(joined)));
         }
     }
 
@@ -274,21 +284,29 @@ impl Stats {
     /// Returns the send rates of correct members in bytes per second, and the mean number of bytes
     /// they sent.
     pub(super) fn traffic(&self, truth: &GroundTruth, world: &World) -> (Rates, f64) {
-        let correct =
-            self.before.iter().enumerate().filter(|(member, _)| truth.facts[*member].correct);
-        let sent = correct
-            .map(|(member, (sent, ran))| (world.sent(member) - sent, world.uptime(member) - *ran));
-        let sent = sent.filter(|(_, ran)| !ran.is_zero());
-        let sent: Vec<_> = sent.map(|(bytes, ran)| (bytes as f64, ran.as_secs_f64())).collect();
-        let mut rates: Vec<_> = sent.iter().map(|(bytes, ran)| bytes / ran).collect();
+        let mut sent = Vec::new();
+        let mut rates = Vec::new();
+        for (member, (sent_before, uptime_before)) in self.before.iter().enumerate() {
+            if !truth.facts[member].correct {
+                continue;
+            }
+
+            let bytes = (world.sent(member) - sent_before) as f64;
+            let uptime = world.uptime(member) - *uptime_before;
+            if !uptime.is_zero() {
+                sent.push(bytes);
+                rates.push(bytes / uptime.as_secs_f64());
+            }
+        }
         rates.sort_by(f64::total_cmp);
+
         let mean = |sum: f64| if sent.is_empty() { 0.0 } else { sum / sent.len() as f64 };
         let rates = Rates {
             mean: round(mean(rates.iter().sum())),
             p99: round(quantile(&rates, 0.99).unwrap_or(0.0)),
             max: round(quantile(&rates, 1.0).unwrap_or(0.0)),
         };
-        (rates, mean(sent.iter().map(|(bytes, _)| bytes).sum()))
+        (rates, mean(sent.iter().sum()))
     }
 }
 

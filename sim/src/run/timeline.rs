@@ -30,6 +30,7 @@ pub(super) fn occurrences(scenario: &Scenario, rng: CounterRng) -> Vec<Occurrenc
                 .map(move |(t, nth)| Occurrence { t, entry, nth })
         })
         .collect();
+
     occurrences.sort_by_key(|occurrence| (occurrence.t, occurrence.entry, occurrence.nth));
     occurrences
 }
@@ -45,13 +46,15 @@ pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usiz
 
 /// Returns the time at which the last fault or time-limited adversary ends.
 pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
-    let faults = occurrences.iter().filter(|it| !scenario.at[it.entry].action.is_workload());
+    let faults =
+        occurrences.iter().filter(|occurrence| !scenario.at[occurrence.entry].action.is_workload());
     let ends = faults.map(|occurrence| match &scenario.at[occurrence.entry].action {
         // Certificate expiry is a separate disturbance that the runner schedules. It lasts until
         // peers may drop the member.
         Action::Certificate { .. } => occurrence.t,
         action => occurrence.t + action.span().unwrap_or_default(),
     });
+
     let stops = scenario.adversary.iter().filter_map(|adversary| adversary.until);
     ends.chain(stops).max().unwrap_or_default().min(scenario.until)
 }
@@ -59,11 +62,13 @@ pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) 
 fn occurrence_times(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duration> {
     let Some(every) = at.every else { return vec![at.t] };
     let end = at.until.unwrap_or(end);
+
     let mut times = Vec::new();
     let mut t = at.t;
     for n in 0.. {
-        let bits = exponential(rng.bits(Decision::Arrival, entry, 0, n));
-        let gap = (every.as_nanos() * u128::from(bits)) >> 32;
+        // Gaps are exponentially distributed. The factor is in units of 2⁻³².
+        let factor = exponential(rng.bits(Decision::Arrival, entry, 0, n));
+        let gap = (every.as_nanos() * u128::from(factor)) >> 32;
         t += Duration::from_nanos(u64::try_from(gap).unwrap_or(u64::MAX));
         if t >= end {
             break;

@@ -17,7 +17,8 @@ pub struct At {
     /// Time at which repetition stops, or `None` for the end of the run.
     #[serde(default, with = "value::duration")]
     pub until: Option<Duration>,
-    /// Whether the action may affect none of its members. Otherwise that is an error, unless it repeats.
+    /// Whether the action may have no effect. If not, an action that affects none of its members is
+    /// an error, unless it repeats.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub optional: bool,
     /// The action to perform.
@@ -205,6 +206,7 @@ impl Action {
             Self::Revoke { members, to } => (Some(members), to.as_ref()),
             Self::Send { members, to, .. } => (Some(members), Some(to)),
         };
+
         let keyed = [(".members", members), (".to", to)].into_iter();
         keyed.filter_map(|(key, selector)| Some((key.to_owned(), selector?))).collect()
     }

@@ -15,7 +15,8 @@ pub(super) fn find(name: &str) -> Option<&'static str> {
 /// Returns the advice to append to an error about a missing file.
 pub(super) fn hint(name: &str) -> String {
     let scored = BUNDLED.iter().map(|(bundled, _)| (strsim::jaro(name, bundled), bundled));
-    match scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score >= SIMILARITY_MIN) {
+    let best = scored.max_by(|a, b| a.0.total_cmp(&b.0));
+    match best.filter(|(score, _)| *score >= SIMILARITY_MIN) {
         Some((_, closest)) => format!("; did you mean the bundled scenario `{closest}`?"),
         None => "; `ifrit-sim list` shows the bundled scenarios".to_owned(),
     }

@@ -64,6 +64,7 @@ impl<'a> Document<'a> {
         let root = self.root.get_ref().iter();
         let mut pending: Vec<_> =
             root.map(|(name, value)| (name.to_string(), value.get_ref())).collect();
+
         while let Some((key, value)) = pending.pop() {
             let name = key.rsplit('.').next().unwrap_or(&key);
             match value {
@@ -73,18 +74,14 @@ impl<'a> Document<'a> {
                     return Err(self.error(&key, "must be a string"));
                 }
                 DeValue::Table(table) => {
-                    pending.extend(
-                        table
-                            .iter()
-                            .map(|(name, value)| (format!("{key}.{name}"), value.get_ref())),
-                    );
+                    for (name, value) in table.iter() {
+                        pending.push((format!("{key}.{name}"), value.get_ref()));
+                    }
                 }
                 DeValue::Array(list) if lists.contains(&name) => {
-                    pending.extend(
-                        list.iter()
-                            .enumerate()
-                            .map(|(i, value)| (format!("{key}[{i}]"), value.get_ref())),
-                    );
+                    for (i, value) in list.iter().enumerate() {
+                        pending.push((format!("{key}[{i}]"), value.get_ref()));
+                    }
                 }
                 DeValue::Array(_) => return Err(self.error(&key, "must not be a list")),
                 _ => {}
@@ -108,17 +105,16 @@ impl<'a> Document<'a> {
         let quoted: Vec<_> = message.split('`').skip(1).step_by(2).collect();
         let child =
             |name| if path.is_empty() { String::from(name) } else { format!("{path}.{name}") };
+
         // toml checks the keys of struct variants itself, and words the error differently.
         if let Some(rest) = message.strip_prefix("unexpected keys in table: ")
             && let Some((unknown, known)) = rest.split_once(", available keys: ")
         {
             let name = unknown.split(", ").next().unwrap_or(unknown);
-            return self.unknown_key(
-                &child(name),
-                name,
-                &known.split_terminator(", ").collect::<Vec<_>>(),
-            );
+            let known: Vec<_> = known.split_terminator(", ").collect();
+            return self.unknown_key(&child(name), name, &known);
         }
+
         match (message.split(" `").next(), &quoted[..]) {
             (Some("missing field"), [name]) => self.error(&child(*name), "is missing"),
             (Some(kind @ ("unknown field" | "unknown variant")), [name, known @ ..]) => {
@@ -162,13 +158,16 @@ impl<'a> Document<'a> {
 
     /// Returns the byte offset of `key`, or `Err` with the offset of its nearest ancestor.
     fn locate(&self, key: &str) -> Result<usize, usize> {
-        let (mut table, mut array) = (Some(self.root.get_ref()), None);
+        let mut table = Some(self.root.get_ref());
+        let mut array = None;
         let mut offset = 0;
+
         for segment in key.split(['.', '[']) {
             let value: &DeValue<'_> = if let Some(index) = segment.strip_suffix(']') {
                 let index: usize = index.parse().map_err(|_| offset)?;
                 let element: &Spanned<DeValue<'_>> =
                     array.and_then(|array: &[_]| array.get(index)).ok_or(offset)?;
+
                 // An entry of an array of tables starts at its first key, not at its header.
                 let keys = element.get_ref().as_table().into_iter().flat_map(DeTable::keys);
                 offset =
@@ -180,6 +179,7 @@ impl<'a> Document<'a> {
                 offset = name.span().start;
                 value.get_ref()
             };
+
             table = value.as_table();
             array = value.as_array().map(AsRef::as_ref);
         }

@@ -104,7 +104,8 @@ pub struct NetworkParams {
     /// Fraction of members that may be Byzantine.
     #[serde(deserialize_with = "value::fraction")]
     pub p_byz: Option<f64>,
-    /// The accepted probability that a member has too many Byzantine predecessors. Defaults to the CA's.
+    /// The accepted probability that a member has too many Byzantine predecessors. Defaults to the
+    /// CA's.
     #[serde(deserialize_with = "value::fraction")]
     pub epsilon: Option<f64>,
     /// The number of rings, as an alternative to `p_byz` and `epsilon`.
@@ -210,11 +211,13 @@ impl Scenario {
         if let Some(text) = bundled::find(&file).filter(|_| !path.is_file()) {
             return Ok(text.to_owned());
         }
+
         let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
         let bytes = std::fs::read(path).map_err(|failure| {
             let hint = if path.exists() { String::new() } else { bundled::hint(&file) };
             error(format!("{failure}{hint}"))
         })?;
+
         if bytes.starts_with(&ifrit_core::recorder::MAGIC) || bytes.starts_with(b"{") {
             return Err(error("this is a trace, not a scenario: use `replay` or `report`".into()));
         }
@@ -245,6 +248,7 @@ impl Scenario {
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
         let members =
             params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));
+
         NetworkSpec {
             members,
             byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),
@@ -285,28 +289,38 @@ impl Scenario {
     /// # Errors
     /// Fails if the run starts converged, but the members cannot converge even over perfect links.
     pub fn world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
-        let setup = || self.setup(seed, newcomers);
-        // If the scenario's links are too poor to converge, they become so when the run starts.
-        let perfect = || Setup {
-            latency: Latency::Fixed(Duration::from_micros(100)),
-            loss_ppm: 0,
-            ..setup()
-        };
         let mut world = match self.start {
-            Start::Converged => World::try_converged(setup()).or_else(|_| World::try_converged(perfect())).map_err(|_| {
-                self.error(Line(0), "start", "the members do not converge with these parameters; use \"bootstrap\" to see why")
-            })?,
-            Start::Bootstrap => World::bootstrap(setup()),
+            Start::Converged => self.converged_world(seed, newcomers)?,
+            Start::Bootstrap => World::bootstrap(self.setup(seed, newcomers)),
         };
+
         world.net.conditions.latency = self.links.latency;
         world.net.conditions.loss_ppm = ppm(self.links.loss);
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
         world.net.conditions.reorder_ppm = ppm(self.links.reorder);
         world.net.conditions.bandwidth = self.links.bandwidth;
+
         if let Some(cpu) = self.cpu {
             world.limit_cpu(cpu);
         }
         Ok(world)
+    }
+
+    /// Creates a world in which all views are complete. If the scenario's links are too poor for
+    /// that, the members converge over perfect links instead.
+    fn converged_world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
+        if let Ok(world) = World::try_converged(self.setup(seed, newcomers)) {
+            return Ok(world);
+        }
+
+        let perfect = Setup {
+            latency: Latency::Fixed(Duration::from_micros(100)),
+            loss_ppm: 0,
+            ..self.setup(seed, newcomers)
+        };
+        let reason =
+            "the members do not converge with these parameters; use \"bootstrap\" to see why";
+        World::try_converged(perfect).map_err(|_| self.error(Line(0), "start", reason))
     }
 
     /// Creates an error for the given line of the scenario file.

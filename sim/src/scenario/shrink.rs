@@ -38,32 +38,39 @@ pub fn shrink(
 ) -> ShrinkResult {
     let mut best = scenario;
     best.expect.retain(|key| failures.contains(&format!("expect.{key}")));
-    let mut left = runs;
+
+    let mut runs_left = runs;
     let mut passes = PASSES.iter().cycle();
     let mut stalled_passes = 0;
     while stalled_passes < PASSES.len() {
         let pass = passes.next().expect("cycle is infinite");
         let mut progressed = false;
+
         // After each accepted change, rebuild the candidate list and continue at the same index.
         let mut skip = 0;
-        while let Some((what, smaller)) = pass(&best).into_iter().nth(skip) {
-            if left == 0 {
+        while let Some((change, smaller)) = pass(&best).into_iter().nth(skip) {
+            if runs_left == 0 {
                 return ShrinkResult { scenario: best, runs, is_minimal: false };
             }
-            left -= 1;
+            runs_left -= 1;
+
             if !fails(&smaller).is_superset(failures) {
                 skip += 1;
                 continue;
             }
-            on_progress(&what, &smaller);
+
+            on_progress(&change, &smaller);
             best = smaller;
             progressed = true;
         }
+
         stalled_passes = if progressed { 0 } else { stalled_passes + 1 };
     }
-    ShrinkResult { scenario: best, runs: runs - left, is_minimal: true }
+
+    ShrinkResult { scenario: best, runs: runs - runs_left, is_minimal: true }
 }
 
+/// Smaller scenarios, each with a description of what was removed.
 type Candidates = Vec<(String, Scenario)>;
 
 const PASSES: &[fn(&Scenario) -> Candidates] =
@@ -77,8 +84,8 @@ fn changed(from: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenar
 }
 
 fn end(scenario: &Scenario) -> Candidates {
-    let shorter = |part: u32| {
-        let secs = (scenario.until.as_secs() * u64::from(part)).div_ceil(8).max(1);
+    let shorter = |eighths: u32| {
+        let secs = (scenario.until.as_secs() * u64::from(eighths)).div_ceil(8).max(1);
         let until = Duration::from_secs(secs).min(scenario.until);
         Some((format!("the time after {secs} s"), changed(scenario, |to| to.until = until)?))
     };
@@ -87,15 +94,16 @@ fn end(scenario: &Scenario) -> Candidates {
 
 fn timeline(scenario: &Scenario) -> Candidates {
     let without = |entry: usize| {
-        let what = format!("{} at {:?}", scenario.at[entry].action.name(), scenario.at[entry].t);
-        Some((what, changed(scenario, |to| drop(to.at.remove(entry)))?))
+        let at = &scenario.at[entry];
+        let label = format!("{} at {:?}", at.action.name(), at.t);
+        Some((label, changed(scenario, |to| drop(to.at.remove(entry)))?))
     };
     (0..scenario.at.len()).filter_map(without).collect()
 }
 
 fn links(scenario: &Scenario) -> Candidates {
-    let set = |what: &str, change: fn(&mut LinkConditions)| {
-        Some((what.to_owned(), changed(scenario, |to| change(&mut to.links))?))
+    let set = |label: &str, change: fn(&mut LinkConditions)| {
+        Some((label.to_owned(), changed(scenario, |to| change(&mut to.links))?))
     };
     let changes = [
         set("loss", |links| links.loss = 0.0),
@@ -109,69 +117,58 @@ fn links(scenario: &Scenario) -> Candidates {
 
 fn adversaries(scenario: &Scenario) -> Candidates {
     let without = |entry: usize| {
-        let what = scenario.adversary[entry].strategy.clone();
-        Some((what, changed(scenario, |to| drop(to.adversary.remove(entry)))?))
+        let label = scenario.adversary[entry].strategy.clone();
+        Some((label, changed(scenario, |to| drop(to.adversary.remove(entry)))?))
     };
     (0..scenario.adversary.len()).filter_map(without).collect()
 }
 
 fn members(scenario: &Scenario) -> Candidates {
-    let all = scenario.members;
-    let fewer = |members: usize| {
+    let fewer_members = |members: usize| {
         Some((format!("members beyond {members}"), changed(scenario, |to| to.members = members)?))
     };
     let fewer_rings = |rings: u8| {
-        let params = |to: &mut Scenario| to.network_params.rings = Some(rings);
-        (scenario.network_spec().rings.is_none_or(|now| rings < now))
-            .then(|| Some((format!("rings beyond {rings}"), changed(scenario, params)?)))?
+        if scenario.network_spec().rings.is_some_and(|current| rings >= current) {
+            return None;
+        }
+        let smaller = changed(scenario, |to| to.network_params.rings = Some(rings))?;
+        Some((format!("rings beyond {rings}"), smaller))
     };
-    let sizes = [all / 4, all / 2, all * 3 / 4, all.saturating_sub(1)]
+
+    let size = scenario.members;
+    [size / 4, size / 2, size * 3 / 4, size.saturating_sub(1)]
         .into_iter()
-        .filter(|fewer| *fewer > 0);
-    sizes.filter_map(fewer).chain([1, 3, 5, 7, 11].into_iter().filter_map(fewer_rings)).collect()
+        .filter(|members| *members > 0)
+        .filter_map(fewer_members)
+        .chain([1, 3, 5, 7, 11].into_iter().filter_map(fewer_rings))
+        .collect()
 }
 
 /// Halves and rounds the remaining counts, times and rates.
 fn numbers(scenario: &Scenario) -> Candidates {
     let mut candidates = Vec::new();
-    for entry in 0..scenario.at.len() {
-        let what = format!("of {} at {:?}", scenario.at[entry].action.name(), scenario.at[entry].t);
-        candidates.extend(
-            changed(scenario, |to| fewer(selector(&mut to.at[entry].action)))
-                .map(|to| (format!("members {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| halve(span(&mut to.at[entry].action)))
-                .map(|to| (format!("half the duration {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| to.at[entry].t = earlier(to.at[entry].t))
-                .map(|to| (format!("the delay {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| to.at[entry].every = None)
-                .map(|to| (format!("repetition {what}"), to)),
-        );
+    let mut add = |label: String, change: &dyn Fn(&mut Scenario)| {
+        if let Some(smaller) = changed(scenario, change) {
+            candidates.push((label, smaller));
+        }
+    };
+
+    for (i, at) in scenario.at.iter().enumerate() {
+        let entry = format!("{} at {:?}", at.action.name(), at.t);
+        add(format!("members of {entry}"), &|to| fewer(selector(&mut to.at[i].action)));
+        add(format!("half the duration of {entry}"), &|to| halve(span(&mut to.at[i].action)));
+        add(format!("the delay of {entry}"), &|to| to.at[i].t = earlier(at.t));
+        add(format!("repetition of {entry}"), &|to| to.at[i].every = None);
     }
-    for entry in 0..scenario.adversary.len() {
-        let what = format!("of {}", scenario.adversary[entry].strategy);
-        candidates.extend(
-            changed(scenario, |to| fewer(Some(&mut to.adversary[entry].members)))
-                .map(|to| (format!("members {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| to.adversary[entry].from = Duration::ZERO)
-                .map(|to| (format!("the delay {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| to.adversary[entry].until = None)
-                .map(|to| (format!("the end time {what}"), to)),
-        );
-        candidates.extend(
-            changed(scenario, |to| to.adversary[entry].params.clear())
-                .map(|to| (format!("parameters {what}"), to)),
-        );
+
+    for (i, adversary) in scenario.adversary.iter().enumerate() {
+        let strategy = &adversary.strategy;
+        add(format!("members of {strategy}"), &|to| fewer(Some(&mut to.adversary[i].members)));
+        add(format!("the delay of {strategy}"), &|to| to.adversary[i].from = Duration::ZERO);
+        add(format!("the end time of {strategy}"), &|to| to.adversary[i].until = None);
+        add(format!("parameters of {strategy}"), &|to| to.adversary[i].params.clear());
     }
+
     candidates
 }
 

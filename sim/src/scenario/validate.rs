@@ -31,6 +31,7 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
     if document.deserialize::<Version>()?.format != 1 {
         return Err(document.error("format", "this program reads format 1"));
     }
+
     let mut scenario =
         match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, STRINGS)) {
             // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
@@ -42,11 +43,14 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
             (_, Err(error)) | (Err(error), _) => return Err(error),
             (Ok(scenario), Ok(())) => scenario,
         };
-    if !(1..=MEMBERS_MAX).contains(&scenario.members)
-        || members.is_some_and(|n| !(1..=MEMBERS_MAX).contains(&n))
+
+    let allowed = 1..=MEMBERS_MAX;
+    if !allowed.contains(&scenario.members)
+        || members.is_some_and(|count| !allowed.contains(&count))
     {
         return Err(document.error("members", format!("must be from 1 to {MEMBERS_MAX}")));
     }
+
     scenario.file = file.into();
     scenario.members = members.unwrap_or(scenario.members);
     for (i, adversary) in scenario.adversary.iter_mut().enumerate() {
@@ -55,6 +59,7 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
     for (i, at) in scenario.at.iter_mut().enumerate() {
         at.line = document.line(&format!("at[{i}]"));
     }
+
     Validator { document, scenario: &scenario }.validate()?;
     Ok(scenario)
 }
@@ -69,6 +74,7 @@ impl Validator<'_> {
         let scenario = self.scenario;
         self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
         self.ensure(scenario.links.bandwidth != Some(0), "links.bandwidth", "must be above 0")?;
+
         match scenario.cpu {
             Some(Cpu::Share(share)) => {
                 self.ensure(share > 0.0, "cpu.share", "must be above 0")?;
@@ -80,14 +86,17 @@ impl Validator<'_> {
             }
             None => {}
         }
+
         for (i, adversary) in scenario.adversary.iter().enumerate() {
             self.adversary(&format!("adversary[{i}]"), adversary)?;
         }
         for (i, at) in scenario.at.iter().enumerate() {
             self.at(&format!("at[{i}]"), at)?;
         }
+
         self.invariants("expect.violations", &scenario.expect.violations)?;
         self.invariants("expect.violations_allowed", &scenario.expect.violations_allowed)?;
+
         if let Err(error) = scenario.network() {
             let is_default = scenario.network_params == Default::default();
             let key = if is_default { "members" } else { "network_params" };
@@ -105,12 +114,14 @@ impl Validator<'_> {
                 &known,
             ));
         };
+
         let mut known: Vec<_> = strategy.params.iter().map(|(name, ..)| *name).collect();
         known.retain(|name| !PLACEMENT_PARAMS.contains(name));
         known.extend(PLACEMENT_PARAMS);
         if let Some(name) = adversary.params.keys().find(|name| !known.contains(&name.as_str())) {
             return Err(self.document.unknown_key(&format!("{key}.params.{name}"), name, &known));
         }
+
         self.interval(key, "from", adversary.from, adversary.until)?;
         self.selector(&format!("{key}.members"), &adversary.members)
     }
@@ -118,6 +129,7 @@ impl Validator<'_> {
     fn at(&self, key: &str, at: &At) -> Result<(), Error> {
         self.interval(key, "t", at.t, at.until)?;
         self.ensure(at.every != Some(Duration::ZERO), &format!("{key}.every"), "must be above 0")?;
+
         if let Some(every) = at.every {
             let span = at.until.unwrap_or(self.scenario.until) - at.t;
             let joins = match at.action {
@@ -130,8 +142,10 @@ impl Validator<'_> {
             );
             self.ensure(repetitions <= REPETITIONS_MAX, &format!("{key}.every"), &reason)?;
         }
+
         let reason = "requires `every`; to end an action, use `for`";
         self.ensure(at.until.is_none() || at.every.is_some(), &format!("{key}.until"), reason)?;
+
         self.action(&format!("{key}.do.{}", at.action.name()), &at.action)
     }
 
@@ -153,10 +167,11 @@ impl Validator<'_> {
             }
             _ => {}
         }
-        action
-            .selectors()
-            .into_iter()
-            .try_for_each(|(field, selector)| self.selector(&format!("{key}{field}"), selector))
+
+        for (field, selector) in action.selectors() {
+            self.selector(&format!("{key}{field}"), selector)?;
+        }
+        Ok(())
     }
 
     /// Checks that an interval lies within the run and is not empty.
@@ -169,6 +184,7 @@ impl Validator<'_> {
     ) -> Result<(), Error> {
         let too_late = "is after the scenario's end";
         self.ensure(start <= self.scenario.until, &format!("{key}.{start_key}"), too_late)?;
+
         let Some(until) = until else { return Ok(()) };
         self.ensure(until <= self.scenario.until, &format!("{key}.until"), too_late)?;
         self.ensure(until > start, &format!("{key}.until"), &format!("must be after `{start_key}`"))
@@ -202,9 +218,9 @@ impl Validator<'_> {
     }
 
     fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
-        let all = invariant::all();
+        let invariants = invariant::all();
         let known: Vec<_> =
-            all.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
+            invariants.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
         match names.iter().position(|name| !known.contains(&name.as_str())) {
             Some(i) => Err(self.document.unknown_value(&format!("{key}[{i}]"), &names[i], &known)),
             None => Ok(()),

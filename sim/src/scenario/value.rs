@@ -11,7 +11,7 @@ use serde::{
     },
 };
 
-/// A visitor that parses a string with the given function.
+/// A visitor that parses a string, given a description of what it expects and a parser.
 struct Parsed<T>(&'static str, fn(&str) -> Option<T>);
 
 impl<T> Visitor<'_> for Parsed<T> {
@@ -59,14 +59,14 @@ pub(super) mod signed_ms {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
-        deserializer.deserialize_str(Parsed(
-            r#"a duration in quotes, such as "5s" or "-2m""#,
-            |text| {
-                let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-                let ms = i64::try_from(parse_duration(magnitude)?.as_millis()).ok()?;
-                Some(sign * ms)
-            },
-        ))
+        let expected = r#"a duration in quotes, such as "5s" or "-2m""#;
+        deserializer.deserialize_str(Parsed(expected, parse))
+    }
+
+    fn parse(text: &str) -> Option<i64> {
+        let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+        let ms = i64::try_from(parse_duration(magnitude)?.as_millis()).ok()?;
+        Some(sign * ms)
     }
 }
 
@@ -116,11 +116,9 @@ pub(super) mod seeds {
         seeds: &[u64],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
+        let is_range = |from: u64| seeds.iter().copied().eq((from..=u64::MAX).take(seeds.len()));
         match seeds {
-            [from, ..]
-                if seeds.len() > 8
-                    && seeds.iter().copied().eq((*from..=u64::MAX).take(seeds.len())) =>
-            {
+            [from, ..] if seeds.len() > 8 && is_range(*from) => {
                 Range { from: *from, count: seeds.len() as u64 }.serialize(serializer)
             }
             _ => seeds.serialize(serializer),
@@ -154,6 +152,7 @@ pub(super) mod seeds {
                     "count {count} exceeds the maximum of {COUNT_MAX}"
                 )));
             }
+
             let end = from
                 .checked_add(count)
                 .ok_or_else(|| de::Error::custom("seeds must be below 2⁶⁴"))?;
@@ -200,6 +199,7 @@ pub(super) mod latency {
                 (Kind::Exp, [Some(min), Some(mean), Some(max), None])
             }
         };
+
         let [min, mean, max, value] = spans.map(|span| span.map(Span));
         Table { kind, min, mean, max, value }.serialize(serializer)
     }
@@ -209,6 +209,7 @@ pub(super) mod latency {
     ) -> Result<Latency, D::Error> {
         let Table { kind, min, mean, max, value } = Table::deserialize(deserializer)?;
         let spans = [min, mean, max, value].map(|span| span.map(|span| span.0));
+
         let latency = match (kind, spans) {
             _ if !spans[..3].iter().flatten().is_sorted() => {
                 Err("min, mean and max must be in ascending order")

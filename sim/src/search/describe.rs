@@ -12,10 +12,11 @@ use std::fmt::Write as _;
 pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     let mut playout = Playout::new(plan, &mut Networks::new());
     let mut text = setting(plan, &playout);
-    for (at, step) in plan.steps.iter().enumerate() {
-        writeln!(text, "{}. {}", at + 1, sentence(&playout, *step))
+    for (index, step) in plan.steps.iter().enumerate() {
+        writeln!(text, "{}. {}", index + 1, sentence(&playout, *step))
             .expect("writing to a String cannot fail");
     }
+
     let mut transcript = Transcript::new(&playout.world, "Member observations", "");
     while playout.advance() {
         transcript.update(&playout.world);
@@ -25,12 +26,13 @@ pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
         writeln!(text, "\n{}", transcript.finish(&playout.world))
             .expect("writing to a String cannot fail");
     }
+
     let harm = playout.result.harm;
     match &harm {
         None => text += "All guarantees hold.",
         Some(Harm { at, observer, subject, kind }) => {
             let (observer, subject) = (letter(*observer), letter(*subject));
-            let what = match kind {
+            let problem = match kind {
                 HarmKind::Removal => format!("reports {subject} down although it is correct"),
                 HarmKind::HiddenCrash => format!("still lists {subject}, which has crashed"),
                 HarmKind::HiddenMember => format!("does not list {subject} although it is correct"),
@@ -38,12 +40,13 @@ pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
                 HarmKind::NotReady => "has not joined, or still waits for values".into(),
                 HarmKind::Divergence => format!("and {subject} still have different digests"),
             };
-            text += &format!("After {:.2} s, {observer} {what}.", at.as_secs_f64());
+            text += &format!("After {:.2} s, {observer} {problem}.", at.as_secs_f64());
         }
     }
     (text, harm)
 }
 
+/// Lists members in prose, as in "A, B and C".
 fn names(members: impl IntoIterator<Item = usize>) -> String {
     let names: Vec<String> = members.into_iter().map(|member| letter(member).to_string()).collect();
     match names.split_last() {
@@ -53,21 +56,25 @@ fn names(members: impl IntoIterator<Item = usize>) -> String {
     }
 }
 
+/// Describes the world of a plan: its size, attackers, clocks, loss and values.
 fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
-    let (roles, params) = (&playout.roles, playout.world.params());
+    let roles = &playout.roles;
+    let params = playout.world.params();
     let members = roles.correct.len() + roles.liars.len();
     let ring = plan.world[plan::RING] % params.rings;
-    let off = SPREADS[usize::from(plan.world[plan::SPREAD])] / 1000;
+
+    let skew = SPREADS[usize::from(plan.world[plan::SPREAD])] / 1000;
     let whose = match plan.world[plan::WHOSE] {
         0 | 1 => names([roles.victim]),
         4 => names([roles.distant(plan)]),
         _ => "every second correct member other than the victim".into(),
     };
-    let clocks = match (off, plan.world[plan::WHOSE]) {
+    let clocks = match (skew, plan.world[plan::WHOSE]) {
         (0, _) => "All clocks agree.".into(),
-        (off, 0 | 2) => format!("The clock of {whose} is {off} s behind."),
-        (off, _) => format!("The clock of {whose} is {off} s ahead."),
+        (skew, 0 | 2) => format!("The clock of {whose} is {skew} s behind."),
+        (skew, _) => format!("The clock of {whose} is {skew} s ahead."),
     };
+
     let loss = match LOSSES[usize::from(plan.world[plan::LOSS])] / 10_000 {
         0 => String::new(),
         percent => format!(" {percent} % of all packets are lost."),
@@ -85,8 +92,28 @@ fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
     )
 }
 
+/// Describes a step and its schedule.
 fn sentence(playout: &Playout<'_>, step: Step) -> String {
-    let what = match Kind::of(step[plan::KIND]) {
+    let kind = Kind::of(step[plan::KIND]);
+    let action = action(playout, step);
+    let first = match FIRSTS[usize::from(step[plan::FIRST])] {
+        0 => "At the start".into(),
+        first => format!("After {}Δ", eighths(first)),
+    };
+
+    match PERIODS[usize::from(step[plan::EVERY])] {
+        0 => format!("{first} {action}."),
+        _ if kind.is_fault() && !kind.toggles() => format!("{first} {action}."),
+        period if kind.toggles() => {
+            format!("{first} {action}; this toggles every {}Δ.", eighths(period))
+        }
+        period => format!("{first}, and then every {}Δ, {action}.", eighths(period)),
+    }
+}
+
+/// Describes what happens in a step.
+fn action(playout: &Playout<'_>, step: Step) -> String {
+    match Kind::of(step[plan::KIND]) {
         Kind::Note => note(playout, step),
         Kind::Accuse => accuse(playout, step),
         Kind::Replay => {
@@ -97,12 +124,14 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
             )
         }
         Kind::Silence => {
-            let (what, from) = (Playout::withheld(step), recipients(playout, step));
-            format!("{} withholds {what} from {from}", speaker(playout, step))
+            let traffic = Playout::withheld(step);
+            let from = recipients(playout, step);
+            format!("{} withholds {traffic} from {from}", speaker(playout, step))
         }
         Kind::Frame => {
-            let (what, to) = (playout.frames(step).0, recipients(playout, step));
-            format!("{} sends {what} to {to}", speaker(playout, step))
+            let (frames, _) = playout.frames(step);
+            let to = recipients(playout, step);
+            format!("{} sends {frames} to {to}", speaker(playout, step))
         }
         Kind::Alarm => {
             let named =
@@ -142,22 +171,10 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
             "a correct member joins, also through Byzantine contacts".into()
         }
         Kind::Join => "a correct member joins".into(),
-    };
-    let first = match FIRSTS[usize::from(step[plan::FIRST])] {
-        0 => "At the start".into(),
-        first => format!("After {}Δ", eighths(first)),
-    };
-    let kind = Kind::of(step[plan::KIND]);
-    match PERIODS[usize::from(step[plan::EVERY])] {
-        0 => format!("{first} {what}."),
-        _ if kind.is_fault() && !kind.toggles() => format!("{first} {what}."),
-        period if kind.toggles() => {
-            format!("{first} {what}; this toggles every {}Δ.", eighths(period))
-        }
-        period => format!("{first}, and then every {}Δ, {what}.", eighths(period)),
     }
 }
 
+/// Formats a number of eighths as a factor that precedes Δ.
 fn eighths(count: u32) -> String {
     match count {
         1 => "⅛ ".into(),
@@ -192,21 +209,23 @@ fn side(playout: &Playout<'_>, step: Step, near: bool, far: bool) -> String {
 }
 
 fn note(playout: &Playout<'_>, step: Step) -> String {
-    let word = |word: u8| ["", "it is live", "it is leaving", "it is leaving"][usize::from(word)];
-    let (near, far) = (step[plan::NEAR], step[plan::FAR]);
-    let one = |word_of: u8, to_near, to_far| {
-        format!("announces to {} that {}", side(playout, step, to_near, to_far), word(word_of))
+    let claims = ["", "it is live", "it is leaving", "it is leaving"];
+    let announce = |claim: u8, to_near, to_far| {
+        let to = side(playout, step, to_near, to_far);
+        format!("announces to {to} that {}", claims[usize::from(claim)])
     };
-    let mut words = match (near, far) {
+
+    let mut clauses = match (step[plan::NEAR], step[plan::FAR]) {
         (0, 0) => vec!["sends nothing".into()],
-        (near, far) if near == far => vec![one(near, true, true)],
-        (near, 0) => vec![one(near, true, false)],
-        (0, far) => vec![one(far, false, true)],
-        (near, far) => vec![one(far, false, true), one(near, true, false)],
+        (near, far) if near == far => vec![announce(near, true, true)],
+        (near, 0) => vec![announce(near, true, false)],
+        (0, far) => vec![announce(far, false, true)],
+        (near, far) => vec![announce(far, false, true), announce(near, true, false)],
     };
     if step[plan::EPOCH] == 1 {
-        words.reverse();
+        clauses.reverse();
     }
+
     let epoch = match step[plan::EPOCH] {
         0 | 1 => "",
         2 => ", with the epoch of its last note",
@@ -227,11 +246,14 @@ fn note(playout: &Playout<'_>, step: Step) -> String {
         2 => ", with the last t rings disabled",
         _ => ", four times in a row",
     };
-    format!("{} {}{epoch}{date}{more}", speaker(playout, step), words.join(", then "))
+
+    format!("{} {}{epoch}{date}{more}", speaker(playout, step), clauses.join(", then "))
 }
 
 fn accuse(playout: &Playout<'_>, step: Step) -> String {
-    let (accuser, to) = (speaker(playout, step), recipients(playout, step));
+    let accuser = speaker(playout, step);
+    let to = recipients(playout, step);
+
     match playout.accused(step)[..] {
         [] => format!("{accuser} accuses no member"),
         [(accused, ring)] => {

@@ -73,34 +73,39 @@ impl Search {
         let plan = self.next_plan();
         let result = play::play(&plan, &mut self.networks);
         self.runs += 1;
+
         if result.harm.is_some() {
             // Start afresh, so that the next counterexample is different.
             self.population.clear();
             return Some(plan);
         }
+
         if self.runs.is_multiple_of(GENERATION) {
             self.population.clear();
         }
         if self.population.len() < POPULATION_MAX {
             self.population.push((result.score, plan));
-        } else if let Some(least) = self.population.iter_mut().min_by_key(|(score, _)| *score)
-            && least.0 <= result.score
+        } else if let Some(weakest) = self.population.iter_mut().min_by_key(|(score, _)| *score)
+            && weakest.0 <= result.score
         {
-            *least = (result.score, plan);
+            *weakest = (result.score, plan);
         }
         None
     }
 
     fn next_plan(&mut self) -> Plan {
-        let fresh = self.population.len() < POPULATION_MAX || self.rng.below(8) == 0;
+        let is_fresh = self.population.len() < POPULATION_MAX || self.rng.below(8) == 0;
         let mut plan = Plan::random(&mut self.rng);
-        if !fresh {
-            let [one, two, other] = [(); 3].map(|()| self.rng.below(POPULATION_MAX));
-            let (one, two, other) =
-                (&self.population[one], &self.population[two], &self.population[other]);
-            plan.clone_from(if one.0 > two.0 { &one.1 } else { &two.1 });
-            plan.mutate(&mut self.rng, &other.1);
+
+        if !is_fresh {
+            // The better of two random plans is mutated, and may copy steps from a third.
+            let (first_score, first) = &self.population[self.rng.below(POPULATION_MAX)];
+            let (second_score, second) = &self.population[self.rng.below(POPULATION_MAX)];
+            let (_, donor) = &self.population[self.rng.below(POPULATION_MAX)];
+            plan.clone_from(if first_score > second_score { first } else { second });
+            plan.mutate(&mut self.rng, donor);
         }
+
         plan.limit(self.exclude);
         plan
     }

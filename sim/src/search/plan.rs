@@ -215,6 +215,7 @@ impl Plan {
             }
             self.steps.retain(|step| Kind::of(step[KIND]) != Kind::Expire);
         }
+
         if exclude.faults {
             self.world[LOSS] = 0;
             self.world[VALUES] = 0;
@@ -224,12 +225,13 @@ impl Plan {
 
     /// Returns all plans that are simpler by one change: one step fewer, or one gene lower.
     pub(super) fn simplifications(&self) -> Vec<Self> {
-        let mut all = Vec::new();
+        let mut simpler = Vec::new();
         let mut keep = |change: &dyn Fn(&mut Self)| {
             let mut plan = self.clone();
             change(&mut plan);
-            all.push(plan);
+            simpler.push(plan);
         };
+
         for at in (0..self.steps.len()).rev() {
             keep(&|plan| _ = plan.steps.remove(at));
         }
@@ -238,14 +240,14 @@ impl Plan {
                 keep(&|plan| plan.world[gene] = lower);
             }
         }
-        for (at, gene) in
-            (0..self.steps.len()).flat_map(|at| (0..STEP.len()).map(move |gene| (at, gene)))
-        {
-            for lower in 0..self.steps[at][gene] {
-                keep(&|plan| plan.steps[at][gene] = lower);
+        for at in 0..self.steps.len() {
+            for gene in 0..STEP.len() {
+                for lower in 0..self.steps[at][gene] {
+                    keep(&|plan| plan.steps[at][gene] = lower);
+                }
             }
         }
-        all
+        simpler
     }
 }
 
@@ -254,6 +256,7 @@ impl fmt::Display for Plan {
         let digits = |genes: &[u8]| -> String {
             genes.iter().filter_map(|gene| char::from_digit(u32::from(*gene), 36)).collect()
         };
+
         f.write_str(&digits(&self.world))?;
         self.steps.iter().try_for_each(|step| write!(f, ".{}", digits(step)))
     }
@@ -264,12 +267,12 @@ impl fmt::Display for Plan {
 #[error("invalid plan for this version; copy the whole plan from the search output")]
 pub struct PlanError;
 
-fn read<const N: usize>(text: &str, tables: [u8; N]) -> Result<[u8; N], PlanError> {
+fn parse_genes<const N: usize>(text: &str, tables: [u8; N]) -> Result<[u8; N], PlanError> {
     let digits: Option<Vec<u8>> =
         text.chars().map(|digit| digit.to_digit(36).map(|digit| digit as u8)).collect();
     let genes: [u8; N] = digits.and_then(|digits| digits.try_into().ok()).ok_or(PlanError)?;
-    let legal = genes.iter().zip(tables).all(|(gene, entries)| *gene < entries);
-    legal.then_some(genes).ok_or(PlanError)
+    let is_legal = genes.iter().zip(tables).all(|(gene, entries)| *gene < entries);
+    if is_legal { Ok(genes) } else { Err(PlanError) }
 }
 
 impl FromStr for Plan {
@@ -277,8 +280,9 @@ impl FromStr for Plan {
 
     fn from_str(text: &str) -> Result<Self, PlanError> {
         let mut parts = text.split('.');
-        let world = read(parts.next().unwrap_or_default(), WORLD)?;
-        let steps: Vec<Step> = parts.map(|step| read(step, STEP)).collect::<Result<_, _>>()?;
+        let world = parse_genes(parts.next().unwrap_or_default(), WORLD)?;
+        let steps: Vec<Step> =
+            parts.map(|step| parse_genes(step, STEP)).collect::<Result<_, _>>()?;
         if steps.len() > STEPS_MAX { Err(PlanError) } else { Ok(Self { world, steps }) }
     }
 }

@@ -22,21 +22,27 @@ pub(super) struct Roles {
 }
 
 impl Roles {
+    /// Assigns the roles. `newcomers` states, for each member that joins, whether it is Byzantine.
     pub(super) fn of(plan: &Plan, world: &World, members: usize, newcomers: &[bool]) -> Self {
-        let count = world.params().rings;
-        let mut rings: Vec<Vec<usize>> = (0..count).map(|ring| world.ring(ring)).collect();
+        let ring_count = world.params().rings;
+        let mut rings: Vec<Vec<usize>> = (0..ring_count).map(|ring| world.ring(ring)).collect();
         for ring in &mut rings {
             // A twin has no position of its own.
             ring.retain(|member| *member < members + newcomers.len());
         }
+
         let victim = usize::from(plan.world[plan::VICTIM]) % members;
-        let ring = &rings[usize::from(plan.world[plan::RING] % count)];
+        let ring = &rings[usize::from(plan.world[plan::RING] % ring_count)];
         let liar_count = [2, 3, 1][usize::from(plan.world[plan::LIARS])].min(members - 2);
         let liars: Vec<usize> =
             before(ring, victim).filter(|member| *member < members).take(liar_count).collect();
         let correct: Vec<usize> = (0..members).filter(|member| !liars.contains(member)).collect();
-        let fresh =
-            (0..).zip(newcomers).filter(|(_, lies)| **lies).map(|(at, _)| members + at).collect();
+        let fresh = (0..)
+            .zip(newcomers)
+            .filter(|(_, lies)| **lies)
+            .map(|(index, _)| members + index)
+            .collect();
+
         let mut roles = Self { rings, liars, fresh, victim, correct, covered: BTreeSet::new() };
         let is_steady = |member: &usize| roles.disturbed(plan).all(|other| other != *member);
         roles.covered = roles.correct.iter().copied().filter(is_steady).collect();
@@ -56,18 +62,18 @@ impl Roles {
 
     /// Returns the correct members that the plan crashes, cuts off or copies.
     fn disturbed<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = usize> + 'a {
-        let hit = |step: &&plan::Step| {
+        let disturbs = |step: &&plan::Step| {
             matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff | Kind::Twin)
         };
-        plan.steps.iter().filter(hit).map(|step| self.bystander(step[plan::WHO]))
+        plan.steps.iter().filter(disturbs).map(|step| self.bystander(step[plan::WHO]))
     }
 
     /// Returns the rings on which only Byzantine and absent members separate `accuser` from
     /// `accused`.
     pub(super) fn reach(&self, accuser: usize, accused: usize) -> Vec<u8> {
         let is_next = |ring: &Vec<usize>| {
-            let solid = |other: &usize| *other == accuser || self.covered.contains(other);
-            before(ring, accused).find(solid) == Some(accuser)
+            let is_unskippable = |other: &usize| *other == accuser || self.covered.contains(other);
+            before(ring, accused).find(is_unskippable) == Some(accuser)
         };
         (0..).zip(&self.rings).filter(|(_, ring)| is_next(ring)).map(|(number, _)| number).collect()
     }
@@ -83,10 +89,10 @@ impl Roles {
     /// Returns the victim and its neighbours on the plan's ring.
     pub(super) fn neighbours(&self, plan: &Plan) -> BTreeSet<usize> {
         let ring = &self.rings[usize::from(plan.world[plan::RING]) % self.rings.len()];
-        let solid = |member: &usize| !self.is_byzantine(*member);
-        let one = before(ring, self.victim).find(solid);
-        let other = after(ring, self.victim).find(solid);
-        [Some(self.victim), one, other].into_iter().flatten().collect()
+        let is_correct = |member: &usize| !self.is_byzantine(*member);
+        let predecessor = before(ring, self.victim).find(is_correct);
+        let successor = after(ring, self.victim).find(is_correct);
+        [Some(self.victim), predecessor, successor].into_iter().flatten().collect()
     }
 }
 

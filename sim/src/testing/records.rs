@@ -45,9 +45,11 @@ impl World {
         let view = self.member(member).view();
         let note = view.note(&view.me()).expect("member has a note");
         let note = Note::parse(note, self.pki().params()).expect("local note is valid");
+
         let mut signer = self.pki().signer(&self.scalar(member));
-        let will = note.wills(&mut *signer).find(|(of, _)| *of == cause.signed());
-        will.expect("a will exists for every cause").1.bytes().to_vec()
+        let will = note.wills(&mut *signer).find(|(will_cause, _)| *will_cause == cause.signed());
+        let (_, will) = will.expect("a will exists for every cause");
+        will.bytes().to_vec()
     }
 
     /// Sends records from `from` to `to` on the urgent lane, if the two are linked.

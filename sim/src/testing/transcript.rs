@@ -29,12 +29,17 @@ pub struct Transcript {
 /// Describes the messages in a [`Transcript`].
 pub trait MessageFormat: std::fmt::Debug {
     /// Returns `None` to omit the message.
-    fn describe(&mut self, to: &mut Transcript, world: &World, it: &SentMessage) -> Option<String>;
+    fn describe(
+        &mut self,
+        transcript: &mut Transcript,
+        world: &World,
+        message: &SentMessage,
+    ) -> Option<String>;
 }
 
 /// A transcript line, with its observers and time range.
 struct Line {
-    what: String,
+    text: String,
     observers: BTreeSet<usize>,
     /// The recipients, if the line describes a message.
     recipients: BTreeSet<usize>,
@@ -43,16 +48,32 @@ struct Line {
 }
 
 /// Merges an observation into the line with the same text, or starts a new line.
-fn add_line(lines: &mut Vec<Line>, what: String, at: Mono, by: usize, to: Option<usize>) {
-    let same = |line: &Line| line.what == what && line.recipients.is_empty() == to.is_none();
-    let place = lines.iter().position(same).unwrap_or_else(|| {
-        let (observers, recipients) = (BTreeSet::new(), BTreeSet::new());
-        lines.push(Line { what, observers, recipients, first: at, last: at });
-        lines.len() - 1
-    });
-    let line = &mut lines[place];
-    line.observers.insert(by);
-    line.recipients.extend(to);
+fn add_line(
+    lines: &mut Vec<Line>,
+    text: String,
+    at: Mono,
+    observer: usize,
+    recipient: Option<usize>,
+) {
+    let is_same =
+        |line: &Line| line.text == text && line.recipients.is_empty() == recipient.is_none();
+    let index = match lines.iter().position(is_same) {
+        Some(index) => index,
+        None => {
+            lines.push(Line {
+                text,
+                observers: BTreeSet::new(),
+                recipients: BTreeSet::new(),
+                first: at,
+                last: at,
+            });
+            lines.len() - 1
+        }
+    };
+
+    let line = &mut lines[index];
+    line.observers.insert(observer);
+    line.recipients.extend(recipient);
     line.last = at;
 }
 
@@ -74,6 +95,7 @@ impl Transcript {
         for line in about.lines() {
             text += &format!("# {}\n", line.trim());
         }
+
         let names = letters(0..world.len());
         let rings = if params.rings == 1 { "ring" } else { "rings" };
         write!(
@@ -88,6 +110,7 @@ impl Transcript {
             writeln!(text, "ring {ring}: {}", letters(world.ring(ring)))
                 .expect("writing to a String cannot fail");
         }
+
         let mut transcript = Self {
             text,
             begin: world.now(),
@@ -96,17 +119,21 @@ impl Transcript {
             certificates: BTreeMap::new(),
             format: None,
         };
+
+        // Number the initial notes and certificates before any later ones.
         for node in world.running() {
             let view = world.member(node).view();
             for member in view.members() {
                 transcript.note(&member.id, member.epoch);
-                view.certificate(&member.id).map(|der| transcript.certificate(&member.id, der));
+                if let Some(der) = view.certificate(&member.id) {
+                    transcript.certificate(&member.id, der);
+                }
             }
         }
         transcript
     }
 
-    /// Includes subsequent messages between members .
+    /// Includes subsequent messages between members.
     pub fn include_messages(&mut self, world: &mut World, format: impl MessageFormat + 'static) {
         self.update(world);
         world.record_messages();
@@ -114,9 +141,9 @@ impl Transcript {
     }
 
     /// Adds a line that describes the test's next step.
-    pub fn annotate(&mut self, world: &World, what: &str) {
+    pub fn annotate(&mut self, world: &World, step: &str) {
         self.update(world);
-        writeln!(self.text, "\n{:>6.1} s  == {what}", self.seconds(world.now()))
+        writeln!(self.text, "\n{:>6.1} s  == {step}", self.seconds(world.now()))
             .expect("writing to a String cannot fail");
     }
 
@@ -124,21 +151,26 @@ impl Transcript {
     pub fn update(&mut self, world: &World) {
         let mut lines: Vec<Line> = Vec::new();
         for seen in world.observations_since(self.reported) {
-            if let Some(what) = self.describe(world, seen) {
-                add_line(&mut lines, what, seen.at, seen.observer, None);
+            if let Some(text) = self.describe(world, seen) {
+                add_line(&mut lines, text, seen.at, seen.observer, None);
             }
         }
-        let mut format = self.format.take();
-        for message in world.journal().messages_since(self.reported) {
-            if let Some(what) = format.as_mut().and_then(|it| it.describe(self, world, message)) {
-                add_line(&mut lines, what, message.at, message.from, Some(message.to));
+
+        // The format is taken out, because it borrows the transcript mutably.
+        if let Some(mut format) = self.format.take() {
+            for message in world.journal().messages_since(self.reported) {
+                if let Some(text) = format.describe(self, world, message) {
+                    add_line(&mut lines, text, message.at, message.from, Some(message.to));
+                }
             }
+            self.format = Some(format);
         }
-        self.format = format;
+
         lines.sort_by_key(|line| line.first);
         for line in lines {
             self.write(&line);
         }
+
         // Events at the current instant have been included, so the next call starts just after it.
         self.reported = Mono(world.now().0 + 1);
     }
@@ -152,10 +184,12 @@ impl Transcript {
     /// Appends the current view of each running member.
     pub fn add_views(&mut self, world: &World, when: &str) {
         self.annotate(world, when);
+
         let mut views: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for node in world.running() {
             views.entry(self.view(world, node)).or_default().push(node);
         }
+
         for (view, nodes) in views {
             writeln!(self.text, "          {}: {view}", letters(nodes))
                 .expect("writing to a String cannot fail");
@@ -165,10 +199,12 @@ impl Transcript {
     /// Appends each member's stored accusations against `subject`.
     pub fn add_accusations(&mut self, world: &World, subject: usize) {
         self.update(world);
+
         let mut cases: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for node in world.running().into_iter().filter(|node| *node != subject) {
             cases.entry(describe_suspicion(world, node, subject)).or_default().push(node);
         }
+
         for (case, nodes) in cases {
             writeln!(self.text, "          {}: {case}", letters(nodes))
                 .expect("writing to a String cannot fail");
@@ -177,27 +213,26 @@ impl Transcript {
 
     fn view(&mut self, world: &World, node: usize) -> String {
         let view = world.member(node).view();
-        let members: Vec<_> = view.members().collect();
-        let mut words: Vec<_> = members
-            .iter()
-            .map(|member| {
-                let name = letter(world.index(&member.id));
-                let disabled = u32::from(world.params().rings) - member.mask.count();
-                let mask = if disabled > 0 {
-                    format!(", rings disabled: {disabled}")
-                } else {
-                    String::new()
-                };
-                let state = format!("{:?}", member.state).to_lowercase();
-                let number =
-                    view.certificate(&member.id).map_or(1, |der| self.certificate(&member.id, der));
-                let renewed =
-                    if number > 1 { format!(", certificate {number}") } else { String::new() };
-                format!("{name} {state} ({}{renewed}{mask})", self.note(&member.id, member.epoch))
-            })
-            .collect();
-        words.sort();
-        words.join(" · ")
+        let mut entries = Vec::new();
+        for member in view.members() {
+            let name = letter(world.index(&member.id));
+            let state = format!("{:?}", member.state).to_lowercase();
+            let certificate =
+                view.certificate(&member.id).map_or(1, |der| self.certificate(&member.id, der));
+            let disabled = u32::from(world.params().rings) - member.mask.count();
+
+            let mut details = self.note(&member.id, member.epoch);
+            if certificate > 1 {
+                details += &format!(", certificate {certificate}");
+            }
+            if disabled > 0 {
+                details += &format!(", rings disabled: {disabled}");
+            }
+            entries.push(format!("{name} {state} ({details})"));
+        }
+
+        entries.sort();
+        entries.join(" · ")
     }
 
     fn seconds(&self, at: Mono) -> f64 {
@@ -205,27 +240,30 @@ impl Transcript {
     }
 
     fn write(&mut self, line: &Line) {
-        let (first, last) = (self.seconds(line.first), self.seconds(line.last));
-        let who = letters(line.observers.iter().copied());
+        let first = self.seconds(line.first);
+        let last = self.seconds(line.last);
         let until = if last - first >= 0.05 {
             format!(", the last {:.1} s later", last - first)
         } else {
             String::new()
         };
-        let to = if line.recipients.is_empty() { String::new() } else { " to ".into() };
-        let whom = letters(line.recipients.iter().copied());
-        writeln!(self.text, "{first:>6.1} s  {who}{to}{whom}: {}{until}", line.what)
+
+        let observers = letters(line.observers.iter().copied());
+        let to = if line.recipients.is_empty() { "" } else { " to " };
+        let recipients = letters(line.recipients.iter().copied());
+        writeln!(self.text, "{first:>6.1} s  {observers}{to}{recipients}: {}{until}", line.text)
             .expect("writing to a String cannot fail");
     }
 
     /// Returns the ordinal of a certificate among its member's certificates.
     pub fn certificate(&mut self, member: &MemberId, der: &[u8]) -> usize {
         let seen = self.certificates.entry(*member).or_default();
-        let at = seen.iter().position(|known| known == der).unwrap_or_else(|| {
-            seen.push(der.to_vec());
-            seen.len() - 1
-        });
-        at + 1
+        if let Some(index) = seen.iter().position(|known| known == der) {
+            return index + 1;
+        }
+
+        seen.push(der.to_vec());
+        seen.len()
     }
 
     /// Returns a label with the ordinal of a note among its member's notes.
@@ -308,6 +346,7 @@ fn describe_suspicion(world: &World, node: usize, subject: usize) -> String {
     let Some(explained) = world.member(node).view().explain(&world.id(subject)) else {
         return format!("{name} is unknown");
     };
+
     let state = format!("{:?}", explained.suspicion.member.state).to_lowercase();
     let mut text = format!("{name} is {state}");
     for charge in &explained.suspicion.accusations {

@@ -42,13 +42,15 @@ struct Pair {
     rings: Rings,
 }
 
+/// A bitset of ring numbers.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rings([u64; 4]);
 
 impl Rings {
     /// Adds a ring. Returns `true` if it was not already in the set.
     fn insert(&mut self, ring: u8) -> bool {
-        let (word, bit) = (usize::from(ring / 64), 1 << (ring % 64));
+        let word = usize::from(ring / 64);
+        let bit = 1 << (ring % 64);
         let is_new = self.0[word] & bit == 0;
         self.0[word] |= bit;
         is_new
@@ -60,7 +62,7 @@ impl Rings {
 
     fn list(self) -> Vec<u8> {
         (0..=u8::MAX)
-            .filter(|ring| self.0[usize::from(ring / 64)] >> (ring % 64) & 1 == 1)
+            .filter(|ring| (self.0[usize::from(ring / 64)] >> (ring % 64)) & 1 == 1)
             .collect()
     }
 }
@@ -89,7 +91,8 @@ impl AccusationLog {
             return;
         }
         *rebutted = epoch;
-        for pair in self.pairs.range_mut((member, 0)..=(member, usize::MAX)).map(|(_, pair)| pair) {
+
+        for (_, pair) in self.pairs.range_mut((member, 0)..=(member, usize::MAX)) {
             pair.rebut(epoch);
         }
     }
@@ -100,6 +103,7 @@ impl AccusationLog {
             self.untracked += 1;
             return None;
         }
+
         Some(self.pairs.entry(key).or_insert_with(|| Pair {
             epoch: accusation.epoch,
             open: Rings::default(),
@@ -116,11 +120,14 @@ impl AccusationLog {
     pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Edge> {
         let mut edges: Vec<_> = self.pairs.into_iter().map(|(key, pair)| pair.edge(key)).collect();
         edges.sort_by_key(|edge| std::cmp::Reverse((edge.downs, edge.count)));
-        if edges.len() > EDGES_MAX {
-            let (rest, all) = (edges.len() - EDGES_MAX, edges.len());
-            left_out.push(format!("{rest} of {all} accuser/accused pairs (the least frequent)"));
+
+        let total = edges.len();
+        if total > EDGES_MAX {
+            let rest = total - EDGES_MAX;
+            left_out.push(format!("{rest} of {total} accuser/accused pairs (the least frequent)"));
             edges.truncate(EDGES_MAX);
         }
+
         if self.untracked > 0 {
             left_out.push(format!(
                 "accusation notifications beyond the first {TRACKED_MAX} pairs: {}",
@@ -135,6 +142,7 @@ impl Pair {
     fn accuse(&mut self, accusation: AccusationKey, at: Mono) {
         self.rebut(accusation.epoch);
         self.epoch = self.epoch.max(accusation.epoch);
+
         // An accusation with an older epoch has already been counted, and merely reached this
         // member late.
         if accusation.epoch == self.epoch && self.open.insert(accusation.ring) {

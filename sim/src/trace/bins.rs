@@ -3,9 +3,9 @@
 
 /// A value that can be merged with others in the same bin.
 pub(super) trait Merge {
-    /// Merges a later value into `self`. The two values cover `own` and `later_s` seconds
+    /// Merges a later value into `self`. The two values cover `own_s` and `later_s` seconds
     /// respectively.
-    fn merge(&mut self, later: &Self, own: u64, later_s: u64);
+    fn merge(&mut self, later: &Self, own_s: u64, later_s: u64);
 }
 
 #[derive(Debug)]
@@ -36,6 +36,7 @@ impl<T: Merge> Bins<T> {
                 self.filled = 1;
             }
         }
+
         if self.bins.len() > self.capacity {
             self.halve();
         }

@@ -39,11 +39,11 @@ impl HeatMapBuilder {
 
     pub(super) fn finish(self) -> HeatMap {
         let rows = self.members.div_ceil(self.members_per_row);
-        let (columns, every) = self.columns.finish();
+        let (columns, width_s) = self.columns.finish();
         let row = |row: usize| columns.iter().map(|column| column[row]).collect();
         HeatMap {
             members_per_row: self.members_per_row,
-            column_s: every as f64,
+            column_s: width_s as f64,
             cells: (0..rows).map(row).collect(),
         }
     }

@@ -52,6 +52,7 @@ impl Trace {
         if kind.format != FORMAT {
             return Err(ReadError::Format(kind.format));
         }
+
         let trace: Self = serde_json::from_str(text)?;
         trace.check().map_err(ReadError::Inconsistent)?;
         Ok(trace)
@@ -59,31 +60,21 @@ impl Trace {
 
     fn check(&self) -> Result<(), String> {
         let members = self.header.members;
-        check_indices(
-            "bands",
-            members,
-            self.bands.iter().flat_map(|band| band.members.iter().copied()),
-        )?;
-        check_indices(
-            "edges",
-            members,
-            self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]),
-        )?;
-        check_indices(
-            "outs",
-            members,
-            self.removals
-                .iter()
-                .flat_map(|out| [out.subject, out.observer].into_iter().chain(out.accuser)),
-        )?;
-        check_indices(
-            "rings",
-            members,
-            self.rings.iter().flat_map(|ring| ring.order.iter().copied()),
-        )?;
-        check_indices("members", members, self.members.iter().map(|summary| summary.member))?;
-        let pair = self.wrong_pair.iter().flat_map(|pair| [pair.observer, pair.member]);
-        check_indices("wrong_pair", members, pair)?;
+        let in_bands = self.bands.iter().flat_map(|band| band.members.iter().copied());
+        let in_edges = self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]);
+        let in_removals = self.removals.iter().flat_map(|removal| {
+            [removal.subject, removal.observer].into_iter().chain(removal.accuser)
+        });
+        let in_rings = self.rings.iter().flat_map(|ring| ring.order.iter().copied());
+        let in_summaries = self.members.iter().map(|summary| summary.member);
+        let in_pair = self.wrong_pair.iter().flat_map(|pair| [pair.observer, pair.member]);
+
+        check_indices("bands", members, in_bands)?;
+        check_indices("edges", members, in_edges)?;
+        check_indices("outs", members, in_removals)?;
+        check_indices("rings", members, in_rings)?;
+        check_indices("members", members, in_summaries)?;
+        check_indices("wrong_pair", members, in_pair)?;
 
         if !self.samples.is_sorted_by(|a, b| a.at_s < b.at_s) {
             return Err("samples are not in chronological order".into());
@@ -91,6 +82,7 @@ impl Trace {
         if self.header.until_s <= 0.0 {
             return Err(format!("invalid run duration: {} s", self.header.until_s));
         }
+
         self.observers.check("observers", members)?;
         self.subjects.check("subjects", members)
     }
@@ -109,14 +101,17 @@ fn check_indices(
 
 impl HeatMap {
     fn check(&self, key: &str, members: usize) -> Result<(), String> {
-        if self.members_per_row == 0 || self.cells.len() != members.div_ceil(self.members_per_row) {
-            let (rows, each) = (self.cells.len(), self.members_per_row);
-            return Err(format!("{key} has {rows} rows of {each} for {members} members"));
+        let rows = self.cells.len();
+        let per_row = self.members_per_row;
+        if per_row == 0 || rows != members.div_ceil(per_row) {
+            return Err(format!("{key} has {rows} rows of {per_row} for {members} members"));
         }
+
         let columns = self.cells.first().map_or(0, Vec::len);
         if self.cells.iter().any(|row| row.len() != columns) {
             return Err(format!("{key} has rows of different lengths"));
         }
+
         if self.column_s <= 0.0 {
             return Err(format!("{key} has columns of {} s", self.column_s));
         }

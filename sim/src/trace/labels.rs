@@ -4,9 +4,10 @@ use crate::scenario::Action;
 
 /// Returns the label for an entry that affected the given number of members.
 pub(super) fn label(action: &Action, members: usize) -> String {
-    let of = |what: &str| {
-        if members == 0 { format!("{what}, all members") } else { format!("{what} of {members}") }
+    let of = |noun: &str| {
+        if members == 0 { format!("{noun}, all members") } else { format!("{noun} of {members}") }
     };
+
     match action {
         Action::Crash(_) => of("crash"),
         Action::Kill(_) => of("kill"),

@@ -146,7 +146,8 @@ pub struct WrongPair {
     pub is_listed: bool,
     /// Time since which the view was wrong. Views are sampled once a second.
     pub since_s: Seconds,
-    /// Time of the explanation. Unless the pair is a false removal, that is the last sample in which it was wrong.
+    /// Time of the explanation. Unless the pair is a false removal, that is the last sample in
+    /// which it was wrong.
     pub at_s: Seconds,
     /// What `ifrit explain` would have printed on the observer.
     pub explanation: Summary,

@@ -18,11 +18,11 @@ use crate::{
     scenario::{Action, Adversary, Scenario},
     world::{
         Observation,
-        snapshot::{GroundTruth, Snapshot, Views},
+        snapshot::{GroundTruth, Removal, Snapshot, Views},
     },
 };
 use ifrit_core::{Mono, Notification, records::Accusation};
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Maximum number of bands in a trace.
 const BANDS: usize = 200;
@@ -124,24 +124,25 @@ impl TraceRecorder {
         self.bands.extend(self.workloads.into_iter().map(|(kind, work)| work.into_band(kind)));
         self.bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
         if self.bands.len() > BANDS {
-            left_out.push(format!(
-                "the last {} of {} events",
-                self.bands.len() - BANDS,
-                self.bands.len()
-            ));
+            let total = self.bands.len();
+            left_out.push(format!("the last {} of {total} events", total - BANDS));
             self.bands.truncate(BANDS);
         }
-        let (samples, every) = self.samples.finish();
-        if every > 1 {
-            left_out.push(format!("per-second detail: each sample covers {every} s"));
+
+        let (samples, width_s) = self.samples.finish();
+        if width_s > 1 {
+            left_out.push(format!("per-second detail: each sample covers {width_s} s"));
         }
-        let (observers, subjects) = (self.observers.finish(), self.subjects.finish());
+
+        let observers = self.observers.finish();
+        let subjects = self.subjects.finish();
         if observers.members_per_row > 1 {
-            let each = observers.members_per_row;
+            let per_row = observers.members_per_row;
             left_out.push(format!(
-                "per-member detail in the heat maps: each row covers {each} members"
+                "per-member detail in the heat maps: each row covers {per_row} members"
             ));
         }
+
         Trace {
             trace: TRACE.into(),
             format: FORMAT,
@@ -208,9 +209,12 @@ impl TraceRecorder {
     ) -> (Vec<u32>, Vec<u32>) {
         self.wrong.fill(0);
         self.wronged.fill(0);
-        let (mut sizes, mut expected) = (Vec::new(), Vec::new());
+
+        let mut sizes = Vec::new();
+        let mut expected = Vec::new();
         for observer in observers {
             let Some((live, matters)) = expected_views.of(*observer) else { continue };
+
             let words = views.row(*observer).iter().zip(live).zip(matters);
             for (word, ((seen, live), matters)) in words.enumerate() {
                 let mut differ = (seen ^ live) & matters;
@@ -222,6 +226,7 @@ impl TraceRecorder {
                     differ &= differ - 1;
                 }
             }
+
             sizes.push(views.count(*observer) as u32);
             expected.push(live.iter().map(|word| word.count_ones()).sum());
         }
@@ -231,9 +236,9 @@ impl TraceRecorder {
 
 impl Listener for TraceRecorder {
     fn on_adversary(&mut self, adversary: &Adversary, liars: &[usize]) {
-        let (from, until) =
-            (adversary.from.as_secs_f64(), adversary.until.map(|until| until.as_secs_f64()));
-        self.band("lie", adversary.strategy.clone(), from, until, liars);
+        let from_s = adversary.from.as_secs_f64();
+        let until_s = adversary.until.map(|until| until.as_secs_f64());
+        self.band("lie", adversary.strategy.clone(), from_s, until_s, liars);
         self.strategies.extend(liars.iter().map(|liar| (*liar, adversary.strategy.clone())));
     }
 
@@ -242,11 +247,13 @@ impl Listener for TraceRecorder {
         let params = snapshot.params;
         self.origin = snapshot.now();
         self.last_sampled = snapshot.now();
+
         self.header.members = members;
         self.header.rings = params.rings;
         self.header.tolerance = params.tolerance;
         self.header.delta_s = params.delta.as_secs_f64();
         self.header.detection_s = params.detection.as_secs_f64();
+
         self.observers = HeatMapBuilder::new(members);
         self.subjects = HeatMapBuilder::new(members);
         let count =
@@ -260,15 +267,16 @@ impl Listener for TraceRecorder {
         let now_s = self.seconds(snapshot.now()).into();
         if action.is_workload() {
             let workload = self.workloads.entry(action.name());
-            return workload.or_insert_with(|| Workload::new(now_s)).add(now_s, members);
+            workload.or_insert_with(|| Workload::new(now_s)).add(now_s, members);
+            return;
         }
 
         match action {
-            Action::Heal {} => self.close("partition", now_s, None),
-            Action::Partition { .. } => self.close("partition", now_s, None),
+            Action::Heal {} | Action::Partition { .. } => self.close("partition", now_s, None),
             Action::Skew { .. } => self.close("skew", now_s, Some(members)),
             _ => {}
         }
+
         let until_s = match action.span() {
             Some(span) => Some(now_s + span.as_secs_f64()),
             None if labels::is_ongoing(action) => None,
@@ -291,6 +299,7 @@ impl Listener for TraceRecorder {
             epoch: accusation.epoch,
             ring: accusation.ring,
         };
+
         match &observation.notice {
             Notification::Accused { accusation } | Notification::AccusedMyself { accusation } => {
                 self.accusations.accused(key(accusation), at);
@@ -327,17 +336,18 @@ impl Listener for TraceRecorder {
             return;
         }
         self.last_sampled = snapshot.now();
+
         let observers: Vec<_> =
             (0..self.counts.len()).filter(|member| expected_views.of(*member).is_some()).collect();
         let now = self.seconds(snapshot.now());
         let (view, expected) = self.compare(snapshot.views, expected_views, &observers, now);
         self.wrong_pairs.end_sample(snapshot, now);
 
-        let runs = |member: &usize| {
+        let is_correct_and_running = |member: &usize| {
             snapshot.truth.facts[*member].correct && snapshot.truth.facts[*member].is_running()
         };
         let sent = |member: usize| snapshot.world.sent(member) - self.counts[member].sent;
-        let sent = (0..self.counts.len()).filter(runs).map(sent).collect();
+        let sent = (0..self.counts.len()).filter(is_correct_and_running).map(sent).collect();
         self.samples.push(Sample {
             at_s: now.into(),
             view: samples::spread(&view),
@@ -346,6 +356,7 @@ impl Listener for TraceRecorder {
             bytes: samples::bytes(sent, span.as_secs_f64()),
             digest: format!("{:016x}", snapshot.world.digest()),
         });
+
         self.observers.push(&self.wrong);
         self.subjects.push(&self.wronged);
         for (member, count) in self.counts.iter_mut().enumerate() {
@@ -359,10 +370,12 @@ impl Listener for TraceRecorder {
     fn on_end(&mut self, snapshot: &Snapshot<'_>, expectations: Vec<Expectation>) {
         self.expectations = expectations;
         self.members = summaries(snapshot, &self.counts, &self.strategies, &mut self.left_out);
+
         let mut shown = vec![false; self.counts.len()];
         for summary in &self.members {
             shown[summary.member] = true;
         }
+
         let ring = |ring| Ring {
             ring,
             order: snapshot.world.ring(ring).into_iter().filter(|member| shown[*member]).collect(),
@@ -379,9 +392,7 @@ fn subject_state(truth: &GroundTruth, observer: usize, report: &Report, at: Mono
         SubjectState::Gone
     } else if !truth.connected(observer, report.subject) {
         SubjectState::Apart
-    } else if truth.removal(observer, report.subject, report.epoch, at)
-        == crate::world::snapshot::Removal::False
-    {
+    } else if truth.removal(observer, report.subject, report.epoch, at) == Removal::False {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed
@@ -404,22 +415,22 @@ fn summaries(
         sent: snapshot.world.sent(member),
     };
     let mut summaries: Vec<_> = counts.iter().enumerate().map(summary).collect();
-    if summaries.len() > SUMMARIES {
-        left_out.push(format!(
-            "{} of {} members (the least notable)",
-            summaries.len() - SUMMARIES,
-            summaries.len()
-        ));
-        let ordinary = |summary: &MemberSummary| {
-            let is_special =
-                summary.lies.is_some() || summary.fate != FinalState::Runs || summary.disturbed;
-            (!is_special, std::cmp::Reverse(summary.wronged_s.max(summary.wrong_s)), summary.member)
-        };
-        summaries.sort_by_key(ordinary);
+
+    let total = summaries.len();
+    if total > SUMMARIES {
+        left_out.push(format!("{} of {total} members (the least notable)", total - SUMMARIES));
+        summaries.sort_by_key(notability);
         summaries.truncate(SUMMARIES);
         summaries.sort_by_key(|summary| summary.member);
     }
     summaries
+}
+
+/// Returns a sort key that puts unusual members first, and then those with the longest view errors.
+fn notability(summary: &MemberSummary) -> (bool, Reverse<u32>, usize) {
+    let is_unusual =
+        summary.lies.is_some() || summary.fate != FinalState::Runs || summary.disturbed;
+    (!is_unusual, Reverse(summary.wronged_s.max(summary.wrong_s)), summary.member)
 }
 
 fn final_state(truth: &GroundTruth, member: usize) -> FinalState {

@@ -49,8 +49,10 @@ impl RemovalLog {
             },
             observers: Vec::new(),
         };
+
         let entry = self.0.entry((was, subject)).or_insert_with(first);
         entry.removal.last_s = at;
+
         let word = observer / 64;
         if entry.observers.len() <= word {
             entry.observers.resize(word + 1, 0);
@@ -60,9 +62,11 @@ impl RemovalLog {
 
     /// Returns the removals, false removals first.
     pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Removal> {
-        if let Some(rest @ 1..) = self.0.len().checked_sub(REMOVALS_MAX) {
-            left_out.push(format!("{rest} of {} removed members", self.0.len()));
+        let total = self.0.len();
+        if total > REMOVALS_MAX {
+            left_out.push(format!("{} of {total} removed members", total - REMOVALS_MAX));
         }
+
         let count = |entry: &RemovalEntry| {
             entry.observers.iter().map(|word| word.count_ones() as usize).sum()
         };

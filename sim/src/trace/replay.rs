@@ -46,7 +46,7 @@ pub struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [then, now] = self.views;
+        let [recorded, replayed] = self.views;
         writeln!(
             f,
             "this run differs from the recorded one between {} and {} s",
@@ -55,7 +55,7 @@ impl fmt::Display for Difference {
         writeln!(
             f,
             "  live views at {} s: {} to {} recorded, {} to {} replayed",
-            self.at_s, then.0, then.1, now.0, now.1
+            self.at_s, recorded.0, recorded.1, replayed.0, replayed.1
         )?;
         write!(
             f,
@@ -73,19 +73,22 @@ impl fmt::Display for Difference {
 pub fn rerun(trace: &Trace) -> Result<ReplayResult, Error> {
     let header = &trace.header;
     let scenario = Scenario::parse(&header.path, &header.scenario, header.members_override)?;
-    let mut seconds = DigestLog::default();
-    let outcome = run::run(&scenario, header.seed, Options { listener: Some(&mut seconds) })?;
-    let same = |sample: &&Sample| seconds.at(sample.at_s).is_some_and(|now| now.matches(sample));
-    let equal = trace.samples.iter().take_while(same).count();
+    let mut log = DigestLog::default();
+    let outcome = run::run(&scenario, header.seed, Options { listener: Some(&mut log) })?;
+
+    let is_reproduced =
+        |sample: &&Sample| log.at(sample.at_s).is_some_and(|replayed| replayed.matches(sample));
+    let equal = trace.samples.iter().take_while(is_reproduced).count();
     let differs = trace.samples.get(equal).map(|sample| Difference {
         after_s: equal.checked_sub(1).map_or(0.0, |last| trace.samples[last].at_s),
         at_s: sample.at_s,
         views: [
             (sample.view.min, sample.view.max),
-            seconds.at(sample.at_s).map_or((0, 0), |now| now.views),
+            log.at(sample.at_s).map_or((0, 0), |replayed| replayed.views),
         ],
         version: header.version.clone(),
     });
+
     Ok(ReplayResult { equal, differs, outcome })
 }
 
@@ -119,9 +122,14 @@ impl Listener for DigestLog {
         let observers = facts.filter(|(_, fact)| fact.correct && fact.is_running());
         let sizes: Vec<_> =
             observers.map(|(member, _)| snapshot.views.count(member) as u32).collect();
-        let views =
-            (sizes.iter().min().copied().unwrap_or(0), sizes.iter().max().copied().unwrap_or(0));
+        let smallest = sizes.iter().min().copied().unwrap_or(0);
+        let largest = sizes.iter().max().copied().unwrap_or(0);
+
         let at_s = snapshot.now().since(self.origin).as_millis() as f64 / 1000.0;
-        self.seen.push(DigestSample { at_s, digest: snapshot.world.digest(), views });
+        self.seen.push(DigestSample {
+            at_s,
+            digest: snapshot.world.digest(),
+            views: (smallest, largest),
+        });
     }
 }

@@ -7,14 +7,16 @@ use crate::run::Rates;
 pub(super) const SAMPLES_MAX: usize = 600;
 
 impl Merge for Sample {
-    fn merge(&mut self, later: &Self, own: u64, later_s: u64) {
-        let (own, of_later) = (own as f64, later_s as f64);
-        let mean = |a: f64, b: f64| (a * own + b * of_later) / (own + of_later);
+    fn merge(&mut self, later: &Self, own_s: u64, later_s: u64) {
+        let own_s = own_s as f64;
+        let later_s = later_s as f64;
+        let mean = |a: f64, b: f64| (a * own_s + b * later_s) / (own_s + later_s);
         let spread = |a: Spread, b: Spread| Spread {
             min: a.min.min(b.min),
             mean: mean(a.mean, b.mean),
             max: a.max.max(b.max),
         };
+
         self.at_s = later.at_s;
         self.view = spread(self.view, later.view);
         self.expected = spread(self.expected, later.expected);
@@ -42,6 +44,7 @@ pub(super) fn bytes(mut sent: Vec<u64>, seconds: f64) -> Rates {
     let Some(last) = sent.len().checked_sub(1) else { return Rates::default() };
     let sum: u64 = sent.iter().sum();
     let mean = round(sum as f64 / sent.len() as f64 / seconds);
+
     let rank = (sent.len() * 99).div_ceil(100) - 1;
     let p99 = *sent.select_nth_unstable(rank).1;
     let max = *sent.select_nth_unstable(last).1;

@@ -1,7 +1,8 @@
 //! Finds one wrong view that illustrates a failure, and explains it from the observer's knowledge.
 //!
-//! An explanation needs the observer's view at the time, but whether the run fails is known only at its end.
-//! So a few candidates are explained during the run, and [`WrongPairs::finish`] chooses among them.
+//! An explanation needs the observer's view at the time, but whether the run fails is known only at
+//! its end. So a few candidates are explained during the run, and [`WrongPairs::finish`] chooses
+//! among them.
 
 use super::{Seconds, WrongPair, WrongPairKind};
 use crate::{
@@ -121,11 +122,14 @@ impl WrongPairs {
         // The view has times on the observer's clock, and the history has world time.
         let now = world.clocks(observer).mono;
         let on_its_clock = |at: Mono| now - world.now().since(at);
-        let history = self.history.iter().filter(|observation| observation.observer == observer);
-        let history =
-            history.map(|observation| (on_its_clock(observation.at), &observation.notice));
+        let history = self
+            .history
+            .iter()
+            .filter(|observation| observation.observer == observer)
+            .map(|observation| (on_its_clock(observation.at), &observation.notice));
 
         Some(WrongPair {
+            // A placeholder, which `finish` replaces.
             kind: WrongPairKind::Longest,
             observer,
             member,

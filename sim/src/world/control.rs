@@ -36,6 +36,7 @@ impl World {
     pub(super) fn start_with(&mut self, node: usize, stored: PersistedState, view: &SharedView) {
         let from_disk = !stored.records.is_empty();
         self.processes[node].had_records = from_disk || !view.is_empty();
+
         let program = match self.setup.stack {
             Stack::Core => {
                 let init = self.process_init(node, stored, view.clone());
@@ -44,13 +45,16 @@ impl World {
             Stack::Node => self.spawn_quic(node, stored).map(|quic| Program::Quic(Box::new(quic))),
         };
         if program.is_none() {
-            return self.schedule.stop(node);
+            self.schedule.stop(node);
+            return;
         }
+
         self.schedule.start(node);
         let now = self.now();
         self.processes[node].uptime.start(now);
         self.processes[node].program = program;
         self.processes[node].remembered = if from_disk { self.known_to(node) } else { Vec::new() };
+
         self.drain_actions(node);
         if self.processes[node].adversary.is_some() {
             self.schedule.enqueue(node, now, EventKind::AdversaryWake);
@@ -72,6 +76,7 @@ impl World {
         view: SharedView,
     ) -> ProcessInit {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
+        let life = u64::from(self.schedule.incarnation(node));
         ProcessInit {
             index: node,
             config: Config {
@@ -88,11 +93,7 @@ impl World {
             },
             stored,
             view,
-            seed: RngSeed(self.rng.bytes(
-                Decision::Run,
-                node,
-                u64::from(self.schedule.incarnation(node)),
-            )),
+            seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             now: clock.at(self.now()),
         }
     }
@@ -101,6 +102,7 @@ impl World {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
         let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is valid");
         let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
+
         let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
             addrs: vec![*addr],
@@ -111,6 +113,7 @@ impl World {
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             ..NodeConfig::new(identity.expect("simulated certificates are valid"))
         };
+
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
         QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)
     }
@@ -120,6 +123,7 @@ impl World {
         let now = self.now();
         self.schedule.stop(node);
         self.net.reset_endpoint(node);
+
         let process = &mut self.processes[node];
         process.uptime.stop(now);
         process.program = None;
@@ -145,8 +149,8 @@ impl World {
         self.start(node);
     }
 
-    /// Moves a stopped member to a new port. Packets to its old address are lost without a response.
-    /// Members that have it as a seed find it there, as they would through a host name.
+    /// Moves a stopped member to a new port. Packets to its old address are lost without a
+    /// response. Members that have it as a seed find it there, as they would through a host name.
     pub fn change_address(&mut self, node: usize) {
         let addr = &mut self.processes[node].addr;
         self.by_addr.remove(addr);
@@ -178,8 +182,8 @@ impl World {
     }
 
     /// Pauses a member's machine for `span`. Incoming events are queued. The clocks keep running,
-    /// so the first event after resuming is an overdue wake-up. Returns `false`, and does nothing, if
-    /// the member is stopped or already paused.
+    /// so the first event after resuming is an overdue wake-up. Returns `false`, and does nothing,
+    /// if the member is stopped or already paused.
     pub fn pause(&mut self, node: usize, span: Duration) -> bool {
         let is_running = self.schedule.is_running(node);
         if is_running {
@@ -200,6 +204,7 @@ impl World {
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
         self.schedule.limit_cpu(cpu, self.params().ping_timeout);
+
         // No event is being handled, so this only records the work done so far as a baseline.
         for (node, process) in self.processes.iter().enumerate() {
             let work = match &process.program {
@@ -219,6 +224,7 @@ impl World {
     ) -> Option<T> {
         let now = self.clocks(index);
         let Some(Program::Quic(quic)) = &mut self.processes[index].program else { return None };
+
         let result = quic.with(|node| act(node, now));
         self.drain_actions(index);
         Some(result)
@@ -320,12 +326,15 @@ impl World {
     /// `twin` and at that newcomer's address. Together they act as one Byzantine member. Does
     /// nothing if `original` already has a twin.
     pub fn start_twin(&mut self, original: usize, twin: usize) {
-        if *self.twins.entry(original).or_insert(twin) != twin {
+        let registered_twin = *self.twins.entry(original).or_insert(twin);
+        if registered_twin != twin {
             return;
         }
+
         self.processes[twin].credentials = self.processes[original].credentials.clone();
         self.processes[twin].seeds = self.processes[original].seeds.clone();
         self.processes[twin].disk = Disk::new(self.disk(original));
+
         self.mark_byzantine(original);
         self.mark_byzantine(twin);
         self.start(twin);

@@ -39,7 +39,7 @@ impl World {
     /// # Panics
     /// Panics if connecting takes a virtual minute longer than it should.
     pub fn converged(setup: Setup) -> Self {
-        Self::try_converged(setup).unwrap_or_else(|why| panic!("{why}"))
+        Self::try_converged(setup).unwrap_or_else(|reason| panic!("{reason}"))
     }
 
     /// Like [`World::converged`], but returns an explanation if the members do not converge.
@@ -47,6 +47,7 @@ impl World {
         if setup.stack == Stack::Core {
             return Self::new(setup).try_converge();
         }
+
         let mut world = Self::bootstrap(setup);
         world.run_for(START_SPREAD);
         match world.run_until_condition(JOIN_TIMEOUT, Self::has_converged) {
@@ -62,7 +63,7 @@ impl World {
     /// # Panics
     /// Panics if connecting takes a virtual minute longer than it should.
     pub fn converge(self) -> Self {
-        self.try_converge().unwrap_or_else(|why| panic!("{why}"))
+        self.try_converge().unwrap_or_else(|reason| panic!("{reason}"))
     }
 
     fn try_converge(mut self) -> Result<Self, String> {
@@ -71,6 +72,7 @@ impl World {
             self.processes[node].clock = Clock { origin, ahead_ms: 0 };
             self.processes[node].seeds = self.random_peer(node).into_iter().collect();
         }
+
         let view = self.first_view();
         for node in 0..self.setup.members {
             let mut disk = Disk::default();
@@ -78,6 +80,7 @@ impl World {
             self.processes[node].disk = disk;
             self.start_with(node, PersistedState::default(), &view);
         }
+
         let timeout = self.params().ping_interval() + CONNECT_TIMEOUT;
         let took =
             self.run_until_condition(timeout, |world| world.has_converged() && world.all_linked());
@@ -101,8 +104,9 @@ impl World {
 
     fn random_peer(&self, node: usize) -> Option<usize> {
         let others = self.setup.members - 1;
-        let at = below(self.rng.bits(Decision::Choice, node, 0, 0), others as u64) as usize;
-        (others > 0).then(|| at + usize::from(at >= node))
+        let index = below(self.rng.bits(Decision::Choice, node, 0, 0), others as u64) as usize;
+        // The index counts only the other members, so it skips `node`.
+        (others > 0).then(|| index + usize::from(index >= node))
     }
 
     /// Builds a view from the notes that all members would issue if they started now. Their epochs
@@ -117,6 +121,7 @@ impl World {
                 Some((self.certificate(node), note))
             })
             .collect();
+
         let now = self.clocks(0);
         let records = records.iter().map(|(der, note)| (*der, &note[..]));
         let since = Mono(now.mono.0 - KNOWN.as_nanos() as u64);

@@ -77,7 +77,8 @@ pub(super) fn link_work(counters: &LinkCounters) -> u64 {
     packets + events + HANDSHAKE * (counters.dials + counters.accepts + counters.accepts_failed)
 }
 
-/// Sort key for queued events: class, then round-robin turn, then arrival order.
+/// Sort key for queued events: class, then round-robin turn, then arrival order. Frames have one
+/// class per lane, preceded by class 0 for all other events.
 type Priority = (usize, u64, u64);
 
 /// The event queue and CPU accounting of a member's process.
@@ -112,6 +113,7 @@ struct ProcessQueue {
 impl ProcessQueue {
     fn push(&mut self, event: SimEvent, sequence: u64, now: Mono) {
         self.packets += usize::from(event.kind.is_packet());
+
         let (class, turn) = match event.kind.frame() {
             Some((lane, peer)) => {
                 let class = 1 + lane as usize;
@@ -131,6 +133,9 @@ impl ProcessQueue {
         Some((arrived, event))
     }
 }
+
+/// The time since which a member has been ready to run, and its index.
+type Ready = (Mono, usize);
 
 /// The event currently being handled.
 #[derive(Clone, Copy, Debug)]
@@ -157,7 +162,7 @@ pub(super) struct Processors {
     cores: Vec<Mono>,
     processes: Vec<ProcessQueue>,
     /// Members with queued events, ordered by the time at which they can run.
-    ready: BTreeSet<(Mono, usize)>,
+    ready: BTreeSet<Ready>,
     sequence: u64,
     /// Time at which the world is next scheduled to poll the processors.
     planned: Option<Mono>,
@@ -186,6 +191,7 @@ impl Processors {
         if process.waiting.is_empty() {
             self.ready.insert((process.busy_until.max(now), event.node));
         }
+
         self.sequence += 1;
         process.push(event, self.sequence, now);
     }
@@ -194,7 +200,9 @@ impl Processors {
     pub(super) fn overflows(&mut self, node: usize, now: Mono) -> bool {
         let process = &mut self.processes[node];
         let is_full = process.packets >= SOCKET_CAPACITY;
-        process.overflowed_at = process.overflowed_at.max(is_full.then_some(now));
+        if is_full {
+            process.overflowed_at = process.overflowed_at.max(Some(now));
+        }
         is_full
     }
 
@@ -218,24 +226,30 @@ impl Processors {
 
     /// Returns the start time and `ready` entry of the next member to run. Up to one busy member
     /// per core may precede it in `ready`.
-    fn next(&self) -> Option<(Mono, (Mono, usize))> {
-        let free = self.cores.iter().min().copied().unwrap_or(Mono(0));
-        let first = self.ready.iter().take(self.cores.len() + 1);
-        first.map(|place| (free.max(place.0).max(self.processes[place.1].busy_until), *place)).min()
+    fn next(&self) -> Option<(Mono, Ready)> {
+        let core_free_at = self.cores.iter().min().copied().unwrap_or(Mono(0));
+        let start_time =
+            |(since, node): Ready| core_free_at.max(since).max(self.processes[node].busy_until);
+
+        let candidates = self.ready.iter().take(self.cores.len() + 1);
+        candidates.map(|ready| (start_time(*ready), *ready)).min()
     }
 
     /// Starts handling the next event that is ready at `now`.
     pub(super) fn begin(&mut self, now: Mono) -> Option<SimEvent> {
-        let (_, place) = self.next().filter(|(at, _)| *at <= now)?;
-        self.ready.remove(&place);
-        let (since, node) = place;
+        let (_, ready) = self.next().filter(|(at, _)| *at <= now)?;
+        self.ready.remove(&ready);
+
+        let (since, node) = ready;
         let process = &mut self.processes[node];
-        let continues = process.busy_until == now && (self.cores.is_empty() || process.slice > 0);
+        let is_still_on_core =
+            process.busy_until == now && (self.cores.is_empty() || process.slice > 0);
         let (arrived, event) = process.pop()?;
         let arrived = event.kind.is_packet().then_some(arrived);
         self.working = Some(CurrentEvent { node, since, began: now, spent: 0, arrived });
+
         process.delay += now.since(since.max(process.busy_until));
-        if !continues {
+        if !is_still_on_core {
             self.charge(WAKE);
         }
         Some(event)
@@ -246,19 +260,24 @@ impl Processors {
         let Some(CurrentEvent { node, since, spent, arrived, .. }) = self.working.take() else {
             return;
         };
+
         let process = &mut self.processes[node];
         process.busy_until = now + Duration::from_nanos(spent);
         if arrived.is_some_and(|at| process.busy_until.since(at) > self.answer_time_max) {
             process.late_at = Some(process.busy_until);
         }
+
         process.slice += spent;
         let keeps_core = !process.waiting.is_empty() && process.slice < SLICE;
         if !keeps_core {
             process.slice = 0;
         }
         if !process.waiting.is_empty() {
-            self.ready.insert((if keeps_core { since } else { process.busy_until }, node));
+            // Within its time slice, a process keeps its place in the queue.
+            let since = if keeps_core { since } else { process.busy_until };
+            self.ready.insert((since, node));
         }
+
         if let Some(core) = self.cores.iter_mut().min() {
             *core = process.busy_until;
         }
@@ -268,8 +287,12 @@ impl Processors {
     /// queued or an earlier poll is already scheduled.
     pub(super) fn plan(&mut self) -> Option<Mono> {
         let (at, _) = self.next()?;
-        let is_earlier = self.planned.is_none_or(|planned| at < planned);
-        is_earlier.then(|| *self.planned.insert(at))
+        if self.planned.is_some_and(|planned| planned <= at) {
+            return None;
+        }
+
+        self.planned = Some(at);
+        Some(at)
     }
 
     /// Clears the scheduled poll once its time has been reached.
@@ -283,9 +306,11 @@ impl Processors {
         let process = &mut self.processes[working.node];
         process.worked += work;
         working.spent += work;
+
         if let Cpu::Share(share) = self.cpu {
             process.paid = process.paid.max(working.began)
                 + Duration::from_nanos((work as f64 / share) as u64);
+
             // The quota is refilled once per period.
             let period = QUOTA_PERIOD.as_nanos() as u64;
             let refill = Mono(process.paid.0.saturating_sub(1) / period * period);

@@ -157,7 +157,7 @@ impl EventKind {
     /// own queues.
     pub(super) fn is_packet(&self) -> bool {
         matches!(self, Self::Udp { .. })
-            || matches!(self, Self::Link(LinkEvent::Packet { .. })) && self.frame().is_none()
+            || (matches!(self, Self::Link(LinkEvent::Packet { .. })) && self.frame().is_none())
     }
 
     /// Returns the lane and sender if the event delivers a frame.

@@ -29,8 +29,8 @@ impl Journal {
         self.dials.get(&(dialer, peer)).copied().unwrap_or(0)
     }
 
-    /// Returns the messages sent at or after `since`. Empty unless [`record_messages`](super::World::record_messages) has
-    /// been called.
+    /// Returns the messages sent at or after `since`. Empty unless
+    /// [`record_messages`](super::World::record_messages) has been called.
     pub fn messages_since(&self, since: Mono) -> &[SentMessage] {
         let messages = self.messages.as_deref().unwrap_or_default();
         &messages[messages.partition_point(|message| message.at < since)..]
@@ -41,7 +41,8 @@ impl Journal {
         self.events_handled
     }
 
-    /// Returns the number of bytes of probes and answers sent to `addr`, which need not be a member's.
+    /// Returns the number of bytes of probes and answers sent to `addr`, which need not belong to a
+    /// member.
     pub fn packet_bytes_to(&self, addr: SocketAddr) -> u64 {
         self.packet_bytes.get(&addr).copied().unwrap_or(0)
     }
@@ -74,14 +75,17 @@ impl Journal {
 
     pub(super) fn on_action(&mut self, words: &[u64], bytes: &[u8]) {
         let mut state = words.iter().fold(self.digest, |state, word| mix(state ^ word));
+
         let mut chunks = bytes.chunks_exact(8);
         for chunk in chunks.by_ref() {
-            state =
-                mix(state ^ u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long")));
+            let word = u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long"));
+            state = mix(state ^ word);
         }
+
+        // The length distinguishes trailing zeros from padding.
         let mut last = [0; 8];
         last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
-        self.digest = mix(state ^ u64::from_le_bytes(last) ^ (bytes.len() as u64) << 56);
+        self.digest = mix(state ^ u64::from_le_bytes(last) ^ ((bytes.len() as u64) << 56));
     }
 }
 

@@ -3,10 +3,12 @@
 //! [`World`] routes events between otherwise independent components:
 //!
 //! ```text
-//!   Schedule ── due event ──► World ── Event ──► Process (the core, or a full node)
+//!   Schedule ── due event ──► World ── Input ──► Process (the core, or a full node)
 //!      ▲                     ▲    │                  │
-//!      └── later events ── Net ◄──┴───── Action ─────┘      An Interceptor sees and changes what a Byzantine member sends and receives.
+//!      └── later events ── Net ◄──┴───── Action ─────┘
 //! ```
+//!
+//! An [`Interceptor`] sees and changes what a Byzantine member sends and receives.
 //!
 //! | file | content |
 //! |---|---|
@@ -221,8 +223,9 @@ impl World {
     /// Like [`new`](Self::new), but reuses the keys and certificates of an earlier world with the
     /// same spec, signature scheme and seed. Generating them takes longer than a short run.
     pub fn with_pki(pki: Arc<Pki>, setup: Setup) -> Self {
-        let is_ideal = setup.stack == Stack::Node && setup.crypto == Crypto::Ideal;
-        assert!(!is_ideal, "full nodes require real signatures");
+        let is_ideal_node = setup.stack == Stack::Node && setup.crypto == Crypto::Ideal;
+        assert!(!is_ideal_node, "full nodes require real signatures");
+
         let members = setup.members + setup.newcomers;
         let rng = CounterRng::new(setup.seed);
         let conditions = Conditions::new(rng, members, setup.latency, setup.loss_ppm);
@@ -230,6 +233,7 @@ impl World {
             if setup.is_sharing { Arc::new(RecordStore::default()) } else { Arc::new(NoInterning) };
         let empty_view = SharedView::empty(*pki.params(), store);
         let net = Net::new(conditions, members, setup.has_idle_timeout);
+
         let mut world = Self {
             setup,
             pki,
@@ -246,6 +250,7 @@ impl World {
             crashed_adversaries: Vec::new(),
             journal: Journal::default(),
         };
+
         for index in 0..members {
             world.add_process(index);
         }
@@ -270,6 +275,7 @@ impl World {
         let number = u32::try_from(index).expect("at most 2²⁴ members");
         let addr = SocketAddr::from((Ipv4Addr::from(0x0a00_0000 | number), 7000));
         let origin = Duration::from_nanos(self.rng.bits(Decision::Clock, index, 0, 0) >> 20);
+
         self.by_id.insert(credentials.id, index);
         self.by_addr.insert(addr, index);
         self.processes.push(Process {
@@ -442,9 +448,9 @@ impl World {
     /// Panics if there is no such member.
     pub fn along(&self, ring: u8, of: usize, steps: isize) -> usize {
         let order = self.ring(ring);
-        let place =
+        let position =
             order.iter().position(|node| *node == of).expect("every member is on every ring");
-        order[(place as isize + steps).rem_euclid(order.len() as isize) as usize]
+        order[(position as isize + steps).rem_euclid(order.len() as isize) as usize]
     }
 
     /// Returns the core of a running member.
@@ -566,9 +572,9 @@ impl World {
     pub fn records_bytes(&self) -> u64 {
         let size = |node: usize| {
             let member = self.running_member(node);
-            let note = member
+            let note_len = member
                 .map_or(0, |member| member.view().note(&self.id(node)).map_or(0, <[u8]>::len));
-            (self.certificate(node).len() + note) as u64
+            (self.certificate(node).len() + note_len) as u64
         };
         self.running().into_iter().map(size).sum()
     }

@@ -72,8 +72,12 @@ impl WakeTimer {
 
     fn queue(&mut self) -> Option<Mono> {
         let due = self.due?;
-        let is_earlier = self.queued.is_none_or(|queued| due < queued);
-        is_earlier.then(|| *self.queued.insert(due))
+        if self.queued.is_some_and(|queued| queued <= due) {
+            return None;
+        }
+
+        self.queued = Some(due);
+        Some(due)
     }
 
     /// Handles a dequeued wake-up. If the deadline has moved in the meantime, returns the time to

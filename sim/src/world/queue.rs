@@ -29,10 +29,12 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn push(&mut self, at: Mono, event: T) {
-        if at.0 / SLOT > self.slot {
-            self.later.entry(at.0 / SLOT).or_default().push((at, event));
+        let slot = at.0 / SLOT;
+        if slot > self.slot {
+            self.later.entry(slot).or_default().push((at, event));
         } else {
-            self.soon.insert(self.soon.partition_point(|(other, _)| *other <= at), (at, event));
+            let position = self.soon.partition_point(|(other, _)| *other <= at);
+            self.soon.insert(position, (at, event));
         }
     }
 
@@ -41,12 +43,14 @@ impl<T> Queue<T> {
         if self.soon.is_empty() {
             let next = self.later.first_entry().filter(|next| *next.key() <= limit.0 / SLOT)?;
             let (slot, mut events) = next.remove_entry();
+            // The sort is stable, which preserves the insertion order within an instant.
             events.sort_by_cached_key(|(at, _)| *at);
             self.slot = slot;
             self.soon = events.into();
         }
-        self.soon.front().filter(|(at, _)| *at <= limit)?;
-        self.soon.pop_front()
+
+        let (at, _) = self.soon.front()?;
+        if *at <= limit { self.soon.pop_front() } else { None }
     }
 
     pub(crate) fn next_at(&self) -> Option<Mono> {

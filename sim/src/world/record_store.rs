@@ -39,6 +39,7 @@ impl<T: PartialEq> Table<T> {
 
     fn insert(&self, key: u64, new: &Arc<T>) {
         let mut table = self.0.lock().expect("lock is not poisoned");
+        // Remove the entries of dropped records before the table would grow.
         if table.len() == table.capacity() {
             table.retain(|_, stored| stored.strong_count() > 0);
         }

@@ -29,17 +29,18 @@ impl World {
     /// scheduled.
     pub(super) fn handle(&mut self, event: SimEvent) {
         match self.schedule.admit(event) {
-            Admission::Handle(event) => return self.dispatch(event),
-            Admission::Drop(SimEvent {
-                node,
-                kind: EventKind::Link(LinkEvent::Packet { link, .. }),
-                ..
-            }) => {
-                return self.net.drop_at_socket(&mut self.schedule, node, link);
+            Admission::Handle(event) => self.dispatch(event),
+            Admission::Drop(event) => {
+                if let EventKind::Link(LinkEvent::Packet { link, .. }) = event.kind {
+                    self.net.drop_at_socket(&mut self.schedule, event.node, link);
+                }
             }
-            Admission::Drop(_) => return,
-            Admission::Wait => {}
+            Admission::Wait => self.handle_ready_events(),
         }
+    }
+
+    /// Handles the queued events whose processes can run now, and schedules the next attempt.
+    fn handle_ready_events(&mut self) {
         while let Some(event) = self.schedule.begin_work() {
             self.report_run_queue_delay(event.node);
             self.dispatch(event);
@@ -51,10 +52,12 @@ impl World {
     /// Tells a member how long it has waited for a CPU, as its driver would (R34). Its actions are
     /// drained after the event that has waited.
     fn report_run_queue_delay(&mut self, node: usize) {
-        let (delay, now) = (self.schedule.take_run_queue_delay(node), self.clocks(node));
+        let delay = self.schedule.take_run_queue_delay(node);
         if delay.is_zero() || !self.schedule.is_running(node) {
             return;
         }
+
+        let now = self.clocks(node);
         let result = match &mut self.processes[node].program {
             Some(Program::Core(machine)) => machine.handle(now, CoreInput::RunQueueDelay(delay)),
             Some(Program::Quic(quic)) => quic.handle(now, Input::RunQueueDelay(delay)),
@@ -66,6 +69,7 @@ impl World {
     fn dispatch(&mut self, event: SimEvent) {
         let node = event.node;
         let Some(kind) = self.schedule.deliver(event) else { return };
+
         match kind {
             EventKind::Start => {
                 self.schedule.charge(cpu::START);
@@ -79,12 +83,9 @@ impl World {
             EventKind::Effect(effect) => self.apply_effect(node, effect),
             EventKind::Link(event) => self.handle_link_event(node, event),
             EventKind::Udp { from, bytes, .. } if self.setup.stack == Stack::Core => {
+                let input = CoreInput::Packet { from, local: None, bytes: &bytes };
                 // A rejected packet is dropped.
-                self.try_deliver_event(
-                    node,
-                    CoreInput::Packet { from, local: None, bytes: &bytes },
-                )
-                .ok();
+                self.try_deliver_event(node, input).ok();
             }
             EventKind::Udp { from, ecn, bytes } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
@@ -142,9 +143,11 @@ impl World {
                     self.lose_link(node, link.peer);
                     self.open_link(node, link);
                 }
-                match self.net.is_linked(node, link.peer) {
-                    true => self.finish_dial(node, link.peer, &dial),
-                    false => self.fail_dial(node, &dial),
+
+                if self.net.is_linked(node, link.peer) {
+                    self.finish_dial(node, link.peer, &dial);
+                } else {
+                    self.fail_dial(node, &dial);
                 }
             }
             LinkEvent::DialFailed(dial) => self.fail_dial(node, &dial),
@@ -157,9 +160,9 @@ impl World {
         if let Some(at) = timer.fired(now) {
             self.schedule.enqueue(node, at, EventKind::Wake);
         } else if timer.is_due(now) {
-            let before = self.digest();
+            let digest_before = self.digest();
             self.deliver_event(node, CoreInput::Wake);
-            let has_acted = before != self.digest();
+            let has_acted = digest_before != self.digest();
             self.count_idle_wakeup(node, has_acted);
         }
     }
@@ -175,9 +178,11 @@ impl World {
     fn receive(&mut self, node: usize, link: Link, packet: Packet) {
         let received = self.net.receive(&mut self.schedule, node, link, packet);
         let Some((packet, round_trip)) = received else { return };
+
         let from = self.identity(link.peer);
         let alive = round_trip.map(|round_trip| CoreInput::PeerAlive { member: from, round_trip });
         self.net.end_outage(&mut self.schedule, node, link, packet.acks);
+
         let sent_before = self.net.packets_sent(node, link);
         let is_datagram = matches!(packet.payload, Payload::Datagram(_));
         match packet.payload {
@@ -189,7 +194,8 @@ impl World {
             }
             Payload::Close => {
                 self.net.drop_end(node, link.peer);
-                return self.deliver_event(node, CoreInput::LinkDown { member: from });
+                self.deliver_event(node, CoreInput::LinkDown { member: from });
+                return;
             }
             Payload::Datagram(bytes) => {
                 // A rejected datagram is dropped.
@@ -202,6 +208,7 @@ impl World {
                 if let Some(alive) = alive {
                     self.deliver_event(node, alive);
                 }
+
                 let adversary = self.processes[node].adversary.as_ref();
                 let read_delay = adversary
                     .map_or(Duration::ZERO, |adversary| adversary.interceptor.read_delay());
@@ -211,8 +218,10 @@ impl World {
                 self.deliver_frames(node, link, lane, next);
             }
         }
+
+        // Any packet that the member has sent in response already carries the acknowledgement.
         if self.net.packets_sent(node, link) == sent_before {
-            self.net.acknowledge(&mut self.schedule, node, link, (packet.sent, is_datagram));
+            self.net.acknowledge(&mut self.schedule, node, link, packet.sent, is_datagram);
         }
     }
 
@@ -223,23 +232,19 @@ impl World {
         while let Some(bytes) = next {
             let result =
                 self.try_deliver_event(node, CoreInput::Frame { from, lane, bytes: &bytes });
-            self.net.frame_handled(
-                &mut self.schedule,
-                node,
-                link,
-                lane,
-                result.is_err().then_some(bytes),
-            );
+            let refused = result.is_err().then_some(bytes);
+            self.net.frame_handled(&mut self.schedule, node, link, lane, refused);
             next = self.net.next_frame(node, link, lane);
         }
     }
 
     fn open_link(&mut self, node: usize, link: Link) {
         let member = self.identity(link.peer);
-        // A transport keeps one link per identity, so a link to one twin replaces that to the other.
+        // A transport keeps one link per identity, so linking to one twin unlinks the other.
         if let Some(other) = self.find_peer(node, &member).filter(|other| *other != link.peer) {
             self.lose_link(node, other);
         }
+
         self.net.open(&mut self.schedule, node, link, &member);
         let certificate = self.certificate(link.peer).to_vec();
         self.deliver_event(node, CoreInput::LinkUp { member, certificate: &certificate });
@@ -257,11 +262,12 @@ impl World {
         if !self.net.is_wanted(node, &dial) {
             return;
         }
-        if (dial.attempt, dial.probes) == (0, 0)
-            && let Some(member) = dial.expect
-        {
+
+        let is_first_attempt = dial.attempt == 0 && dial.probes == 0;
+        if is_first_attempt && let Some(member) = dial.expect {
             self.deliver_event(node, CoreInput::Dialing { member });
         }
+
         if let Some(peer) = self.net.continue_dial(&mut self.schedule, node, dial) {
             self.finish_dial(node, peer, &dial);
         }
@@ -286,25 +292,25 @@ impl World {
         }
     }
 
-    /// Delivers an event that the member must accept.
+    /// Delivers an input that the member must accept.
     ///
     /// # Panics
-    /// Panics if the member rejects the event. This indicates a bug in the core, since all actions
-    /// from the previous event have been executed.
-    pub(super) fn deliver_event(&mut self, node: usize, event: CoreInput<'_>) {
-        if let Err(refused) = self.try_deliver_event(node, event.clone()) {
-            panic!("member {node} rejected {event:?}: {refused}");
+    /// Panics if the member rejects the input. This indicates a bug in the core, since all actions
+    /// from the previous input have been executed.
+    pub(super) fn deliver_event(&mut self, node: usize, input: CoreInput<'_>) {
+        if let Err(refused) = self.try_deliver_event(node, input.clone()) {
+            panic!("member {node} rejected {input:?}: {refused}");
         }
     }
 
-    /// Delivers an event to a member and executes the resulting actions.
+    /// Delivers an input to a member and executes the resulting actions.
     pub(super) fn try_deliver_event(
         &mut self,
         node: usize,
-        event: CoreInput<'_>,
+        input: CoreInput<'_>,
     ) -> Result<(), Refused> {
         if self.setup.stack == Stack::Node {
-            return match event {
+            return match input {
                 CoreInput::Wake => self.deliver_quic_input(node, Input::Wake),
                 CoreInput::Persisted { seq } => {
                     self.deliver_quic_input(node, Input::Persisted { seq })
@@ -315,19 +321,22 @@ impl World {
                 _ => Ok(()),
             };
         }
-        if !self.allows_inbound(node, &event) {
+        if !self.allows_inbound(node, &input) {
             return Ok(());
         }
+
         let now = self.clocks(node);
         let Some(Program::Core(machine)) = &mut self.processes[node].program else { return Ok(()) };
         self.journal.on_event();
-        let result = machine.handle(now, event);
+        let result = machine.handle(now, input);
+
         self.schedule.charge(cpu::EVENT);
         if self.schedule.is_cpu_limited() {
             let work =
                 self.running_member(node).map_or(0, |member| cpu::core_work(&member.counters()));
             self.schedule.charge_total(node, work);
         }
+
         self.drain_actions(node);
         result
     }
@@ -335,6 +344,7 @@ impl World {
     fn deliver_quic_input(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
         let now = self.clocks(node);
         let Some(Program::Quic(quic)) = &mut self.processes[node].program else { return Ok(()) };
+
         self.journal.on_event();
         let result = quic.handle(now, input);
         self.drain_actions(node);
@@ -347,10 +357,12 @@ impl World {
     /// # Errors
     /// Returns an error if the member rejects the message.
     pub fn send_message(&mut self, node: usize, to: usize, bytes: &[u8]) -> Result<(), Refused> {
-        let (to, now) = (self.id(to), self.clocks(node));
+        let to = self.id(to);
+        let now = self.clocks(node);
         let Some(Program::Quic(quic)) = &mut self.processes[node].program else {
             return self.try_deliver_event(node, CoreInput::Send { to, token: 0, bytes });
         };
+
         let result = quic.with(|quic| quic.send(now, to, bytes));
         self.drain_actions(node);
         result.map(drop)
@@ -384,19 +396,20 @@ impl World {
     }
 
     fn drain_core_actions(&mut self, node: usize, machine: &mut dyn StateMachine) {
-        let mut persist = Vec::new();
+        let mut writes = Vec::new();
         loop {
             match machine.poll_action() {
                 Action::Wait { until, .. } => {
                     self.schedule_wake(node, until);
                     break;
                 }
-                Action::Persist { seq, what } => persist.push((seq, what)),
+                Action::Persist { seq, what } => writes.push((seq, what)),
                 action => self.execute_action(node, action),
             }
         }
-        for (seq, what) in persist {
-            self.write_to_disk(node, seq, || DiskWrite::new(what, member_of(machine)));
+
+        for (seq, request) in writes {
+            self.write_to_disk(node, seq, || DiskWrite::new(request, member_of(machine)));
         }
     }
 
@@ -415,7 +428,8 @@ impl World {
                 Step::Notify(notice) => self.observe(node, notice),
                 Step::Wait { until } => {
                     self.charge_quic(node, quic);
-                    return self.schedule_wake(node, until);
+                    self.schedule_wake(node, until);
+                    return;
                 }
             }
         }
@@ -436,9 +450,15 @@ impl World {
         number: u64,
     ) {
         self.journal.on_action(&[self.now().0, 10, node as u64], bytes);
-        let count = u64::from(self.schedule.incarnation(node)) << 40 | number;
-        let to = self.by_addr.get(&to).copied();
-        let to = to.filter(|to| self.tamper(node, *to, bytes, count));
+
+        let count = (u64::from(self.schedule.incarnation(node)) << 40) | number;
+        let mut to = self.by_addr.get(&to).copied();
+        if let Some(peer) = to
+            && !self.tamper(node, peer, bytes, count)
+        {
+            to = None;
+        }
+
         let packet = UdpPacket { from: self.processes[node].addr, to, ecn, bytes };
         self.net.send_udp(&mut self.schedule, node, packet, count);
     }
@@ -449,17 +469,20 @@ impl World {
         let count = self.processes[node].packets_sent;
         self.processes[node].packets_sent += 1;
         self.journal.on_packet(to, bytes.len());
+
         let to = self.by_addr.get(&to).copied();
         let packet = UdpPacket { from: self.processes[node].addr, to, ecn: None, bytes };
         // The high bit separates these packets' random decisions from those of the links.
-        self.net.send_udp(&mut self.schedule, node, packet, count | 1 << 62);
+        self.net.send_udp(&mut self.schedule, node, packet, count | (1 << 62));
     }
 
     /// Passes a packet to the on-path attacker. Returns `true` if the packet is forwarded.
     fn tamper(&mut self, from: usize, to: usize, bytes: &[u8], count: u64) -> bool {
         let bits = CounterRng::new(self.setup.seed).bits(Decision::Liar, from, to, count);
+        let is_receiver_running = self.schedule.is_running(to);
         let (passes, injected) =
-            self.net.tamperer.on_packet((from, to), self.schedule.is_running(to), bytes, bits);
+            self.net.tamperer.on_packet(from, to, is_receiver_running, bytes, bits);
+
         for packet in injected {
             let udp = EventKind::Udp {
                 from: self.processes[packet.from].addr,
@@ -483,11 +506,8 @@ impl World {
     fn write_to_disk(&mut self, node: usize, seq: u64, write: impl FnOnce() -> Option<DiskWrite>) {
         if let Some(latency) = self.setup.disk {
             let at = self.now() + latency;
-            self.schedule.enqueue(
-                node,
-                at,
-                EventKind::Persisted { seq, write: write().map(Box::new) },
-            );
+            let write = write().map(Box::new);
+            self.schedule.enqueue(node, at, EventKind::Persisted { seq, write });
         }
     }
 
@@ -502,9 +522,10 @@ impl World {
                 }
             }
             Action::Packet { to, ref bytes, .. } => {
-                if self
-                    .with_adversary(node, |adversary, ctx| adversary.on_send_packet(ctx, to, bytes))
-                {
+                let passes = self.with_adversary(node, |adversary, ctx| {
+                    adversary.on_send_packet(ctx, to, bytes)
+                });
+                if passes {
                     self.send_packet(node, to, bytes);
                 }
             }
@@ -555,9 +576,8 @@ impl World {
     }
 
     fn send_datagram(&mut self, node: usize, peer: usize, token: Option<u64>, bytes: &[u8]) {
-        if !self.net.send_datagram(&mut self.schedule, node, peer, bytes)
-            && let Some(token) = token
-        {
+        let is_sent = self.net.send_datagram(&mut self.schedule, node, peer, bytes);
+        if !is_sent && let Some(token) = token {
             self.schedule.enqueue(node, self.now(), EventKind::Unsent { token });
         }
     }
@@ -570,9 +590,12 @@ impl World {
     /// Sends a frame on behalf of `from`. Does nothing if there is no link.
     pub fn inject_frame(&mut self, from: usize, to: usize, lane: Lane, bytes: &[u8]) {
         if self.setup.stack == Stack::Core {
-            return self.net.send_frame(&mut self.schedule, from, to, lane, bytes);
+            self.net.send_frame(&mut self.schedule, from, to, lane, bytes);
+            return;
         }
-        let (now, to) = (self.clocks(from), self.id(to));
+
+        let now = self.clocks(from);
+        let to = self.id(to);
         if let Some(Program::Quic(quic)) = &mut self.processes[from].program {
             quic.send_frame(now, to, lane, bytes);
             self.drain_actions(from);
@@ -583,24 +606,25 @@ impl World {
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
         let from = self.processes[to].addr;
         match self.setup.stack {
-            Stack::Core => self
-                .try_deliver_event(to, CoreInput::Packet { from, local: None, bytes: will })
-                .ok(),
-            Stack::Node => self
-                .deliver_quic_input(
-                    to,
-                    Input::Datagram { from, local: None, ecn: None, bytes: will },
-                )
-                .ok(),
-        };
+            Stack::Core => {
+                let input = CoreInput::Packet { from, local: None, bytes: will };
+                self.try_deliver_event(to, input).ok();
+            }
+            Stack::Node => {
+                let input = Input::Datagram { from, local: None, ecn: None, bytes: will };
+                self.deliver_quic_input(to, input).ok();
+            }
+        }
     }
 
     /// Dials a member at its advertised address.
     fn dial(&mut self, node: usize, member: MemberId, addr: SocketAddr, is_down: bool) {
         self.net.expect_link(node, member);
+
         let target = self.by_addr.get(&addr).copied().filter(|target| *target != node);
         let is_expected = target.is_some_and(|target| self.identity(target) == member);
         let dial = Dial::new(target, Some(member), is_expected);
+
         if is_down {
             self.net.mark_unreachable(node, &dial);
         }
@@ -629,9 +653,9 @@ impl World {
 
 /// Adversaries.
 impl World {
-    /// Returns `true` unless the process's adversary hides the event from its member.
-    fn allows_inbound(&mut self, node: usize, event: &CoreInput<'_>) -> bool {
-        let (from, message) = match *event {
+    /// Returns `true` unless the process's adversary hides the input from its member.
+    fn allows_inbound(&mut self, node: usize, input: &CoreInput<'_>) -> bool {
+        let (from, message) = match *input {
             CoreInput::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
             CoreInput::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
             CoreInput::Packet { from, bytes, .. } => {
@@ -640,6 +664,7 @@ impl World {
             }
             _ => return true,
         };
+
         let passes =
             self.with_adversary(node, |adversary, ctx| adversary.on_receive(ctx, from, message));
         if !passes && let Some(adversary) = &mut self.processes[node].adversary {
@@ -673,6 +698,7 @@ impl World {
         call: impl FnOnce(&mut dyn Interceptor, &mut AdversaryCtx<'_>) -> bool,
     ) -> bool {
         let Some(mut adversary) = self.processes[node].adversary.take() else { return true };
+
         let peers: Vec<_> = self.linked(node).into_iter().map(|peer| self.identity(peer)).collect();
         let mut ctx = AdversaryCtx {
             now: self.clocks(node),
@@ -685,8 +711,9 @@ impl World {
             wake_at: None,
         };
         let result = call(&mut *adversary.interceptor, &mut ctx);
-        let (actions, wake_at) = (ctx.actions, ctx.wake_at);
+        let AdversaryCtx { actions, wake_at, .. } = ctx;
         self.processes[node].adversary = Some(adversary);
+
         for action in actions {
             self.execute_adversary_action(node, action);
         }
@@ -706,6 +733,7 @@ impl World {
                 | AdversaryAction::Packet(..) => adversary.stats.sent += 1,
             }
         }
+
         match action {
             AdversaryAction::Datagram(to, bytes) => {
                 let peer = self.find_peer(node, &to).unwrap_or(node);

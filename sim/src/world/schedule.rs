@@ -122,6 +122,7 @@ impl Schedule {
         if event.life.is_some_and(|number| number != incarnation.number) {
             return None;
         }
+
         match (&mut incarnation.state, &event.kind) {
             (ProcessState::Stopped, EventKind::Start)
             | (ProcessState::Paused(_), EventKind::Resume) => Some(event.kind),
@@ -150,6 +151,7 @@ impl Schedule {
     pub(super) fn admit(&mut self, event: SimEvent) -> Admission {
         let is_running = self.is_running(event.node);
         let Some(cpu) = &mut self.cpu else { return Admission::Handle(event) };
+
         match event.kind {
             EventKind::CpuFree => cpu.clear_plan(),
             // These events are external to the process.

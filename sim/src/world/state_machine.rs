@@ -30,7 +30,7 @@ pub struct ProcessInit {
 /// A state machine with the core's contract.
 pub trait StateMachine: fmt::Debug {
     /// See [`Protocol::handle`].
-    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused>;
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused>;
     /// See [`Protocol::poll_action`].
     fn poll_action(&mut self) -> Action;
     /// Returns the state for downcasting in tests. The world tries to downcast it to a
@@ -39,8 +39,8 @@ pub trait StateMachine: fmt::Debug {
 }
 
 impl StateMachine for Protocol {
-    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
-        Self::handle(self, now, event)
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        Self::handle(self, now, input)
     }
 
     fn poll_action(&mut self) -> Action {

@@ -90,6 +90,7 @@ impl World {
         let Some(took) = self.run_until_condition(limit, Self::has_converged) else {
             panic!("views did not converge within {limit:?}:\n{}", self.explain())
         };
+
         let running: BTreeSet<_> = self.running().into_iter().collect();
         for node in self.correct() {
             assert_eq!(self.live_view(node), running, "live view of {node}");
@@ -117,6 +118,7 @@ impl World {
             let extra: Vec<_> = live.difference(&running).collect();
             let digest = &view.digest()[..4];
             let links = self.linked(node).len();
+
             writeln!(
                 text,
                 "{node:4} joined {} live {} digest {digest:02x?} links {links} missing {missing:?} extra {extra:?}",
@@ -132,11 +134,14 @@ impl World {
     /// member at or after `since`. Only members that are still running are included.
     pub fn removals(&self, since: Mono) -> Vec<(Mono, usize, usize)> {
         let correct: BTreeSet<_> = self.correct().into_iter().collect();
-        let downs = self.observations_since(since).iter().filter_map(|seen| match &seen.notice {
-            Notification::Down { member, .. } => Some((seen.at, seen.observer, self.index(member))),
-            _ => None,
-        });
-        downs
+        self.observations_since(since)
+            .iter()
+            .filter_map(|seen| match &seen.notice {
+                Notification::Down { member, .. } => {
+                    Some((seen.at, seen.observer, self.index(member)))
+                }
+                _ => None,
+            })
             .filter(|(_, observer, subject)| {
                 correct.contains(observer) && correct.contains(subject)
             })

@@ -44,8 +44,10 @@ impl Interceptor for Replayer {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         for to in ctx.peers {
-            ctx.send_records(*to, &self.received.sample(BATCH_SIZE, &mut self.rng, |_| true));
+            let batch = self.received.sample(BATCH_SIZE, &mut self.rng, |_| true);
+            ctx.send_records(*to, &batch);
         }
     }
 }

@@ -39,16 +39,22 @@ struct AnswerReplayer {
 
 impl Interceptor for AnswerReplayer {
     fn on_packet(&mut self, _: &mut AdversaryCtx<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
-        self.answers.extend(read_answer(bytes).map(|member| (member, bytes.to_vec())));
-        self.nonces.extend(read_probe(bytes).map(|nonce| (from, nonce)));
+        if let Some(short_id) = read_answer(bytes) {
+            self.answers.insert(short_id, bytes.to_vec());
+        }
+        if let Some(nonce) = read_probe(bytes) {
+            self.nonces.insert(from, nonce);
+        }
         true
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let Some(core) = ctx.member else { return };
         let others: Vec<_> = core.view().members().filter(|member| member.id != ctx.id).collect();
         let addrs = || others.iter().filter_map(|member| member.addrs.first().copied());
+
         for member in &others {
             let answer = self.answers.iter().find(|(short, _)| member.id.0.starts_with(*short));
             match (answer, member.addrs.first()) {

@@ -41,6 +41,7 @@ impl Interceptor for BitFlipper {
         if !self.rng.chance(self.rate) {
             return true;
         }
+
         match message {
             Message::Datagram(bytes) => ctx.send_datagram(to, self.flipped(bytes)),
             Message::Frame(lane, bytes) => ctx.send_frame(to, lane, self.flipped(bytes)),

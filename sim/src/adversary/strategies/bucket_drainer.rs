@@ -23,8 +23,11 @@ const PARAMS: &[Param] = &[
 const EPOCH_AT: core::ops::Range<usize> = 42..50;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, copies) = (input.duration(PARAMS, "every")?, input.number(PARAMS, "copies")?);
-    Ok(Box::new(BucketDrainer { every, copies, colluders: input.colluder_ids() }))
+    Ok(Box::new(BucketDrainer {
+        every: input.duration(PARAMS, "every")?,
+        copies: input.number(PARAMS, "copies")?,
+        colluders: input.colluder_ids(),
+    }))
 }
 
 #[derive(Debug)]
@@ -37,15 +40,18 @@ struct BucketDrainer {
 impl Interceptor for BucketDrainer {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
+        let victims = ctx.accuse_successors(&self.colluders);
         let mut garbage = Vec::new();
-        for victim in ctx.accuse_successors(&self.colluders) {
+        for victim in victims {
             let Some(Bundle { note: Some(note), .. }) = ctx.records_of(&victim) else { continue };
-            for n in 0..self.copies {
+            for copy in 0..self.copies {
                 let mut note = note.clone();
-                note[EPOCH_AT].copy_from_slice(&(u64::MAX - n).to_be_bytes());
+                note[EPOCH_AT].copy_from_slice(&(u64::MAX - copy).to_be_bytes());
                 garbage.push(Bundle { note: Some(note), ..Bundle::of(victim) });
             }
         }
+
         ctx.send_records_to_others(&garbage);
         ctx.redial();
     }

@@ -54,16 +54,16 @@ impl Interceptor for ChainAccuser {
             return;
         }
         ctx.wake_at(ctx.now.mono + self.every);
+
         let map = self
             .map
             .get_or_insert_with(|| RingMap::new(core::mem::take(&mut self.ids), ctx.params));
         for ring in 0..map.k() {
             let mut bundles = Vec::new();
             for accused in map.after(ring, &ctx.id).take(self.reach) {
-                let accusation = ctx.accuse(accused, ring);
-                bundles.extend(
-                    accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)),
-                );
+                if let Some(accusation) = ctx.accuse(accused, ring) {
+                    bundles.push(Bundle::of(accused).accusation(&accusation));
+                }
             }
             ctx.send_records_to_all(&bundles, &[]);
         }

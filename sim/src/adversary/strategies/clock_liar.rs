@@ -35,10 +35,12 @@ struct ClockLiar {
 impl Interceptor for ClockLiar {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let future = ctx.now.wall + self.ahead;
         for to in ctx.peers {
             ctx.send_frame(*to, Lane::Urgent, clock(future.0));
         }
+
         if let Some(note) = ctx.note(|note| note.epoch = future.0.max(note.epoch + 1)) {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }

@@ -33,6 +33,7 @@ struct DigestLiar {
 }
 
 impl DigestLiar {
+    /// Sends a copy of a datagram with a random digest. Returns `false` if it is too short for one.
     fn send_bogus_digest(
         &mut self,
         ctx: &mut AdversaryCtx<'_>,
@@ -41,6 +42,7 @@ impl DigestLiar {
     ) -> bool {
         let mut bytes = bytes.to_vec();
         let Some(digest) = bytes.get_mut(DIGEST_AT) else { return false };
+
         digest.copy_from_slice(&self.rng.bytes(16));
         ctx.send_datagram(to, bytes);
         true

@@ -46,13 +46,12 @@ impl Eclipse {
     /// Returns the member with the most colluders as direct predecessors. Ties go to the lowest id.
     fn pick_victim(&self, ctx: &AdversaryCtx<'_>) -> Option<MemberId> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
-        let follows = |(colluder, ring): (&MemberId, u8)| map.after(ring, colluder).next();
-        let all = self
-            .colluders
-            .iter()
-            .flat_map(|colluder| (0..map.k()).map(move |ring| (colluder, ring)));
-        let followers: Vec<_> =
-            all.filter_map(follows).filter(|id| !self.colluders.contains(id)).collect();
+        let mut followers: Vec<MemberId> = Vec::new();
+        for colluder in &self.colluders {
+            let successors = (0..map.k()).filter_map(|ring| map.after(ring, colluder).next());
+            followers.extend(successors.filter(|id| !self.colluders.contains(id)));
+        }
+
         let count = |id: &MemberId| followers.iter().filter(|other| *other == id).count();
         followers.iter().max_by_key(|id| (count(id), core::cmp::Reverse(**id))).copied()
     }
@@ -61,11 +60,14 @@ impl Eclipse {
 impl Interceptor for Eclipse {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         self.victim = self.victim.or_else(|| self.pick_victim(ctx));
         let Some(victim) = self.victim else { return };
+
         if let Some(accusations) = ctx.accusations_of(victim) {
             ctx.send_records_to_others(&[accusations]);
         }
+
         let epoch = ctx.sees(&victim).map_or(0, |seen| seen.epoch);
         ctx.send_frame(victim, Lane::Urgent, hello(epoch));
     }

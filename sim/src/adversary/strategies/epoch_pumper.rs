@@ -41,6 +41,7 @@ struct EpochPumper {
 impl Interceptor for EpochPumper {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         self.leaves = self.flap && !self.leaves;
         let note = ctx.note(|note| {
             self.epoch = self.epoch.max(note.epoch).saturating_add(self.leap);
@@ -48,6 +49,7 @@ impl Interceptor for EpochPumper {
             note.leaving = self.leaves;
             note.rebuttal = true;
         });
+
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }

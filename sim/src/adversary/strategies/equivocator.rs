@@ -46,18 +46,20 @@ impl Interceptor for Equivocator {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         self.round += 1;
+
         let t = u32::from(ctx.params.tolerance());
         let notes = [false, true].map(|half| {
             ctx.note(|note| {
                 note.epoch += 1;
                 // Disabling more than t rings is misbehaviour, which `mask-abuser` covers.
-                let full = note.mask.count() > t + 1;
-                diverge(note, if full { self.round } else { 0 }, half);
+                let can_disable_ring = note.mask.count() > t + 1;
+                diverge(note, if can_disable_ring { self.round } else { 0 }, half);
             })
         });
+
         let me = ctx.id;
-        for (n, to) in ctx.peers.iter().enumerate() {
-            if let Some(note) = &notes[n % 2] {
+        for (index, to) in ctx.peers.iter().enumerate() {
+            if let Some(note) = &notes[index % 2] {
                 ctx.send_records(*to, &[Bundle::of(me).note(note)]);
             }
         }

@@ -45,6 +45,7 @@ impl Interceptor for FalseAccuser {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         ctx.accuse_successors(&self.colluders);
+
         for _ in 0..self.others {
             let ring = self.rng.below(usize::from(ctx.params.rings)) as u8;
             let Some(accused) = self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id))

@@ -33,9 +33,9 @@ impl Interceptor for FalseContact {
         if let Message::Frame(_, [FRAME_WALK_RESPONSE, ..]) = message {
             return self.rng.chance(self.drip);
         }
-        let (colluders, rng, drip) = (&self.colluders, &mut self.rng, self.drip);
+
         ctx.send_filtered(to, message, |bundle| {
-            !colluders.contains(&bundle.id) && bundle.id != to && !rng.chance(drip)
+            !self.colluders.contains(&bundle.id) && bundle.id != to && !self.rng.chance(self.drip)
         })
     }
 }

@@ -9,7 +9,7 @@
 use crate::{
     adversary::{BUNDLES_PER_FRAME, Param, Strategy, StrategyInput},
     rng::Rng,
-    wire::{self, Bundle, pack_same, records, want},
+    wire::{Bundle, pack_same, records, want},
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
@@ -62,14 +62,18 @@ struct Flooder {
 impl Interceptor for Flooder {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
-        let (linked, only) = (ctx.peers, self.to);
-        let victims = linked.iter().filter(move |id| only.is_none_or(|only| only == **id));
+
+        let target = self.to;
+        let victims = ctx.peers.iter().filter(move |id| target.is_none_or(|target| target == **id));
+
         let mut frames = Vec::new();
         for round in 0..self.frames {
-            if round == 0 || !self.same {
-                frames =
-                    if self.same { self.identical_frames() } else { self.distinct_frames(ctx) };
+            if !self.same {
+                frames = self.distinct_frames(ctx);
+            } else if round == 0 {
+                frames = self.identical_frames();
             }
+
             for to in victims.clone() {
                 for (lane, frame) in &frames {
                     ctx.send_frame(*to, *lane, frame.clone());
@@ -95,16 +99,25 @@ impl Flooder {
             .collect();
         let pages = known.chunks(BUNDLES_PER_FRAME).map(|page| (Lane::Urgent, records(page)));
         let mut frames: Vec<_> = pages.collect();
-        frames.push((Lane::Records, want(&self.sample_ids(self.wants))));
+
+        let wanted = self.sample_ids(self.wants);
+        frames.push((Lane::Records, want(&wanted)));
         frames
     }
 
     fn identical_frames(&mut self) -> Vec<(Lane, Vec<u8>)> {
         let id = self.sample_ids(1)[0];
-        let (records, wants) = (self.records.min(EMPTY_MAX), self.wants);
-        let empty = (records > 0)
-            .then(|| pack_same(&wire::records(&vec![Bundle::of(id); records]), records));
-        let wanted = (wants > 0).then(|| pack_same(&want(&vec![id; wants]), wants));
-        empty.into_iter().chain(wanted).map(|frame| (Lane::Urgent, frame)).collect()
+        let mut frames = Vec::new();
+
+        let record_count = self.records.min(EMPTY_MAX);
+        if record_count > 0 {
+            let empty = records(&vec![Bundle::of(id); record_count]);
+            frames.push((Lane::Urgent, pack_same(&empty, record_count)));
+        }
+        if self.wants > 0 {
+            let request = want(&vec![id; self.wants]);
+            frames.push((Lane::Urgent, pack_same(&request, self.wants)));
+        }
+        frames
     }
 }

@@ -37,8 +37,10 @@ impl Interceptor for Freezer {
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        let (now, delta) = (ctx.now.mono, Params::derive(ctx.params).delta);
+        let now = ctx.now.mono;
+        let delta = Params::derive(ctx.params).delta;
         ctx.wake_at(now + delta / 8);
+
         self.since.retain(|id, _| ctx.peers.contains(id));
         for id in ctx.peers {
             let since = *self.since.entry(*id).or_insert(now);

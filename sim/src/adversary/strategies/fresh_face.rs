@@ -44,6 +44,7 @@ struct FreshFace {
     colluders: Vec<MemberId>,
     epoch: u64,
     started: Option<Mono>,
+    /// Time of the next note.
     next: Mono,
 }
 
@@ -54,6 +55,7 @@ impl FreshFace {
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
         let date = ctx.now.wall + max_clock_skew.saturating_sub(self.margin);
         self.epoch = date.0.max(self.epoch + 1);
+
         let epoch = self.epoch;
         let note = ctx.note(|note| note.epoch = epoch)?;
         Some(ctx.records_of(&ctx.id)?.note(&note))
@@ -78,11 +80,13 @@ impl Interceptor for FreshFace {
         let now = ctx.now.mono;
         ctx.wake_at(now + self.accuses);
         let started = *self.started.get_or_insert(now);
+
         if self.next <= now {
             self.next = now + self.every;
             let bundle = self.postdated_bundle(ctx);
             ctx.send_records_to_all(bundle.as_slice(), &[]);
         }
+
         if now.since(started) > self.wait {
             ctx.accuse_successors(&self.colluders);
         }

@@ -37,19 +37,21 @@ impl Interceptor for GhostReplayer {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         let Some(member) = ctx.member else { return };
-        let (mut living, mut ghosts) = (Vec::new(), Vec::new());
+
+        let mut living = Vec::new();
+        let mut ghosts = Vec::new();
         for seen in member.view().members().filter(|seen| !self.colluders.contains(&seen.id)) {
-            match seen.state.is_live() {
-                true if !self.alive.contains_key(&seen.id) => {
-                    living.extend(ctx.records_of(&seen.id))
-                }
-                true => {}
-                false => ghosts.extend(self.alive.get(&seen.id).cloned()),
+            if !seen.state.is_live() {
+                ghosts.extend(self.alive.get(&seen.id).cloned());
+            } else if !self.alive.contains_key(&seen.id) {
+                living.extend(ctx.records_of(&seen.id));
             }
         }
+
         let forgotten = self.alive.values().filter(|old| member.view().state_of(&old.id).is_none());
         ghosts.extend(forgotten.cloned());
         self.alive.extend(living.into_iter().map(|bundle| (bundle.id, bundle)));
+
         if !ghosts.is_empty() {
             ctx.send_records_to_all(&ghosts, &[]);
         }

@@ -19,22 +19,33 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (drop, joins) = (input.rate(PARAMS, "drop")?, input.flag(PARAMS, "joins")?);
-    Ok(Box::new(GossipDropper { drop, joins, contact: None, rng: Rng(input.seed) }))
+    Ok(Box::new(GossipDropper {
+        drop: input.rate(PARAMS, "drop")?,
+        joins: input.flag(PARAMS, "joins")?,
+        contact: None,
+        rng: Rng(input.seed),
+    }))
 }
 
 #[derive(Debug)]
 struct GossipDropper {
     drop: u32,
     joins: bool,
+    /// The recipient of the first frame, if `joins` is set.
     contact: Option<MemberId>,
     rng: Rng,
 }
 
 impl Interceptor for GossipDropper {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        if self.joins && matches!(message, Message::Frame(..)) {
+            let contact = *self.contact.get_or_insert(to);
+            if to == contact {
+                return true;
+            }
+        }
+
         match message {
-            Message::Frame(..) if self.joins && *self.contact.get_or_insert(to) == to => true,
             Message::Datagram(_) | Message::Frame(_, [FRAME_HELLO, ..]) => true,
             Message::Frame(..) => !self.rng.chance(self.drop),
         }

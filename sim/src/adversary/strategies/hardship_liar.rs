@@ -20,11 +20,10 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (strain, every) = (input.number(PARAMS, "strain")?, input.duration(PARAMS, "every")?);
     Ok(Box::new(HardshipLiar {
-        strain: strain.min(100),
+        strain: input.number(PARAMS, "strain")?.min(100),
         pending: 0,
-        every,
+        every: input.duration(PARAMS, "every")?,
         colluders: input.colluder_ids(),
     }))
 }
@@ -39,6 +38,7 @@ struct HardshipLiar {
 }
 
 impl HardshipLiar {
+    /// Counts a packet, and returns `false` if it is one of the evenly spaced packets to drop.
     fn passes(&mut self) -> bool {
         let pending = self.pending + self.strain;
         self.pending = pending % 100;

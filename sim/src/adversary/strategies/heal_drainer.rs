@@ -27,6 +27,7 @@ struct HealDrainer {
 impl Interceptor for HealDrainer {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         for to in ctx.peers {
             if let Some(seen) = ctx.sees(to) {
                 ctx.send_frame(*to, Lane::Urgent, hello(seen.epoch));

@@ -20,11 +20,11 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, size) = (
-        input.duration(PARAMS, "every")?,
-        input.number(PARAMS, "size")?.clamp(1, 100_000) as usize,
-    );
-    Ok(Box::new(JunkFlooder { every, size, rng: Rng(input.seed) }))
+    Ok(Box::new(JunkFlooder {
+        every: input.duration(PARAMS, "every")?,
+        size: input.number(PARAMS, "size")?.clamp(1, 100_000) as usize,
+        rng: Rng(input.seed),
+    }))
 }
 
 #[derive(Debug)]
@@ -37,6 +37,7 @@ struct JunkFlooder {
 impl Interceptor for JunkFlooder {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         for to in ctx.peers {
             let lane = Lane::ALL[self.rng.below(Lane::ALL.len())];
             let len = self.rng.below(self.size) + 1;
@@ -45,11 +46,13 @@ impl Interceptor for JunkFlooder {
             if self.rng.chance(500_000) {
                 junk[0] %= 10;
             }
+
             match self.rng.below(4) {
                 0 => ctx.send_datagram(*to, junk.into_iter().take(200).collect()),
                 _ => ctx.send_frame(*to, lane, junk),
             }
         }
+
         ctx.redial();
     }
 }

@@ -23,12 +23,10 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (silent, every) = (input.duration(PARAMS, "silent")?, input.duration(PARAMS, "every")?);
-    let rng = Rng(input.seed);
     Ok(Box::new(LateAnswerer {
-        silent,
-        every,
-        rng,
+        silent: input.duration(PARAMS, "silent")?,
+        every: input.duration(PARAMS, "every")?,
+        rng: Rng(input.seed),
         next: input.from,
         phase: Phase::Idle,
         round: 0,
@@ -51,14 +49,17 @@ enum Phase {
     Idle,
     /// Sending nothing until the given time.
     Silent(Mono),
-    /// The note with the given epoch and hash was accused, and the rebuttal is due at the given
-    /// time.
-    Delaying(u64, Hash, Mono),
+    /// The note with this epoch and hash was accused, and its rebuttal is held back.
+    Delaying {
+        epoch: u64,
+        hash: Hash,
+        until: Mono,
+    },
 }
 
 impl Interceptor for LateAnswerer {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        !matches!(self.phase, Phase::Delaying(..)) || !ctx.has_own_note(message)
+        !matches!(self.phase, Phase::Delaying { .. }) || !ctx.has_own_note(message)
     }
 
     fn on_receive(
@@ -69,21 +70,27 @@ impl Interceptor for LateAnswerer {
     ) -> bool {
         let accuses = |bundle: &Bundle| bundle.id == ctx.id && !bundle.accusations.is_empty();
         if let Message::Frame(_, frame) = message
-            && !matches!(self.phase, Phase::Delaying(..))
+            && !matches!(self.phase, Phase::Delaying { .. })
             && read_records(frame).is_some_and(|bundles| bundles.iter().any(accuses))
             && let Some(own) = ctx.note(|_| {})
         {
             // The age of the accusation is unknown, so pick a random delay.
             let steps = u32::try_from(self.rng.below(32)).expect("value is below 32");
             let delay = Params::derive(ctx.params).rebuttal_timeout * (32 + steps) / 60;
-            self.phase = Phase::Delaying(own.epoch(), *own.hash(), ctx.now.mono + delay);
+            self.phase = Phase::Delaying {
+                epoch: own.epoch(),
+                hash: *own.hash(),
+                until: ctx.now.mono + delay,
+            };
         }
         true
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        let (now, delta) = (ctx.now.mono, Params::derive(ctx.params).delta);
+        let now = ctx.now.mono;
+        let delta = Params::derive(ctx.params).delta;
         ctx.wake_at(now + delta / 16);
+
         match self.phase {
             Phase::Idle if now >= self.next => {
                 ctx.drop_packets(1_000_000);
@@ -94,23 +101,24 @@ impl Interceptor for LateAnswerer {
                 ctx.drop_packets(0);
                 self.phase = Phase::Idle;
             }
-            Phase::Delaying(.., until) if now >= until => {
+            Phase::Delaying { until, .. } if now >= until => {
                 self.phase = Phase::Idle;
                 let rebuttal = ctx.records_of(&ctx.id);
                 ctx.send_records_to_all(rebuttal.as_slice(), &[]);
             }
-            Phase::Delaying(epoch, hash, _) => {
+            Phase::Delaying { epoch, hash, .. } => {
                 self.round += 1;
                 let tags = self.round.to_be_bytes().to_vec();
-                let another = ctx.note(|note| {
+                let twin = ctx.note(|note| {
                     note.epoch = epoch;
                     note.tags = tags;
                 });
+
                 // A note that superseded the accused note would reset the accusation's age.
-                let another = another
+                let bundle = twin
                     .filter(|note| *note.hash() > hash)
                     .map(|note| Bundle::of(ctx.id).note(&note));
-                ctx.send_records_to_all(another.as_slice(), &[]);
+                ctx.send_records_to_all(bundle.as_slice(), &[]);
             }
             _ => {}
         }

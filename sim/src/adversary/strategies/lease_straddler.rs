@@ -56,24 +56,33 @@ struct LeaseStraddler {
 }
 
 impl LeaseStraddler {
+    /// Periodically signs and sends a note whose lease is about to end.
     fn straddle(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        if self.round % ROUNDS_PER_ACTION == 1 {
-            let lease_ms = u64::from(ctx.params.lease_s) * 1000;
-            let epoch = (ctx.now.wall + self.left).0.saturating_sub(lease_ms);
-            let note = ctx.note(|note| (note.epoch, note.run) = (epoch, None));
-            let id = ctx.id;
-            self.note = note.and_then(|note| Some(ctx.records_of(&id)?.note(&note)));
-            ctx.send_records_to_all(self.note.as_slice(), &[]);
+        if self.round % ROUNDS_PER_ACTION != 1 {
+            return;
         }
+
+        let lease_ms = u64::from(ctx.params.lease_s) * 1000;
+        let epoch = (ctx.now.wall + self.left).0.saturating_sub(lease_ms);
+        let note = ctx.note(|note| {
+            note.epoch = epoch;
+            note.run = None;
+        });
+
+        let id = ctx.id;
+        self.note = note.and_then(|note| Some(ctx.records_of(&id)?.note(&note)));
+        ctx.send_records_to_all(self.note.as_slice(), &[]);
     }
 
     fn accuse(&mut self, ctx: &mut AdversaryCtx<'_>) {
         if !ctx.peers.contains(&self.observer) {
-            return ctx.dial(self.observer);
+            ctx.dial(self.observer);
+            return;
         }
         if self.round % ROUNDS_PER_ACTION != 1 {
             return;
         }
+
         let Self { ids, colluders, depth, victims, observer, .. } = self;
         let victims = victims.get_or_insert_with(|| {
             let map = RingMap::new(ids.clone(), ctx.params);
@@ -86,9 +95,12 @@ impl LeaseStraddler {
             }
             victims
         });
+
         let accusations = victims.iter().filter_map(|(victim, ring)| ctx.accuse(*victim, *ring));
-        let bundles: Vec<_> =
-            accusations.map(|it| Bundle::of(it.accused).accusation(&it)).collect();
+        let bundles: Vec<_> = accusations
+            .map(|accusation| Bundle::of(accusation.accused).accusation(&accusation))
+            .collect();
+
         // A peer with an open request may send any record, even if it is not a ring neighbour.
         let mut unknown = ctx.id;
         unknown.0[0] ^= 0xff;

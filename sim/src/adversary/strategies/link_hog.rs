@@ -29,7 +29,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
             .ids
             .iter()
             .enumerate()
-            .filter(|(n, _)| *n != input.me)
+            .filter(|(index, _)| *index != input.me)
             .map(|(_, id)| *id)
             .collect(),
         rng: Rng(input.seed),
@@ -48,16 +48,19 @@ struct LinkHog {
 impl Interceptor for LinkHog {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         for to in ctx.peers {
             if self.rng.chance(self.churn) {
                 ctx.close_link(*to);
                 continue;
             }
+
             // Send a ping with a random payload.
             let mut ping = self.rng.bytes(26);
             ping[0] = DATAGRAM_PING;
             ctx.send_datagram(*to, ping);
         }
+
         let unconnected: Vec<_> = self.others.iter().filter(|id| !ctx.peers.contains(id)).collect();
         for id in unconnected.into_iter().take(self.dials) {
             ctx.dial(*id);

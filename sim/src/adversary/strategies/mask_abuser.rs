@@ -29,6 +29,7 @@ const PARAMS: &[Param] = &[
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let first = input.colluders.first().map(|number| input.ids[*number]);
     let crashing = input.member(PARAMS, "around")?.or(first);
+
     Ok(Box::new(MaskAbuser {
         every: input.duration(PARAMS, "every")?,
         illegal: input.rate(PARAMS, "illegal")?,
@@ -45,7 +46,9 @@ struct MaskAbuser {
     every: Duration,
     illegal: u32,
     crash: Duration,
+    /// Whether this attacker is the one that crashes.
     crashes: bool,
+    /// Time of the crash. Set on the first wakeup.
     end: Option<Mono>,
     colluders: Vec<MemberId>,
     rng: Rng,
@@ -55,16 +58,18 @@ impl MaskAbuser {
     /// Returns a mask that disables up to `disabled_max` randomly chosen rings with correct
     /// monitors.
     fn mask(&mut self, ctx: &AdversaryCtx<'_>, disabled_max: usize) -> Mask {
-        let mut mask = Mask::all(ctx.params.rings);
         let explained = ctx.member.and_then(|member| member.view().explain(&ctx.id));
         let monitors = explained.map(|explained| explained.monitors).unwrap_or_default();
-        let mut hostile: Vec<u8> = monitors
+        let mut correct_rings: Vec<u8> = monitors
             .into_iter()
             .filter(|(_, monitor)| !self.colluders.contains(monitor))
             .map(|(ring, _)| ring)
             .collect();
-        for _ in 0..disabled_max.min(hostile.len()) {
-            mask.disable(hostile.swap_remove(self.rng.below(hostile.len())));
+
+        let mut mask = Mask::all(ctx.params.rings);
+        for _ in 0..disabled_max.min(correct_rings.len()) {
+            let index = self.rng.below(correct_rings.len());
+            mask.disable(correct_rings.swap_remove(index));
         }
         mask
     }
@@ -77,13 +82,17 @@ impl Interceptor for MaskAbuser {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let end = *self.end.get_or_insert(ctx.now.mono + self.crash);
         if self.crashes && ctx.now.mono >= end {
-            return ctx.crash();
+            ctx.crash();
+            return;
         }
+
         let t = usize::from(ctx.params.tolerance());
         let disabled_max = if self.rng.chance(self.illegal) { t + 1 } else { t };
         let mask = self.mask(ctx, disabled_max);
+
         let note = ctx.note(|note| {
             note.epoch += 1;
             note.mask = mask;
@@ -91,6 +100,7 @@ impl Interceptor for MaskAbuser {
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
+
         ctx.redial();
     }
 }

@@ -43,14 +43,17 @@ struct MutualAccuser {
 impl Interceptor for MutualAccuser {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         if ctx.now.mono >= self.switch_at {
             self.rebuts = !self.rebuts;
             self.switch_at = ctx.now.mono + self.silent;
         }
+
         let others = ctx.neighbours().into_iter().filter(|id| !self.colluders.contains(id));
         let accused: Vec<_> = self.colluders.iter().copied().chain(others).collect();
         let mut bundles: Vec<_> =
             accused.into_iter().filter_map(|accused| ctx.accusations_of(accused)).collect();
+
         for to in ctx.peers {
             for bundle in &bundles {
                 ctx.send_records(*to, core::slice::from_ref(bundle));

@@ -25,10 +25,9 @@ const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between rounds")];
 const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, colluders) = (input.duration(PARAMS, "every")?, input.colluder_ids());
     Ok(Box::new(Outcast {
-        every,
-        colluders,
+        every: input.duration(PARAMS, "every")?,
+        colluders: input.colluder_ids(),
         ids: input.ids.to_vec(),
         rng: Rng(input.seed),
         lists: Vec::new(),
@@ -67,6 +66,7 @@ impl Interceptor for Outcast {
     ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         let Some(list) = read_revocations(frame, ctx.params) else { return true };
+
         let revokes_me = list.contains(&ctx.id);
         self.is_revoked |= revokes_me;
         if !self.lists.contains(&list) {
@@ -77,16 +77,19 @@ impl Interceptor for Outcast {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let forged = self.forge(ctx);
         let latest = self.lists.iter().map(Revocations::sequence).max();
         let earlier = self.lists.iter().filter(|list| Some(list.sequence()) < latest);
         let lists: Vec<_> = earlier.chain(&forged).map(revocations).collect();
+
         // Target one peer per round, because a forged list makes the peer close the link.
         if let Some(to) = self.rng.pick(ctx.peers) {
             for list in lists {
                 ctx.send_frame(*to, Lane::Urgent, list);
             }
         }
+
         if self.is_revoked {
             ctx.accuse_successors(&self.colluders);
         }

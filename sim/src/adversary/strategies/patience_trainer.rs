@@ -20,8 +20,11 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (drop, train) = (input.rate(PARAMS, "drop")?, input.duration(PARAMS, "train")?);
-    Ok(Box::new(PatienceTrainer { drop, train, end: None }))
+    Ok(Box::new(PatienceTrainer {
+        drop: input.rate(PARAMS, "drop")?,
+        train: input.duration(PARAMS, "train")?,
+        end: None,
+    }))
 }
 
 #[derive(Debug)]

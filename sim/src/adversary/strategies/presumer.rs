@@ -68,11 +68,12 @@ impl Presumer {
         };
         let roots = self.colluders.iter().copied().filter(follows_colluder);
         let roots: Vec<_> = roots.take(self.roots_max).collect();
+
         if roots.contains(&ctx.id) {
-            let twin = |n: u32| {
+            let twin = |salt: u32| {
                 ctx.note(|note| {
                     note.epoch += 100;
-                    note.tags = n.to_be_bytes().to_vec();
+                    note.tags = salt.to_be_bytes().to_vec();
                 })
             };
             let mut twins: Vec<Note> = (0..TWINS).filter_map(twin).collect();
@@ -91,12 +92,12 @@ impl Presumer {
                 let is_correct = !self.colluders.contains(&victim) && victim != newcomer;
                 // A correct direct successor would be validly accused, and rebut.
                 let is_target = if distance == 0 { roots.contains(&victim) } else { is_correct };
-                if is_target {
-                    let accusation = ctx.accuse(victim, ring);
-                    bundles.extend(accusation.map(|it| Bundle::of(victim).accusation(&it)));
+                if is_target && let Some(accusation) = ctx.accuse(victim, ring) {
+                    bundles.push(Bundle::of(victim).accusation(&accusation));
                 }
             }
         }
+
         ctx.send_records(newcomer, &bundles);
     }
 }
@@ -120,15 +121,17 @@ impl Interceptor for Presumer {
         if self.linked_rounds == 0 && self.ids.last() == Some(&from) {
             delay_join(ctx, from);
         }
+
         // A root's core must neither see its extra notes nor rebut the accusations against it.
         let Message::Frame(_, frame) = message else { return true };
-        let is_own = |bundles: Vec<Bundle>| bundles.iter().any(|bundle| bundle.id == ctx.id);
-        self.twins.is_none() || !read_records(frame).is_some_and(is_own)
+        let is_about_me = |bundles: Vec<Bundle>| bundles.iter().any(|bundle| bundle.id == ctx.id);
+        self.twins.is_none() || !read_records(frame).is_some_and(is_about_me)
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + ROUND);
         let roots = self.roots.take().unwrap_or_else(|| self.assign(ctx));
+
         if self.round.is_multiple_of(ROUNDS_PER_NOTE)
             && let Some(note) = self.twins.as_mut().and_then(Vec::pop)
         {
@@ -138,6 +141,7 @@ impl Interceptor for Presumer {
             }
         }
         self.round += 1;
+
         let newcomer = self.ids[self.ids.len() - 1];
         if self.linked_rounds < RELEASE_AT && ctx.peers.contains(&newcomer) {
             self.linked_rounds += 1;
@@ -148,6 +152,7 @@ impl Interceptor for Presumer {
         } else if self.linked_rounds == 0 && ctx.sees(&newcomer).is_some() {
             ctx.dial(newcomer);
         }
+
         self.roots = Some(roots);
     }
 }

@@ -44,13 +44,15 @@ impl Interceptor for ProbeFlooder {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + ROUND);
         self.round += 1;
-        let Some(addr) = ctx.sees(&self.victim).and_then(|it| it.addrs.first().copied()) else {
+
+        let Some(addr) = ctx.sees(&self.victim).and_then(|seen| seen.addrs.first().copied()) else {
             return;
         };
         for _ in 0..self.per_round {
             let nonce = u128::from(self.rng.bits()).to_be_bytes();
             ctx.send_packet(addr, probe(ctx.params, &self.victim, &nonce));
         }
+
         if self.round.is_multiple_of(ROUNDS_PER_SECOND) {
             let accusations = ctx.accusations_of(self.victim);
             ctx.send_records_to_others(accusations.as_slice());

@@ -41,16 +41,22 @@ struct ProbeReflector {
 }
 
 impl ProbeReflector {
-    fn send_note(&self, ctx: &mut AdversaryCtx<'_>) -> Option<()> {
-        let host = ctx.sees(&self.victim)?.addrs.first()?.ip();
-        let addr = |n| SocketAddr::new(host, FIRST_PORT + ((self.round + n) % PORTS) as u16);
+    /// Signs and sends a note that advertises four ports on the victim's host.
+    fn send_note(&self, ctx: &mut AdversaryCtx<'_>) {
+        let Some(victim) = ctx.sees(&self.victim) else { return };
+        let Some(host) = victim.addrs.first().map(SocketAddr::ip) else { return };
+
+        let addr =
+            |index| SocketAddr::new(host, FIRST_PORT + ((self.round + index) % PORTS) as u16);
         let epoch = ctx.now.wall.0;
         let note = ctx.note(|note| {
             note.epoch = epoch.max(note.epoch + 1);
             note.addrs = (0..4).map(addr).collect();
-        })?;
-        ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
-        Some(())
+        });
+
+        if let Some(note) = note {
+            ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
+        }
     }
 }
 
@@ -76,6 +82,7 @@ impl Interceptor for ProbeReflector {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every / 2);
         self.round += 1;
+
         if self.round % 2 == 1 {
             self.send_note(ctx);
         } else {

@@ -68,11 +68,13 @@ impl PushSpender {
     fn assign(&self, ctx: &AdversaryCtx<'_>) -> Vec<Plot> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let is_colluder = |id: &MemberId| self.colluders.contains(id);
+
         let mut plots: Vec<Plot> = Vec::new();
         for near in self.colluders.iter().copied() {
             let plot = (0..map.k()).find_map(|ring| {
                 let far = map.before(ring, &near).filter(is_colluder)?;
                 let victim = map.after(ring, &near).next().filter(|id| !is_colluder(id))?;
+
                 let is_adjacent = |id: &MemberId, ring| {
                     map.before(ring, id) == Some(victim) || map.before(ring, &victim) == Some(*id)
                 };
@@ -83,6 +85,7 @@ impl PushSpender {
                         && !(0..map.k()).any(|ring| is_adjacent(id, ring))
                 };
                 let observer = self.ids.iter().copied().find(is_free)?;
+
                 let is_new = plots.iter().all(|plot| plot.victim != victim);
                 is_new.then_some(Plot { far, near, victim, ring, observer })
             });
@@ -91,16 +94,43 @@ impl PushSpender {
         plots
     }
 
+    /// Takes the nearer attacker's step for the current round, if there is one.
+    fn act_as_near(&mut self, ctx: &mut AdversaryCtx<'_>, plot: &Plot) {
+        let me = ctx.id;
+        match self.round {
+            0 => {
+                let peers = ctx.peers;
+                for id in self.ids.iter().filter(|id| **id != me && !peers.contains(id)) {
+                    ctx.dial(*id);
+                }
+            }
+            NOTES_AT => {
+                self.is_near = true;
+                Self::send_notes(ctx, plot.victim);
+            }
+            ACCUSE_AT => {
+                // A peer with an open request may send any record.
+                let unknown = MemberId(me.0.map(|byte| !byte));
+                ctx.send_frame(plot.observer, Lane::Urgent, redirect(&[unknown], 0));
+                if let Some(bundle) = Self::accusation(ctx, plot) {
+                    ctx.send_frame(plot.observer, Lane::Urgent, records(&[bundle]));
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn send_notes(ctx: &mut AdversaryCtx<'_>, victim: MemberId) {
         // The first four notes empty everybody's bucket, so that the fifth spreads slowly. Until
         // it arrives, the fourth lets accusations skip this attacker.
-        for n in 1..=5 {
+        for number in 1..=5 {
             let note = ctx.note(|note| {
-                note.epoch += 100 * n;
-                note.leaving = n == 4;
+                note.epoch += 100 * number;
+                note.leaving = number == 4;
             });
+
             let bundle = note.map(|note| Bundle::of(ctx.id).note(&note));
-            match n {
+            match number {
                 5 => ctx.send_records(victim, bundle.as_slice()),
                 _ => ctx.send_records_to_all(bundle.as_slice(), &[victim]),
             }
@@ -114,14 +144,15 @@ impl PushSpender {
 
 impl Interceptor for PushSpender {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let plots = self.plots.as_deref().unwrap_or_default();
         let is_stalling = self.stalls && (ACCUSE_AT..END_AT).contains(&self.round);
         if is_stalling && matches!(message, Message::Frame(Lane::Records, _)) {
             return false;
         }
-        let (me, is_near) = (ctx.id, self.is_near);
+
+        let me = ctx.id;
+        let plots = self.plots.as_deref().unwrap_or_default();
         ctx.send_filtered(to, message, |bundle| {
-            is_near && bundle.id == me || plots.iter().any(|plot| plot.victim == bundle.id)
+            (self.is_near && bundle.id == me) || plots.iter().any(|plot| plot.victim == bundle.id)
         })
     }
 
@@ -138,37 +169,16 @@ impl Interceptor for PushSpender {
         let plots = self.plots.take().unwrap_or_else(|| self.assign(ctx));
         let me = ctx.id;
         for plot in plots.iter().filter(|plot| plot.near == me) {
-            match self.round {
-                0 => {
-                    let peers = ctx.peers;
-                    for id in self.ids.iter().filter(|id| **id != me && !peers.contains(id)) {
-                        ctx.dial(*id);
-                    }
-                }
-                NOTES_AT => {
-                    self.is_near = true;
-                    Self::send_notes(ctx, plot.victim);
-                }
-                ACCUSE_AT => {
-                    // A peer with an open request may send any record.
-                    ctx.send_frame(
-                        plot.observer,
-                        Lane::Urgent,
-                        redirect(&[MemberId(me.0.map(|byte| !byte))], 0),
-                    );
-                    if let Some(bundle) = Self::accusation(ctx, plot) {
-                        ctx.send_frame(plot.observer, Lane::Urgent, records(&[bundle]));
-                    }
-                }
-                _ => {}
-            }
+            self.act_as_near(ctx, plot);
         }
+
         if self.round == SPEND_AT && self.spends {
             for plot in plots.iter().filter(|plot| plot.far == me) {
                 let bundle = Self::accusation(ctx, plot);
                 ctx.send_records_to_all(bundle.as_slice(), &[plot.victim]);
             }
         }
+
         let is_stalling = self.stalls && (ACCUSE_AT - 10..END_AT).contains(&self.round);
         if is_stalling && !plots.is_empty() && self.round.is_multiple_of(2) {
             let victims: Vec<_> = plots.iter().map(|plot| plot.victim).collect();
@@ -176,6 +186,7 @@ impl Interceptor for PushSpender {
                 ctx.send_frame(to, Lane::Records, announce(&victims, self.round as u8));
             }
         }
+
         self.plots = Some(plots);
         self.round += 1;
         if self.round <= END_AT {

@@ -41,10 +41,13 @@ struct Reflector {
 impl Interceptor for Reflector {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let seen = self.victim.and_then(|victim| ctx.sees(&victim));
         let Some(first) = seen.and_then(|seen| seen.addrs.first().copied()) else { return };
+
         // Four ports on the same host count as four addresses.
-        let addrs: Vec<_> = (0..4).map(|n| SocketAddr::new(first.ip(), first.port() + n)).collect();
+        let addrs: Vec<_> =
+            (0..4).map(|offset| SocketAddr::new(first.ip(), first.port() + offset)).collect();
         let note = ctx.note(|note| {
             note.epoch += 1;
             note.addrs = addrs;
@@ -52,6 +55,7 @@ impl Interceptor for Reflector {
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
+
         for to in ctx.peers {
             if self.rng.chance(self.churn) {
                 ctx.close_link(*to);

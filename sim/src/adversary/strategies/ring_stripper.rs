@@ -26,8 +26,14 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         .ids
         .get(input.number(PARAMS, "victim")? as usize)
         .ok_or("`victim` must be a valid member index")?;
-    let (ids, colluders) = (input.ids.to_vec(), input.colluder_ids());
-    Ok(Box::new(RingStripper { victim: *victim, ids, colluders, rings: None, round: 0 }))
+
+    Ok(Box::new(RingStripper {
+        victim: *victim,
+        ids: input.ids.to_vec(),
+        colluders: input.colluder_ids(),
+        rings: None,
+        round: 0,
+    }))
 }
 
 #[derive(Debug)]
@@ -57,6 +63,7 @@ impl Interceptor for RingStripper {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + ROUND);
         self.round += 1;
+
         if self.round % ROUNDS_PER_NOTE == 1 {
             let note = ctx.note(|note| {
                 note.epoch += 100 * self.round;
@@ -65,6 +72,7 @@ impl Interceptor for RingStripper {
             let bundle = note.map(|note| Bundle::of(ctx.id).note(&note));
             ctx.send_records_to_all(bundle.as_slice(), &[]);
         }
+
         let Self { victim, ids, colluders, rings, .. } = self;
         let rings = rings.get_or_insert_with(|| {
             let map = RingMap::new(ids.clone(), ctx.params);
@@ -72,13 +80,19 @@ impl Interceptor for RingStripper {
                 |ring: &u8| map.before(*ring, victim).is_some_and(|id| !colluders.contains(&id));
             (0..map.k()).filter(is_correct).collect()
         });
+
         let others =
             ctx.neighbours().into_iter().filter(|id| id != victim && !colluders.contains(id));
         let mut bundles: Vec<Bundle> = others.filter_map(|id| ctx.accusations_of(id)).collect();
-        let accusations = rings.iter().filter_map(|ring| ctx.accuse(*victim, *ring));
-        let of_victim = accusations
-            .fold(Bundle::of(*victim), |bundle, accusation| bundle.accusation(&accusation));
-        bundles.extend(Some(of_victim).filter(|bundle| !bundle.is_empty()));
+
+        let mut against_victim = Bundle::of(*victim);
+        for accusation in rings.iter().filter_map(|ring| ctx.accuse(*victim, *ring)) {
+            against_victim = against_victim.accusation(&accusation);
+        }
+        if !against_victim.is_empty() {
+            bundles.push(against_victim);
+        }
+
         ctx.send_records_to_all(&bundles, &[]);
     }
 }

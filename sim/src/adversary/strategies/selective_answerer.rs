@@ -54,17 +54,22 @@ impl Interceptor for SelectiveAnswerer {
         if read_probe(bytes).is_none() {
             return true;
         }
+
         let probes =
             self.probes.entry(from).or_insert_with(|| self.rng.chance(self.share_ppm).then_some(0));
-        probes.as_mut().is_some_and(|probes| {
-            *probes += 1;
-            probes.is_multiple_of(self.ignore + 1)
-        })
+        let Some(count) = probes else { return false };
+
+        *count += 1;
+        count.is_multiple_of(self.ignore + 1)
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        let Some(silence) = self.silence.take() else { return ctx.drop_packets(0) };
-        ctx.drop_packets(1_000_000);
-        ctx.wake_at(ctx.now.mono + silence);
+        match self.silence.take() {
+            Some(silence) => {
+                ctx.drop_packets(1_000_000);
+                ctx.wake_at(ctx.now.mono + silence);
+            }
+            None => ctx.drop_packets(0),
+        }
     }
 }

@@ -42,6 +42,7 @@ impl Interceptor for SignatureRacer {
         if self.colluders.contains(&from) {
             return true;
         }
+
         let received = read_records(frame).unwrap_or_default();
         let garbage: Vec<_> = received
             .into_iter()

@@ -21,6 +21,11 @@ const PARAMS: &[Param] = &[
     ("every", "\"500ms\"", "interval between requests for all records"),
 ];
 
+/// Interval between checks for pongs that are due.
+const TICK: Duration = Duration::from_millis(10);
+/// Number of members requested per frame.
+const IDS_PER_REQUEST: usize = 250;
+
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(SlowAcker {
         delay: input.duration(PARAMS, "delay")?,
@@ -40,7 +45,14 @@ struct SlowAcker {
     /// Time of the next request for records.
     next: Mono,
     ids: Vec<MemberId>,
-    pongs: VecDeque<(Mono, MemberId, Vec<u8>)>,
+    pongs: VecDeque<DelayedPong>,
+}
+
+#[derive(Debug)]
+struct DelayedPong {
+    due: Mono,
+    to: MemberId,
+    bytes: Vec<u8>,
 }
 
 impl Interceptor for SlowAcker {
@@ -51,7 +63,8 @@ impl Interceptor for SlowAcker {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         match message {
             Message::Datagram(bytes @ [DATAGRAM_PONG, ..]) => {
-                self.pongs.push_back((ctx.now.mono + self.delay, to, bytes.to_vec()));
+                let due = ctx.now.mono + self.delay;
+                self.pongs.push_back(DelayedPong { due, to, bytes: bytes.to_vec() });
                 false
             }
             Message::Datagram(_) | Message::Frame(..) => true,
@@ -60,11 +73,13 @@ impl Interceptor for SlowAcker {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + TICK);
-        while self.pongs.front().is_some_and(|(at, ..)| *at <= ctx.now.mono) {
-            if let Some((_, to, pong)) = self.pongs.pop_front() {
-                ctx.send_datagram(to, pong);
+
+        while self.pongs.front().is_some_and(|pong| pong.due <= ctx.now.mono) {
+            if let Some(pong) = self.pongs.pop_front() {
+                ctx.send_datagram(pong.to, pong.bytes);
             }
         }
+
         if self.next <= ctx.now.mono {
             self.next = ctx.now.mono + self.every;
             for page in self.ids.chunks(IDS_PER_REQUEST) {
@@ -76,8 +91,3 @@ impl Interceptor for SlowAcker {
         }
     }
 }
-
-/// Interval between checks for pongs that are due.
-const TICK: Duration = Duration::from_millis(10);
-/// Number of members requested per frame.
-const IDS_PER_REQUEST: usize = 250;

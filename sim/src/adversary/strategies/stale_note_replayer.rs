@@ -22,10 +22,9 @@ const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between rounds")];
 const BATCH_SIZE: usize = 20;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, colluders) = (input.duration(PARAMS, "every")?, input.colluder_ids());
     Ok(Box::new(Replayer {
-        every,
-        colluders,
+        every: input.duration(PARAMS, "every")?,
+        colluders: input.colluder_ids(),
         received: RecordLog::default(),
         rng: Rng(input.seed),
     }))
@@ -57,12 +56,14 @@ impl Interceptor for Replayer {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         // Current notes become stale as soon as their owners rebut.
         for id in ctx.neighbours() {
             if let Some(old) = ctx.records_of(&id) {
                 self.received.insert(old);
             }
         }
+
         let accused = ctx.accuse_successors(&self.colluders);
         for to in ctx.peers {
             let mut batch = self.received.sample(BATCH_SIZE, &mut self.rng, |_| true);

@@ -56,19 +56,16 @@ impl Interceptor for StallingAnnouncer {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
-        let from = self.rng.below(self.ids.len());
-        let ids: Vec<_> = self
-            .ids
-            .iter()
-            .cycle()
-            .skip(from)
-            .take(ANNOUNCED_MAX.min(self.ids.len()))
-            .copied()
-            .collect();
+
+        let first = self.rng.below(self.ids.len());
+        let count = ANNOUNCED_MAX.min(self.ids.len());
+        let ids: Vec<_> = self.ids.iter().cycle().skip(first).take(count).copied().collect();
+
         let announcement = announce(&ids, self.rng.bits() as u8);
         for to in ctx.peers {
             ctx.send_frame(*to, Lane::Records, announcement.clone());
         }
+
         if self.accuse {
             ctx.accuse_successors(&self.colluders);
         }

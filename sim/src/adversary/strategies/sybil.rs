@@ -27,8 +27,12 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (count, every) = (input.number(PARAMS, "count")?, input.duration(PARAMS, "every")?);
-    Ok(Box::new(Sybil { count, every, rng: Rng(input.seed), identities: Vec::new() }))
+    Ok(Box::new(Sybil {
+        count: input.number(PARAMS, "count")?,
+        every: input.duration(PARAMS, "every")?,
+        rng: Rng(input.seed),
+        identities: Vec::new(),
+    }))
 }
 
 #[derive(Debug)]
@@ -50,17 +54,21 @@ impl Sybil {
     }
 
     fn create_identities(&mut self, ctx: &AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
-        let (from, until) = (Wall(ctx.now.wall.0 - 3_600_000), ctx.now.wall + VALIDITY);
+        let from = Wall(ctx.now.wall.0 - 3_600_000);
+        let until = ctx.now.wall + VALIDITY;
         let spec = NetworkSpec {
             members: ctx.params.members,
             rings: Some(ctx.params.rings),
             ..crate::world::default_spec()
         };
         let ca = Authority::create(self.key()?, ctx.params.id, &spec, from, until).ok()?;
+
         let count = self.count;
         let create = |serial| {
-            let (mut key, id) = (self.key()?, MemberId(self.rng.bytes(32).try_into().ok()?));
+            let mut key = self.key()?;
+            let id = MemberId(self.rng.bytes(32).try_into().ok()?);
             let certificate = ca.issue(&key.public_key(), id, from, until, serial);
+
             let fields = NoteFields {
                 id,
                 epoch: ctx.now.wall.0,
@@ -72,7 +80,8 @@ impl Sybil {
                 run: None,
                 values: None,
             };
-            Some(Bundle::of(id).certificate(&certificate).note(&fields.sign(ctx.params, &mut key)))
+            let note = fields.sign(ctx.params, &mut key);
+            Some(Bundle::of(id).certificate(&certificate).note(&note))
         };
         (1..=count).map(create).collect()
     }
@@ -81,6 +90,7 @@ impl Sybil {
 impl Interceptor for Sybil {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         if self.identities.is_empty() {
             self.identities = self.create_identities(ctx).unwrap_or_default();
         }

@@ -76,6 +76,7 @@ impl TrafficMaker {
             note.rebuttal = true;
             note.tags = tags;
         });
+
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
@@ -88,14 +89,21 @@ impl TrafficMaker {
             let Some(seen) = ctx.sees(&accused) else { continue };
             let is_delayed = self.rng.below(self.wait.as_millis() as usize + 1)
                 > self.every.as_millis() as usize;
-            if is_delayed || self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
+            if is_delayed {
                 continue;
             }
+
+            let last_accused_epoch = self.accused.insert(accused, seen.epoch);
+            if last_accused_epoch == Some(seen.epoch) {
+                continue;
+            }
+
             let ring = ctx.rings_before(&accused).into_iter().find(|ring| seen.mask.enabled(*ring));
-            let accusation = ring.and_then(|ring| ctx.accuse(accused, ring));
-            bundles
-                .extend(accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)));
+            if let Some(accusation) = ring.and_then(|ring| ctx.accuse(accused, ring)) {
+                bundles.push(Bundle::of(accused).accusation(&accusation));
+            }
         }
+
         ctx.send_records_to_others(&bundles);
     }
 
@@ -103,8 +111,10 @@ impl TrafficMaker {
         let sampled: BTreeSet<_> =
             (0..IDS_PER_REQUEST).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
         let frame = want(&sampled.into_iter().collect::<Vec<_>>());
+
         for to in ctx.peers {
-            if self.synced.insert(*to) {
+            let is_first_request = self.synced.insert(*to);
+            if is_first_request {
                 // Suppliers grant a larger quota to a peer that starts a sync.
                 ctx.send_frame(*to, Lane::Sync, ask_root());
             }
@@ -130,6 +140,7 @@ impl Interceptor for TrafficMaker {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         self.round += 1;
+
         if self.notes {
             self.sign(ctx);
         }
@@ -139,8 +150,10 @@ impl Interceptor for TrafficMaker {
         if self.ask && self.round.is_multiple_of(ROUNDS_PER_REQUEST) {
             self.request_records(ctx);
         }
+
         if self.links {
-            let (me, peers) = (ctx.id, ctx.peers);
+            let me = ctx.id;
+            let peers = ctx.peers;
             let unconnected = self.ids.iter().filter(|id| **id != me && !peers.contains(id));
             for id in unconnected.take(8) {
                 ctx.dial(*id);

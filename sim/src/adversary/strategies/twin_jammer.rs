@@ -48,7 +48,9 @@ struct TwinJammer {
     colluders: Vec<MemberId>,
     ids: Vec<MemberId>,
     plan: Option<Plan>,
+    /// The three notes, lowest hash first. Empty unless this is the nearer attacker.
     notes: Vec<Bundle>,
+    /// The third note, which the other two supersede.
     loser: Option<Bundle>,
     round: u64,
 }
@@ -59,13 +61,15 @@ impl TwinJammer {
     fn plan(&self, ctx: &AdversaryCtx<'_>) -> Option<Plan> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let jammer = *self.colluders.iter().max()?;
+
         let before =
             |ring, id: &MemberId| map.before(ring, id).filter(|id| self.colluders.contains(id));
         let plan = |victim: MemberId, ring| {
             let near = before(ring, &victim)?;
             Some(Plan { victim, ring, near, far: before(ring, &near)?, jammer })
         };
-        let above = |plan: &Plan| {
+
+        let neighbours_above_jammer = |plan: &Plan| {
             let beside = |ring| {
                 map.before(ring, &plan.victim)
                     .into_iter()
@@ -73,10 +77,11 @@ impl TwinJammer {
             };
             (0..map.k()).flat_map(beside).filter(|id| *id > jammer).count()
         };
+
         let correct = self.ids.iter().copied().filter(|id| !self.colluders.contains(id));
         correct
             .flat_map(|victim| (0..map.k()).filter_map(move |ring| plan(victim, ring)))
-            .min_by_key(above)
+            .min_by_key(neighbours_above_jammer)
     }
 
     /// Signs three notes with the same epoch and increasing hashes. The first tag byte is the
@@ -91,6 +96,7 @@ impl TwinJammer {
                 })
             };
             let notes: Vec<Note> = (0..3).map(sign).collect::<Option<_>>()?;
+
             let is_ascending = notes.windows(2).all(|pair| pair[0].hash() < pair[1].hash());
             is_ascending
                 .then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
@@ -126,7 +132,9 @@ impl Interceptor for TwinJammer {
         _: MemberId,
         message: Message<'_>,
     ) -> bool {
-        if let (None, Message::Frame(_, frame)) = (&self.loser, message) {
+        if self.loser.is_none()
+            && let Message::Frame(_, frame) = message
+        {
             let is_loser = |bundle: &Bundle| {
                 let note =
                     bundle.note.as_ref().and_then(|bytes| Note::parse(bytes, ctx.params).ok());
@@ -134,6 +142,7 @@ impl Interceptor for TwinJammer {
             };
             self.loser = read_records(frame).into_iter().flatten().find(is_loser);
         }
+
         self.notes.is_empty() || !ctx.has_own_note(message)
     }
 
@@ -141,9 +150,11 @@ impl Interceptor for TwinJammer {
         self.plan = self.plan.or_else(|| self.plan(ctx));
         let Some(plan) = self.plan else { return };
         ctx.wake_at(ctx.now.mono + ROUND);
+
         if ctx.id == plan.near {
             self.send_notes(ctx, plan);
         }
+
         if ctx.id == plan.jammer && self.jam && self.round > 10 {
             if !ctx.peers.contains(&plan.victim) {
                 ctx.dial(plan.victim);
@@ -151,18 +162,18 @@ impl Interceptor for TwinJammer {
                 // Records from an unknown peer are only processed if a current accusation against
                 // the receiver depends on them.
                 let Some(pretext) = ctx.accuse(plan.victim, plan.ring) else { return };
-                ctx.send_records(
-                    plan.victim,
-                    &[loser, Bundle::of(plan.victim).accusation(&pretext)],
-                );
+                let pretext = Bundle::of(plan.victim).accusation(&pretext);
+                ctx.send_records(plan.victim, &[loser, pretext]);
             }
         }
+
         if ctx.id == plan.far && self.round > 30 {
             let accusation = ctx.accuse(plan.victim, plan.ring);
             let bundle =
                 accusation.map(|accusation| Bundle::of(plan.victim).accusation(&accusation));
             ctx.send_records_to_others(bundle.as_slice());
         }
+
         self.round += 1;
     }
 }

@@ -74,29 +74,47 @@ struct Roles {
     spared: Vec<MemberId>,
 }
 
+/// Three consecutive members on a ring: two attackers and their victim.
+#[derive(Debug)]
+struct Plot {
+    far: MemberId,
+    near: MemberId,
+    victim: MemberId,
+    ring: u8,
+}
+
 impl TwoFaced {
+    /// Returns every position at which two colluders directly precede one of the chosen victims.
+    fn plots(&self, map: &RingMap) -> Vec<Plot> {
+        let is_colluder = |id: &MemberId| self.colluders.contains(id);
+        let mut plots = Vec::new();
+        for victim in self.ids.iter().copied().filter(|id| !is_colluder(id)) {
+            for ring in 0..map.k() {
+                if let Some(near) = map.before(ring, &victim).filter(is_colluder)
+                    && let Some(far) = map.before(ring, &near).filter(is_colluder)
+                {
+                    plots.push(Plot { far, near, victim, ring });
+                }
+            }
+        }
+
+        let candidates: BTreeSet<MemberId> = plots.iter().map(|plot| plot.victim).collect();
+        let victims: BTreeSet<MemberId> = candidates.into_iter().take(self.victims).collect();
+        plots.retain(|plot| victims.contains(&plot.victim));
+        plots
+    }
+
     fn assign(&self, ctx: &AdversaryCtx<'_>) -> Roles {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let is_colluder = |id: &MemberId| self.colluders.contains(id);
-        let before = |ring, id: &MemberId| map.before(ring, id).filter(is_colluder);
-        let pair = |victim: MemberId, ring| {
-            let near = before(ring, &victim)?;
-            Some((victim, ring, near, before(ring, &near)?))
-        };
-        let correct = self.ids.iter().copied().filter(|id| !is_colluder(id));
-        let pairs: Vec<_> = correct
-            .flat_map(|victim| (0..map.k()).filter_map(move |ring| pair(victim, ring)))
-            .collect();
-        let victims: BTreeSet<MemberId> = pairs.iter().map(|(victim, ..)| *victim).collect();
-        let victims: BTreeSet<MemberId> = victims.into_iter().take(self.victims).collect();
+
         let mut roles = Roles::default();
-        for (victim, ring, near, far) in
-            pairs.into_iter().filter(|(victim, ..)| victims.contains(victim))
-        {
+        for Plot { far, near, victim, ring } in self.plots(&map) {
             let neighbours =
                 |ring| map.before(ring, &victim).into_iter().chain(map.after(ring, &victim).next());
             let around =
                 (0..map.k()).flat_map(neighbours).filter(|id| self.camp && !is_colluder(id));
+
             if near == ctx.id {
                 roles.fooled.extend(around.chain([victim]));
             } else if far == ctx.id {
@@ -111,19 +129,21 @@ impl TwoFaced {
     /// or all other members.
     fn send_note(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
         // The first rounds only exhaust the rate limits.
-        let is_inactive = !live && (self.round > 2 || !self.ahead.is_zero());
+        let is_leaving = !live && (self.round > 2 || !self.ahead.is_zero());
         let ahead = if live { self.ahead } else { Duration::ZERO };
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
-        let (now, next) = (ctx.now.wall, &mut self.epoch);
+        let now = ctx.now.wall;
+
         let note = ctx.note(|note| {
-            *next = note.epoch.max(*next + 1);
-            note.epoch = *next;
-            note.leaving = is_inactive;
+            self.epoch = note.epoch.max(self.epoch + 1);
+            note.epoch = self.epoch;
+            note.leaving = is_leaving;
             if !ahead.is_zero() {
                 note.epoch = (now + max_clock_skew + ahead).0;
             }
         });
         let Some(note) = note else { return };
+
         let bundle = Bundle::of(ctx.id).note(&note);
         for to in ctx.peers.iter().filter(|to| roles.fooled.contains(to) == live) {
             ctx.send_records(*to, core::slice::from_ref(&bundle));
@@ -195,6 +215,7 @@ impl Interceptor for TwoFaced {
                 }
             }
         }
+
         let delay = self.run_round(ctx, &roles);
         if self.round > 2 {
             for (victim, ring) in &roles.accused {
@@ -204,6 +225,7 @@ impl Interceptor for TwoFaced {
                 ctx.send_records_to_all(bundle.as_slice(), &roles.spared);
             }
         }
+
         self.roles = Some(roles);
         self.round += 1;
         ctx.wake_at(ctx.now.mono + delay);

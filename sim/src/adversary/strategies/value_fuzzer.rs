@@ -63,6 +63,7 @@ impl ValueFuzzer {
         let stored = ctx.member?.view().values_number(&owner);
         let number = [0, stored, stored.saturating_add(1), u64::MAX][self.rng.below(4)];
         let retag = |tag, frame: &[u8]| [&[tag], &frame[1..]].concat();
+
         Some(match self.rng.below(8) {
             0 | 1 => values_announce(&[owner], number),
             2 => retag(FRAME_VALUES_WANT, &values_announce(&[owner], number)),
@@ -84,8 +85,8 @@ impl ValueFuzzer {
     fn send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, owner: MemberId) {
         let Some(mut frame) = self.frame(ctx, owner) else { return };
         if self.rng.chance(self.corrupt_ppm) {
-            let at = self.rng.below(frame.len());
-            frame[at] ^= 1 << self.rng.below(8);
+            let index = self.rng.below(frame.len());
+            frame[index] ^= 1 << self.rng.below(8);
         }
         ctx.send_frame(to, Lane::Sync, frame);
     }

@@ -28,9 +28,11 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let reader = input.member(PARAMS, "reader")?.ok_or("`reader` is required")?;
     let colluders = input.colluder_ids();
     let correct = input.ids.iter().filter(|id| **id != reader && !colluders.contains(id));
+
     // A reader has only a few requests in flight per peer, so colluders divide the owners.
     let rank = input.colluders.iter().position(|member| *member == input.me).unwrap_or(0);
     let owners = correct.skip(rank).step_by(colluders.len()).take(VALUES_ASKED_PER_PEER - 1);
+
     Ok(Box::new(ValueShadower {
         reader,
         every: input.duration(PARAMS, "every")?,
@@ -69,13 +71,16 @@ impl Interceptor for ValueShadower {
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         let wanted = core::mem::take(&mut self.wanted);
         let is_wanted = |id: &MemberId| wanted.iter().any(|short| id.0.starts_with(short));
+
         let [announcement, set] = self.own.get_or_insert_with(|| {
             values(ctx.params, ctx.id, ctx.now.wall.0, &[("value", b"1")], ctx.signer)
         });
         let own = if is_wanted(&ctx.id) { set } else { announcement };
         ctx.send_frame(self.reader, Lane::Sync, own.clone());
+
         for owner in self.owners.iter().filter(|owner| is_wanted(owner)) {
             ctx.send_frame(self.reader, Lane::Sync, unsigned_values(ctx.params, *owner, 0));
         }

@@ -14,46 +14,57 @@ impl Runner<'_> {
     /// of running members.
     pub(super) fn pool(&self) -> (Vec<usize>, usize) {
         let facts = &self.state.truth.facts;
-        let runs = |member: &usize| facts[*member].is_running() && facts[*member].left.is_none();
-        let all: Vec<_> = (0..facts.len()).filter(runs).collect();
-        let free = |member: &usize| facts[*member].correct && !self.chooser.is_taken(*member);
-        (all.iter().copied().filter(free).collect(), all.len())
+        let is_running =
+            |member: &usize| facts[*member].is_running() && facts[*member].left.is_none();
+        let is_free = |member: &usize| facts[*member].correct && !self.chooser.is_taken(*member);
+
+        let running: Vec<_> = (0..facts.len()).filter(is_running).collect();
+        (running.iter().copied().filter(is_free).collect(), running.len())
     }
 
+    /// Resolves a selector of a timeline entry. `group` tells the entry's selectors apart.
     fn choose(
         &mut self,
         selector: &Selector,
         occurrence: Occurrence,
         group: usize,
     ) -> Result<Vec<usize>, Error> {
-        let place = (AT + occurrence.entry * GROUPS + group, occurrence.nth);
         let entry = &self.scenario.at[occurrence.entry];
-        let (pool, all) = match entry.action {
+        let facts = &self.state.truth.facts;
+        let (pool, population) = match entry.action {
             Action::Restart(_) => {
-                let facts = &self.state.truth.facts;
-                let pool: Vec<_> = (0..facts.len()).filter(|it| self.has_exited(*it)).collect();
-                let all = pool.len();
-                (pool, all)
+                let exited: Vec<_> =
+                    (0..facts.len()).filter(|member| self.has_exited(*member)).collect();
+                let count = exited.len();
+                (exited, count)
             }
             _ => self.pool(),
         };
+
         let key = format!("at[{}].do.{}", occurrence.entry, entry.action.name());
-        let chosen = self.chooser.choose(selector, place, &pool, all);
-        let started = |member: &usize| self.state.truth.facts[*member].started.is_some();
-        let chosen =
-            chosen.and_then(|chosen| match chosen.iter().find(|member| !started(member)) {
-                Some(early) => Err(format!("member {early} has not joined yet")),
-                None => Ok(chosen),
-            });
-        chosen.map_err(|reason| self.scenario.error(entry.line, &key, reason))
+        let chosen = self
+            .chooser
+            .choose(selector, place(occurrence, group), &pool, population)
+            .map_err(|reason| self.error(occurrence, &key, reason))?;
+
+        if let Some(member) = chosen.iter().find(|member| facts[**member].started.is_none()) {
+            let reason = format!("member {member} has not joined yet");
+            return Err(self.error(occurrence, &key, reason));
+        }
+        Ok(chosen)
+    }
+
+    /// Creates an error that points at the timeline entry of `occurrence`.
+    fn error(&self, occurrence: Occurrence, key: &str, reason: impl Into<String>) -> Error {
+        self.scenario.error(self.scenario.at[occurrence.entry].line, key, reason)
     }
 
     /// Makes all running members eligible again if too few are left for a repeated action.
     fn refill_pool(&mut self, action: &Action) {
-        let (pool, all) = self.pool();
+        let (pool, running) = self.pool();
         let count = |(_, selector): (String, &Selector)| match selector {
             Selector::Count(count) => *count,
-            Selector::Fraction(share) => (all as f64 * share).ceil() as usize,
+            Selector::Fraction(share) => (running as f64 * share).ceil() as usize,
             Selector::Ids(_) => 0,
         };
         if action.selectors().into_iter().map(count).sum::<usize>() <= pool.len() {
@@ -69,20 +80,44 @@ impl Runner<'_> {
 
     pub(super) fn apply(&mut self, occurrence: Occurrence) -> Result<(), Error> {
         let scenario = self.scenario;
-        let action = &scenario.at[occurrence.entry].action;
-        if scenario.at[occurrence.entry].every.is_some() {
+        let entry = &scenario.at[occurrence.entry];
+        let action = &entry.action;
+        if entry.every.is_some() {
             self.refill_pool(action);
         }
 
+        let members = self.perform(action, occurrence)?;
+
+        let affects_all = matches!(
+            action,
+            Action::Latency { members: None, .. } | Action::Loss { members: None, .. }
+        );
+        if members.is_empty() && !affects_all {
+            if entry.optional || entry.every.is_some() {
+                return Ok(());
+            }
+
+            let key = format!("at[{}].do.{}", occurrence.entry, action.name());
+            let reason = format!(
+                "has no effect: {}; set `optional = true` to allow that",
+                precondition(action)
+            );
+            return Err(self.error(occurrence, &key, reason));
+        }
+
+        if let Some(listener) = &mut self.options.listener {
+            listener.on_action(&self.state.snapshot(), action, &members);
+        }
+        Ok(())
+    }
+
+    /// Performs `action` and returns the members that it affected, or none if it is network-wide.
+    fn perform(&mut self, action: &Action, occurrence: Occurrence) -> Result<Vec<usize>, Error> {
         let members = match action {
             Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
             Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
-            Action::Tamper(_) if scenario.stack != Stack::Node => {
-                return Err(scenario.error(
-                    scenario.at[occurrence.entry].line,
-                    "do.tamper",
-                    "needs `stack = \"node\"`",
-                ));
+            Action::Tamper(_) if self.scenario.stack != Stack::Node => {
+                return Err(self.error(occurrence, "do.tamper", "needs `stack = \"node\"`"));
             }
             Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
                 runner.state.world.tamper_with(member);
@@ -97,22 +132,8 @@ impl Runner<'_> {
             }
             Action::Heal {} => self.heal(),
             Action::Pause { members, span } => {
-                let mut members = self.choose(members, occurrence, 0)?;
-                for member in members.extract_if(.., |it| !self.state.world.pause(*it, *span)) {
-                    self.chooser.release(member);
-                }
-                if *span <= self.state.params.patience {
-                    // R4: a pause no longer than the patience is not a disturbance, so these
-                    // members stay eligible for other actions.
-                    let until = self.state.world.now() + *span;
-                    for member in &members {
-                        self.chooser.release(*member);
-                        self.state.truth.facts[*member].paused_until = until;
-                    }
-                    members
-                } else {
-                    self.disturb(Some(members), DisturbanceKind::Pause, Some(*span))
-                }
+                let members = self.choose(members, occurrence, 0)?;
+                self.pause(members, *span)
             }
             Action::Latency { members, add, span } => {
                 let members = members
@@ -133,15 +154,15 @@ impl Runner<'_> {
                 self.skew(members, *by_ms)
             }
             Action::Partition { groups, oneway, span } => {
-                let groups =
-                    groups.iter().enumerate().map(|(i, group)| self.choose(group, occurrence, i));
-                let groups = groups.collect::<Result<Vec<_>, _>>()?;
+                let groups = groups
+                    .iter()
+                    .enumerate()
+                    .map(|(i, group)| self.choose(group, occurrence, i))
+                    .collect::<Result<Vec<_>, _>>()?;
+
                 let members = groups.concat();
-                self.disturb(
-                    Some(members),
-                    DisturbanceKind::Partition { groups, oneway: *oneway },
-                    *span,
-                )
+                let kind = DisturbanceKind::Partition { groups, oneway: *oneway };
+                self.disturb(Some(members), kind, *span)
             }
             Action::Certificate { members, valid } => {
                 let members = self.choose(members, occurrence, 0)?;
@@ -153,18 +174,16 @@ impl Runner<'_> {
             Action::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let to = self.choose(to.as_ref().unwrap_or(&Selector::Count(1)), occurrence, 1)?;
-                let published = self.publish_list(&members, &to);
-                published.map_err(|reason| {
-                    self.scenario.error(scenario.at[occurrence.entry].line, "do.revoke", reason)
-                })?;
+                self.publish_list(&members, &to)
+                    .map_err(|reason| self.error(occurrence, "do.revoke", reason))?;
                 members
             }
             Action::Rotate(selector) => {
                 let members = self.choose(selector, occurrence, 0)?;
                 self.is_rotated = true;
-                self.publish_list(&[], &members).map_err(|reason| {
-                    self.scenario.error(scenario.at[occurrence.entry].line, "do.rotate", reason)
-                })?;
+                self.publish_list(&[], &members)
+                    .map_err(|reason| self.error(occurrence, "do.rotate", reason))?;
+
                 for member in &members {
                     self.state.world.certify_by_successor(*member);
                     self.chooser.release(*member);
@@ -174,9 +193,10 @@ impl Runner<'_> {
             Action::Send { members, to, bytes, count } => {
                 // Sending is not a disturbance, so both sides stay eligible for other actions.
                 let chooser = self.chooser.clone();
-                let (mut members, to) =
-                    (self.choose(members, occurrence, 0)?, self.choose(to, occurrence, 1)?);
+                let mut members = self.choose(members, occurrence, 0)?;
+                let to = self.choose(to, occurrence, 1)?;
                 self.chooser = chooser;
+
                 members.retain(|member| self.is_active(*member));
                 for pair in members.iter().flat_map(|from| to.iter().map(|to| (*from, *to))) {
                     self.messages.send(&mut self.state.world, pair, *bytes, *count);
@@ -184,9 +204,11 @@ impl Runner<'_> {
                 members
             }
             Action::Publish { members, bytes } => {
+                // Publishing is not a disturbance either.
                 let chooser = self.chooser.clone();
                 let mut members = self.choose(members, occurrence, 0)?;
                 self.chooser = chooser;
+
                 members.retain(|member| self.is_active(*member));
                 let value = vec![occurrence.nth as u8; *bytes as usize];
                 for member in &members {
@@ -195,26 +217,7 @@ impl Runner<'_> {
                 members
             }
         };
-        let affects_all = matches!(
-            action,
-            Action::Latency { members: None, .. } | Action::Loss { members: None, .. }
-        );
-        if members.is_empty() && !affects_all {
-            let at = &scenario.at[occurrence.entry];
-            if at.optional || at.every.is_some() {
-                return Ok(());
-            }
-            let key = format!("at[{}].do.{}", occurrence.entry, action.name());
-            let reason = format!(
-                "has no effect: {}; set `optional = true` to allow that",
-                precondition(action)
-            );
-            return Err(scenario.error(at.line, &key, reason));
-        }
-        if let Some(listener) = &mut self.options.listener {
-            listener.on_action(&self.state.snapshot(), action, &members);
-        }
-        Ok(())
+        Ok(members)
     }
 
     /// Applies `action` to the selected members, and returns those on which it had an effect.
@@ -239,19 +242,21 @@ impl Runner<'_> {
     /// Returns `true` if the member has crashed, or has left and its process has ended.
     fn has_exited(&self, member: usize) -> bool {
         self.state.truth.facts[member].crashed.is_some()
-            || self.leavers.contains(&member) && self.state.world.running_member(member).is_none()
+            || (self.leavers.contains(&member) && self.state.world.running_member(member).is_none())
     }
 
     pub(super) fn crash(&mut self, member: usize, now: Mono) -> bool {
         if !self.state.truth.facts[member].is_running() || self.has_exited(member) {
             return false;
         }
+
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].crashed = Some(now);
         truth.facts[member].last_epoch =
             world.running_member(member).map_or(0, |real| real.view().epoch());
         self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
+
         world.crash(member);
         if let Some(twin) = world.twin_of(member) {
             world.crash(twin);
@@ -264,6 +269,7 @@ impl Runner<'_> {
         let Some(view) = world.running_member(member).map(|real| real.view()) else { return false };
         let neighbours: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
         let will = world.will(member, Cause::OutOfMemory);
+
         self.crash(member, now);
         for neighbour in neighbours {
             self.state.world.send_will(neighbour, &will);
@@ -275,10 +281,12 @@ impl Runner<'_> {
         if !self.has_exited(member) {
             return false;
         }
+
         let truth = &mut self.state.truth;
         if self.leavers.remove(&member) && truth.facts[member].revoked.is_none() {
             truth.facts[member].left = None;
         }
+
         self.stats.on_restart(member, truth, now);
         self.chooser.release(member);
         self.start(member, now);
@@ -291,12 +299,15 @@ impl Runner<'_> {
         if world.running_member(member).is_none() {
             return; // The member's persisted state shows that it is revoked.
         }
+
         truth.facts[member].started = Some(now);
         truth.facts[member].joined = None;
         truth.facts[member].crashed = None;
+
         self.stats.on_start(member, views, now);
         views.clear(member, now);
         views.set(member, member, true, now);
+
         if let Some(real) = world.running_member(member) {
             truth.facts[member].first_epoch = real.view().epoch();
         }
@@ -308,6 +319,7 @@ impl Runner<'_> {
         let RunState { world, truth, .. } = &mut self.state;
         let is_unused = |twin: &usize| world.identity(*twin) == world.id(*twin);
         let twin = (0..world.len()).rfind(is_unused).expect("each twin has a process");
+
         world.start_twin(member, twin);
         truth.facts[member].correct = false;
         truth.facts[twin].correct = false;
@@ -318,6 +330,7 @@ impl Runner<'_> {
         if !self.is_active(member) {
             return false;
         }
+
         self.leavers.insert(member);
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].left = Some(now);
@@ -335,6 +348,7 @@ impl Runner<'_> {
         let now = self.state.world.now();
         let members: Vec<_> = (self.next_newcomer..self.next_newcomer + count).collect();
         self.next_newcomer += count;
+
         let facts = &self.state.truth.facts;
         let is_eligible = |member: &usize| {
             let fact = &facts[*member];
@@ -347,18 +361,17 @@ impl Runner<'_> {
         };
         let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
         if contacts == Contacts::Liars && pool.is_empty() {
-            let line = self.scenario.at[occurrence.entry].line;
-            return Err(self.scenario.error(
-                line,
-                "do.join.contacts",
-                "no Byzantine member is running to serve as a contact",
-            ));
+            let reason = "no Byzantine member is running to serve as a contact";
+            return Err(self.error(occurrence, "do.join.contacts", reason));
         }
+
+        let wanted = self.state.params.contacts;
         for (i, member) in members.iter().enumerate() {
-            let place = (AT + occurrence.entry * GROUPS + i, occurrence.nth);
-            let mut contacts = self.chooser.sample(place, &pool, self.state.params.contacts + 1);
+            // Sample one extra, because the pool may include the newcomer itself.
+            let mut contacts = self.chooser.sample(place(occurrence, i), &pool, wanted + 1);
             contacts.retain(|contact| contact != member);
-            contacts.truncate(self.state.params.contacts);
+            contacts.truncate(wanted);
+
             self.state.world.set_seeds(*member, contacts);
             self.start(*member, now);
         }
@@ -369,20 +382,50 @@ impl Runner<'_> {
         let now = self.state.world.now();
         let partitions = self
             .disturbances
-            .find_active(None, |what| matches!(what, DisturbanceKind::Partition { .. }));
-        let ended = partitions.into_iter().filter_map(|number| self.disturbances.end(number, now));
-        ended.flat_map(|disturbance| disturbance.members.unwrap_or_default()).collect()
+            .find_active(None, |kind| matches!(kind, DisturbanceKind::Partition { .. }));
+
+        let mut members = Vec::new();
+        for number in partitions {
+            if let Some(partition) = self.disturbances.end(number, now) {
+                members.extend(partition.members.unwrap_or_default());
+            }
+        }
+        members
     }
 
+    fn pause(&mut self, members: Vec<usize>, span: Duration) -> Vec<usize> {
+        let mut paused = Vec::new();
+        for member in members {
+            if self.state.world.pause(member, span) {
+                paused.push(member);
+            } else {
+                self.chooser.release(member);
+            }
+        }
+
+        if span > self.state.params.patience {
+            return self.disturb(Some(paused), DisturbanceKind::Pause, Some(span));
+        }
+
+        // A pause no longer than the patience is not a disturbance (R4), so these members stay
+        // eligible for other actions.
+        let until = self.state.world.now() + span;
+        for member in &paused {
+            self.chooser.release(*member);
+            self.state.truth.facts[*member].paused_until = until;
+        }
+        paused
+    }
+
+    /// Begins a disturbance and, if it has a `span`, schedules its end.
     fn disturb(
         &mut self,
         members: Option<Vec<usize>>,
-        what: DisturbanceKind,
+        kind: DisturbanceKind,
         span: Option<Duration>,
     ) -> Vec<usize> {
         let until = span.map_or(Mono::NEVER, |span| self.state.world.now() + span);
-        let number =
-            self.disturbances.begin(Disturbance { members: members.clone(), kind: what, until });
+        let number = self.disturbances.begin(Disturbance { members: members.clone(), kind, until });
         if until != Mono::NEVER {
             self.scheduled.push(until, Scheduled::End(number));
         }
@@ -393,17 +436,19 @@ impl Runner<'_> {
         let now = self.state.world.now();
         for member in members.iter().copied() {
             self.state.world.skew(member, by_ms);
-            for number in self
+
+            // The new offset replaces any earlier one.
+            let earlier = self
                 .disturbances
-                .find_active(Some(member), |what| matches!(what, DisturbanceKind::Skew(_)))
-            {
+                .find_active(Some(member), |kind| matches!(kind, DisturbanceKind::Skew(_)));
+            for number in earlier {
                 self.disturbances.end(number, now);
             }
+
             if by_ms != 0 {
-                let what = DisturbanceKind::Skew(by_ms);
                 self.disturbances.begin(Disturbance {
                     members: Some(vec![member]),
-                    kind: what,
+                    kind: DisturbanceKind::Skew(by_ms),
                     until: Mono::NEVER,
                 });
             }
@@ -415,53 +460,65 @@ impl Runner<'_> {
         let now = self.state.world.now();
         self.state.world.renew_certificate(member, valid);
         self.state.truth.facts[member].expires = Some(self.state.world.wall() + valid);
+
+        // Counting this certificate cancels what was scheduled for earlier ones.
         self.certificates[member] += 1;
         let nth = self.certificates[member];
-        self.scheduled.push(now + valid, Scheduled::Expires(member, nth));
-        self.scheduled.push(
-            now + valid + self.state.params.max_clock_skew * 2,
-            Scheduled::Forgotten(member, nth),
-        );
+        let expires = now + valid;
+        let forgotten = expires + self.state.params.max_clock_skew * 2;
+        self.scheduled.push(expires, Scheduled::Expires(member, nth));
+        self.scheduled.push(forgotten, Scheduled::Forgotten(member, nth));
     }
 
     /// Signs the next revocation list, adding `members` to it, and delivers it to the members in
     /// `to` as an operator would.
     fn publish_list(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
         let RunState { world, truth, views, .. } = &mut self.state;
+        let now = world.now();
         self.lists += 1;
-        let (now, next) = (world.now(), self.lists);
+        let sequence = self.lists;
+
         for member in members.iter().copied() {
             let fact = &mut truth.facts[member];
-            fact.revoked.get_or_insert(next);
+            fact.revoked.get_or_insert(sequence);
             fact.left.get_or_insert(now);
             if fact.is_running() {
                 self.stats.on_exit(member, false, truth, views, now);
             }
         }
+
         let revoked =
             (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
         let ids: Vec<_> = revoked.map(|member| world.id(member)).collect();
         if ids.len() > REVOKED_MAX {
             return Err(format!("cannot revoke {} members: the limit is {REVOKED_MAX}", ids.len()));
         }
+
         let list = if self.is_rotated {
-            world.pki().revoke_by_successor(next, &ids)
+            world.pki().revoke_by_successor(sequence, &ids)
         } else {
-            world.pki().revoke(next, &ids)
+            world.pki().revoke(sequence, &ids)
         };
+
         for member in to.iter().copied() {
             if !truth.facts[member].is_running() {
                 return Err(format!("member {member} is not running and cannot receive the list"));
             }
+
             // A revoked member no longer accepts commands, so it will not propagate the list.
             let delivered =
                 world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
             if delivered.is_ok() {
-                truth.facts[member].list = next;
+                truth.facts[member].list = sequence;
             }
         }
         Ok(())
     }
+}
+
+/// Returns the key of the random choice of one group of members in an occurrence.
+fn place(occurrence: Occurrence, group: usize) -> (usize, u64) {
+    (AT + occurrence.entry * GROUPS + group, occurrence.nth)
 }
 
 /// Explains why an action affected none of its members.

@@ -37,8 +37,9 @@ const VIOLATIONS_MAX: usize = 20;
 /// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
 /// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to
-/// adversaries. Each entry may have up to [`GROUPS`] groups.
+/// adversaries.
 const AT: usize = 1 << 20;
+/// Number of keys reserved for each timeline entry: one per group of members that it selects.
 const GROUPS: usize = 1 << 10;
 
 /// The state visible to invariants and listeners.
@@ -65,12 +66,14 @@ impl RunState {
 struct ActiveInvariant {
     name: &'static str,
     invariant: Box<dyn Invariant>,
+    /// Number of violations recorded so far.
     kept: usize,
 }
 
 #[derive(Debug)]
 enum Scheduled {
     Occurrence(Occurrence),
+    /// The disturbance with this id ends.
     End(u64),
     /// The member's n-th certificate expires.
     Expires(usize, u32),
@@ -118,15 +121,21 @@ impl<'a> Runner<'a> {
         let rng = CounterRng::new(seed);
         let occurrences = timeline::occurrences(scenario, rng);
         let newcomers = timeline::newcomers(scenario, &occurrences);
+
         let world = scenario.world(seed, newcomers)?;
-        let (members, origin, params) = (world.len(), world.now(), world.params());
+        let members = world.len();
+        let origin = world.now();
+        let params = world.params();
+
         let mut scheduled = Queue::default();
         for occurrence in &occurrences {
             scheduled.push(origin + occurrence.t, Scheduled::Occurrence(*occurrence));
         }
+
         let calm = timeline::last_disturbance(scenario, &occurrences);
         let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
         let truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
+
         let mut runner = Self {
             scenario,
             options,
@@ -172,25 +181,30 @@ impl<'a> Runner<'a> {
                 state.truth.facts[member].joined = Some(Mono(0));
             }
         }
+
         for member in 0..self.scenario.members {
             state.views.set(member, member, true, self.origin);
             self.stats.on_start(member, &state.views, self.origin);
         }
         self.stats.begin(&self.state.views, &self.state.world);
+
         for (table, adversary) in self.scenario.adversary.iter().enumerate() {
             self.corrupt(adversary, table, rng)?;
         }
         self.refresh();
+
         if let Some(listener) = &mut self.options.listener {
             listener.on_start(&self.state.snapshot());
         }
         Ok(())
     }
 
+    /// Hands the members that an `[[adversary]]` table selects over to its strategy.
     fn corrupt(&mut self, entry: &Adversary, table: usize, rng: CounterRng) -> Result<(), Error> {
         let error = |key: &str, reason| {
             self.scenario.error(entry.line, &format!("adversary[{table}].{key}"), reason)
         };
+
         let strategy = adversary::strategy(&entry.strategy)
             .ok_or_else(|| error("strategy", "unknown strategy".into()))?;
         if self.scenario.stack == Stack::Node && !quic::SENDING_STRATEGIES.contains(&strategy.name)
@@ -200,21 +214,28 @@ impl<'a> Runner<'a> {
                 "reads or filters messages, which `stack = \"node\"` does not allow".into(),
             ));
         }
-        let (pool, all) = self.pool();
+
         let world = &self.state.world;
         let ids: Vec<_> = (0..world.len()).map(|member| world.id(member)).collect();
         let count = if let Selector::Count(count) = entry.members { Some(count) } else { None };
         let started = &ids[..self.scenario.members];
-        let around = adversary::members_around(&entry.params, count, started, world.pki().params());
-        let members = around.map_err(|reason| error("params", reason))?.map(Selector::Ids);
-        let liars =
-            self.chooser.choose(members.as_ref().unwrap_or(&entry.members), (table, 0), &pool, all);
-        let liars = liars.map_err(|reason| error("members", reason))?;
+        let around = adversary::members_around(&entry.params, count, started, world.pki().params())
+            .map_err(|reason| error("params", reason))?
+            .map(Selector::Ids);
+
+        let selector = around.as_ref().unwrap_or(&entry.members);
+        let (pool, running) = self.pool();
+        let liars = self
+            .chooser
+            .choose(selector, (table, 0), &pool, running)
+            .map_err(|reason| error("members", reason))?;
+
         let world = &mut self.state.world;
         for me in liars.iter().copied() {
             let origin = world.clocks(me).mono;
-            let (from, until) =
-                (origin + entry.from, entry.until.map_or(Mono::NEVER, |until| origin + until));
+            let from = origin + entry.from;
+            let until = entry.until.map_or(Mono::NEVER, |until| origin + until);
+
             let input = StrategyInput {
                 params: &entry.params,
                 me,
@@ -224,9 +245,11 @@ impl<'a> Runner<'a> {
                 seed: rng.bits(Decision::Liar, table, me, 0),
             };
             let inner = (strategy.make)(input).map_err(|reason| error("params", reason))?;
+
             world.corrupt(me, Box::new(ActivePeriod::new(inner, from, until)));
             self.state.truth.facts[me].correct = false;
         }
+
         if let Some(listener) = &mut self.options.listener {
             listener.on_adversary(entry, &liars);
         }
@@ -236,12 +259,14 @@ impl<'a> Runner<'a> {
     pub(super) fn run(mut self) -> Result<Outcome, Error> {
         let end = self.origin + self.scenario.until;
         let mut next_second = self.origin + SECOND;
+
         while self.state.world.now() < end {
             let next = self.scheduled.next_at().unwrap_or(Mono::NEVER);
             let at = end.min(next_second).min(next);
             while !self.state.world.run_until_notified(at) {
                 self.take_notices();
             }
+
             while let Some((_, scheduled)) = self.scheduled.pop(at) {
                 self.handle(scheduled)?;
             }
@@ -250,6 +275,7 @@ impl<'a> Runner<'a> {
                 next_second = at + SECOND;
             }
         }
+
         Ok(self.finish())
     }
 
@@ -271,6 +297,7 @@ impl<'a> Runner<'a> {
     /// Processes the notifications that applications have received.
     fn take_notices(&mut self) {
         self.take_crashed_adversaries();
+
         for observed in self.state.world.take_observations() {
             self.record(&observed);
             self.check_invariants(|invariant, snapshot, findings| {
@@ -283,36 +310,45 @@ impl<'a> Runner<'a> {
     }
 
     fn record(&mut self, observed: &Observation) {
+        let observer = observed.observer;
         match &observed.notice {
             Notification::Message { from, bytes } => {
                 let from = self.state.world.index(from);
-                return self.messages.on_delivered((from, observed.observer), bytes);
+                self.messages.on_delivered((from, observer), bytes);
             }
             Notification::Sent { to, result, .. } => {
-                let recipient = &self.state.truth.facts[self.state.world.index(to)];
+                let to = self.state.world.index(to);
+                let recipient = &self.state.truth.facts[to];
                 let totals = &mut self.messages.totals;
                 if recipient.is_running() && recipient.left.is_none() {
                     totals.failed += u64::from(result.is_err());
                 } else {
                     totals.undeliverable += u64::from(result.is_err());
                 }
-                let pair = (observed.observer, self.state.world.index(to));
-                return self.messages.resume(&mut self.state.world, pair);
+
+                self.messages.resume(&mut self.state.world, (observer, to));
             }
             Notification::Joined { .. } => {
-                self.state.truth.facts[observed.observer].joined.get_or_insert(observed.at);
-                return self.stats.on_join(observed.observer, observed.at);
+                self.state.truth.facts[observer].joined.get_or_insert(observed.at);
+                self.stats.on_join(observer, observed.at);
             }
-            _ => {}
+            _ => self.record_liveness(observed),
         }
+    }
+
+    /// Updates the views and statistics if a notification says whether a member is live.
+    fn record_liveness(&mut self, observed: &Observation) {
         let Some((subject, live)) = observed.notice.liveness() else { return };
-        let (observer, now) = (observed.observer, observed.at);
+        let observer = observed.observer;
+        let now = observed.at;
         let RunState { world, truth, views, .. } = &mut self.state;
         let subject = world.index(&subject);
+
         let changed = views.set(observer, subject, live, now);
         if changed {
             self.expected.changed(observer, subject, live, now);
         }
+
         if let Notification::Down { epoch, .. } = observed.notice {
             truth.facts[subject].overloaded_at =
                 world.overloaded_at(subject).max(world.overflowed_at(observer));
@@ -321,6 +357,7 @@ impl<'a> Runner<'a> {
         if changed {
             self.stats.changed(observer, subject, live, truth, now);
         }
+
         if let Notification::Down { epoch, .. } = observed.notice {
             self.held_out.down(&self.state.snapshot(), observer, subject, epoch);
         }
@@ -329,11 +366,13 @@ impl<'a> Runner<'a> {
     fn every_second(&mut self) {
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
+
         let RunState { world, truth, .. } = &mut self.state;
         truth.slowdown = (0..world.len())
             .filter(|member| !world.cpu_time(*member).is_zero())
             .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
             .fold(truth.slowdown, u32::max);
+
         self.held_out.sample(&self.state.snapshot());
         self.check_invariants(|invariant, snapshot, findings| {
             invariant.on_second(snapshot, findings)
@@ -350,9 +389,11 @@ impl<'a> Runner<'a> {
     ) {
         let snapshot = self.state.snapshot();
         let at_s = round(snapshot.now().since(self.origin).as_secs_f64());
+
         for active in &mut self.invariants {
             let mut findings = Findings::default();
             check(&mut *active.invariant, &snapshot, &mut findings);
+
             let name = active.name;
             let violation = |finding: Finding| Violation {
                 invariant: name.into(),
@@ -360,9 +401,11 @@ impl<'a> Runner<'a> {
                 member: finding.member,
                 detail: finding.detail,
             };
+
             let kept = findings.violations.len().min(VIOLATIONS_MAX - active.kept);
             active.kept += kept;
             self.violations.extend(findings.violations.into_iter().take(kept).map(violation));
+
             let capacity = VIOLATIONS_MAX - self.excused.len();
             self.excused.extend(findings.excused.into_iter().take(capacity).map(violation));
         }
@@ -389,6 +432,7 @@ impl<'a> Runner<'a> {
             }
             Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
+
         self.refresh();
         // Process any notifications from members that just started or stopped before the next
         // event.
@@ -404,34 +448,47 @@ impl<'a> Runner<'a> {
         self.expected.recompute(truth, &self.disturbances.exempt, views, world.now());
     }
 
-    fn finish(mut self) -> Outcome {
-        self.every_second();
-        self.check_invariants(|invariant, snapshot, findings| invariant.on_end(snapshot, findings));
-        let skipped =
-            self.invariants.iter().filter(|it| !it.invariant.was_exercised(&self.state.snapshot()));
-        let not_exercised = skipped.map(|active| active.name.to_owned()).collect();
+    /// Records a violation for each crash that some healthy member did not detect in time.
+    fn check_detection(&mut self) {
+        let now = self.state.world.now();
+        let origin = self.origin;
+        let seconds = |at: Mono| round(at.since(origin).as_secs_f64());
 
-        let RunState { world, truth, views, .. } = &self.state;
-        let now = world.now();
-        let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
-        for crash in self.stats.end(truth, now) {
-            let (observers, some) =
-                (crash.observers.len(), &crash.observers[..crash.observers.len().min(5)]);
+        for crash in self.stats.end(&self.state.truth, now) {
+            let count = crash.observers.len();
+            let examples = &crash.observers[..count.min(5)];
             self.violations.push(Violation {
                 invariant: UNDETECTED.into(),
                 at_s: seconds(now),
                 member: Some(crash.member),
                 detail: format!(
-                    "crashed at {} s; {observers} members still see it as live, including {some:?}",
+                    "crashed at {} s; {count} members still see it as live, including {examples:?}",
                     seconds(crash.at)
                 ),
             });
         }
+    }
+
+    fn finish(mut self) -> Outcome {
+        self.every_second();
+        self.check_invariants(|invariant, snapshot, findings| invariant.on_end(snapshot, findings));
+        let not_exercised = self
+            .invariants
+            .iter()
+            .filter(|active| !active.invariant.was_exercised(&self.state.snapshot()))
+            .map(|active| active.name.to_owned())
+            .collect();
+        self.check_detection();
+
+        let RunState { world, truth, views, .. } = &self.state;
+        let now = world.now();
+        let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
         let (rates, bytes) = self.stats.traffic(truth, world);
         let records = world.records_bytes();
         let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
-        let (converged_at, calm) =
-            (self.expected.converged_at(), truth.last_disturbance.max(self.origin));
+        let converged_at = self.expected.converged_at();
+        let calm = truth.last_disturbance.max(self.origin);
+
         let outcome = Outcome {
             format: 1,
             scenario: self.scenario.name.clone(),
@@ -456,6 +513,7 @@ impl<'a> Runner<'a> {
             peak_rss_bytes: peak_rss_bytes(),
             digest: String::new(),
         };
+
         let extra = Extra {
             until: self.scenario.until,
             calm: truth.last_disturbance.since(self.origin),
@@ -469,6 +527,7 @@ impl<'a> Runner<'a> {
             since_send: now.since(self.messages.last_send),
             bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
         };
+
         let (outcome, checks) = evaluate(&self.scenario.expect, outcome, extra);
         if let Some(listener) = &mut self.options.listener {
             listener.on_end(&self.state.snapshot(), checks);
@@ -481,14 +540,16 @@ impl RunState {
     /// Copies the view of a running member into `views`.
     fn adopt_view(&mut self, observer: usize) {
         let view = self.world.member(observer).view();
-        if view.live() == self.truth.facts.iter().filter(|fact| fact.is_running()).count() {
-            for member in
-                (0..self.truth.facts.len()).filter(|member| self.truth.facts[*member].is_running())
-            {
+        let facts = &self.truth.facts;
+
+        // A complete view needs no lookup of ids.
+        if view.live() == facts.iter().filter(|fact| fact.is_running()).count() {
+            for member in (0..facts.len()).filter(|member| facts[*member].is_running()) {
                 self.views.set(observer, member, true, self.world.now());
             }
             return;
         }
+
         for member in view.members().filter(|member| member.state.is_live()) {
             self.views.set(observer, self.world.index(&member.id), true, self.world.now());
         }
@@ -496,13 +557,10 @@ impl RunState {
 }
 
 fn view_sizes(truth: &GroundTruth, views: &Views, expected: &Expected) -> ViewSizes {
-    let runs = truth
-        .facts
-        .iter()
-        .enumerate()
-        .filter(|(_, fact)| fact.correct && fact.is_running() && fact.left.is_none());
-    let sizes: Vec<_> = runs.map(|(member, _)| views.count(member) as u64).collect();
+    let present = truth.facts.iter().enumerate().filter(|(_, fact)| fact.is_present());
+    let sizes: Vec<_> = present.map(|(member, _)| views.count(member) as u64).collect();
     let mean = sizes.iter().sum::<u64>() as f64 / sizes.len().max(1) as f64;
+
     ViewSizes {
         min: sizes.iter().min().copied().unwrap_or(0),
         mean: round(mean),

@@ -1,5 +1,7 @@
 //! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and
 //! adversaries.
+//!
+//! A seed identifies its scenario only as long as the random draws keep their order.
 
 mod themes;
 
@@ -28,13 +30,13 @@ const NAME: &str = "generated:";
 ///
 /// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme,
 /// which combines conditions that independent sampling would rarely produce together. `features.rs`
-/// classifies the resulting scenarios. A quarter have no audits, which would conceal faults of the rings.
+/// classifies the resulting scenarios. A quarter run without audits, because audits would conceal
+/// faults of the rings.
 ///
-/// Generated scenarios stay within the protocol's guarantees: they have no expectations about
-/// removals if packets may take longer than Δ, and only sparse worlds have more Byzantine members
-/// than the rings tolerate, on which accuracy does not depend.
-/// Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator
-/// or a check.
+/// Generated scenarios stay within the protocol's guarantees. They have no expectations about
+/// removals if packets may take longer than Δ. Only sparse worlds have more Byzantine members than
+/// the rings tolerate, and accuracy does not depend on that bound. Every run must therefore pass,
+/// and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
     if seed % 8 >= 6 {
@@ -51,6 +53,7 @@ pub fn generate(seed: u64) -> String {
     if meets_delta(&scenario) {
         text += "false_removals = 0\n";
     }
+
     if scenario.network_params.rings.is_some_and(|rings| rings <= 3)
         && !scenario.adversary.is_empty()
     {
@@ -64,35 +67,33 @@ fn mixed(seed: u64) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x6966_7269_7400));
     let members = 3 + rng.below(10);
     let rings = rng.pick(&[5, 7, 11, 23]);
+    let start = rng.pick(&["converged", "converged", "bootstrap"]);
+    let preset = rng.pick(&["lan", "lan", "local"]);
     let mut text = format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"80s\"\n\
-         start = \"{}\"\npreset = \"{}\"\n\n[network_params]\nrings = {rings}\nepsilon = 0.001\n",
-        rng.pick(&["converged", "converged", "bootstrap"]),
-        rng.pick(&["lan", "lan", "local"]),
+         start = \"{start}\"\npreset = \"{preset}\"\n\n[network_params]\nrings = {rings}\nepsilon = 0.001\n",
     );
+
     links(&mut rng, &mut text);
     let adversary_budget = add_adversaries(&mut rng, &mut text, members, rings);
+
     let entries = rng.below(5);
     let mut gone = 0;
     for _ in 0..entries {
         entry(&mut rng, &mut text, members, &mut gone);
     }
-    // Faults added in later versions use separate random streams, so that most seeds still yield
-    // the same scenario.
-    let left =
-        add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, adversary_budget);
+
     // Reserve enough members for the maximum number of Byzantine members, plus one.
     let mut free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
-    let left = add_blind_spots(
-        &mut ScenarioRng(rng::mix(seed ^ 0x736b_6577)),
-        &mut text,
-        members,
-        rings,
-        left,
-        &mut free,
-    );
-    add_pauses(&mut ScenarioRng(rng::mix(seed ^ 0x7061_7573)), &mut text);
-    add_rare_cases(&mut ScenarioRng(rng::mix(seed ^ 0x7261_7265)), &mut text, left, free);
+
+    // Faults added in later versions use separate random streams, so that most seeds still yield
+    // the same scenario.
+    let stream = |salt: u64| ScenarioRng(rng::mix(seed ^ salt));
+    let budget = add_extras(&mut stream(0x6d6f_7265), &mut text, adversary_budget);
+    let budget =
+        add_blind_spots(&mut stream(0x736b_6577), &mut text, members, rings, budget, &mut free);
+    add_pauses(&mut stream(0x7061_7573), &mut text);
+    add_rare_cases(&mut stream(0x7261_7265), &mut text, budget, free);
     text
 }
 
@@ -102,6 +103,7 @@ fn meets_delta(scenario: &Scenario) -> bool {
         Action::Latency { add, .. } => add,
         _ => Duration::ZERO,
     });
+
     let delta = Params::derive(&scenario.network().expect("scenario was validated")).delta;
     scenario.links.latency.plus(added.sum()).delivers_within(delta, scenario.links.loss)
 }
@@ -115,32 +117,31 @@ fn links(rng: &mut ScenarioRng, text: &mut String) {
     ]);
     let loss = rng.pick(&["0.0", "0.0", "0.0", "0.02", "0.1", "0.2"]);
     let reorder = rng.pick(&["0.0", "0.0", "0.1"]);
+
     line(text, format_args!("\n[links]\nlatency = {latency}\nloss = {loss}\nreorder = {reorder}"));
 }
 
 /// Adds adversaries, at most as many as members can counter with rebuttals alone. Returns the
 /// remaining adversary budget.
 fn add_adversaries(rng: &mut ScenarioRng, text: &mut String, members: u64, rings: u64) -> u64 {
-    let most = max_byzantine(members, rings);
-    let count = rng.below(most + 2).min(most);
+    let budget = max_byzantine(members, rings);
+    let count = rng.below(budget + 2).min(budget);
+    let strategies: Vec<_> = STRATEGIES
+        .iter()
+        .map(|strategy| strategy.name)
+        .filter(|name| !NEWER_STRATEGIES.contains(name))
+        .collect();
+
     for _ in 0..count {
-        let names = STRATEGIES
-            .iter()
-            .map(|strategy| strategy.name)
-            .filter(|name| !NEWER_STRATEGIES.contains(name));
-        let strategy = rng.pick(&names.collect::<Vec<_>>());
+        let strategy = rng.pick(&strategies);
         let from = rng.below(20);
-        line(
-            text,
-            format_args!(
-                "\n[[adversary]]\nstrategy = \"{strategy}\"\nmembers = {{ count = 1 }}\nfrom = \"{from}s\""
-            ),
-        );
+        add_adversary(text, strategy, from);
         if rng.below(2) == 0 {
             line(text, format_args!("until = \"{}s\"", from + 5 + rng.below(30)));
         }
     }
-    most - count
+
+    budget - count
 }
 
 fn max_byzantine(members: u64, rings: u64) -> u64 {
@@ -177,6 +178,7 @@ fn add_extras(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64) -
         2 => entry_at(text, at, "{ rotate = { count = 1 } }"),
         _ => {}
     }
+
     if adversary_budget == 0 || rng.below(2) > 0 {
         return adversary_budget;
     }
@@ -205,19 +207,17 @@ fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u6
         }
         _ => {}
     }
+
     if adversary_budget > 0 {
-        add_adversary(
-            text,
-            rng.pick(&[
-                "chain-accuser",
-                "chain-accuser",
-                "heal-drainer",
-                "outcast",
-                "sybil",
-                "sybil",
-            ]),
-            at,
-        );
+        let strategy = rng.pick(&[
+            "chain-accuser",
+            "chain-accuser",
+            "heal-drainer",
+            "outcast",
+            "sybil",
+            "sybil",
+        ]);
+        add_adversary(text, strategy, at);
     }
 }
 
@@ -226,9 +226,11 @@ fn add_pauses(rng: &mut ScenarioRng, text: &mut String) {
     if rng.below(2) == 0 {
         return;
     }
+
     let patience = rng.pick(&["500ms", "1s", "2s", "10s"]);
     let network = "[network_params]\n";
     *text = text.replacen(network, &format!("{network}patience = \"{patience}\"\n"), 1);
+
     for _ in 0..=rng.below(3) {
         let at = 1 + rng.below(40);
         entry_at(
@@ -291,27 +293,22 @@ fn add_adversary(text: &mut String, strategy: &str, from: u64) {
 /// remain.
 fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64) {
     let spare = members.saturating_sub(*gone + 4);
-    let some = |rng: &mut ScenarioRng, most: u64| {
-        format!("{{ count = {} }}", 1 + rng.below(most.clamp(1, 4)))
-    };
     let at = 1 + rng.below(30);
     let span = 1 + rng.below(12);
-    let what = match rng.below(10) {
+
+    let action = match rng.below(10) {
         0 | 1 if spare > 0 => {
             let count = 1 + rng.below(spare);
             *gone += count;
-            let back = at + 1 + rng.below(15);
+
+            let restart_at = at + 1 + rng.below(15);
             if rng.below(2) == 0 {
-                entry_at(
-                    text,
-                    back,
-                    &format!("{{ restart = {{ count = {} }} }}", 1 + rng.below(count)),
-                );
+                let restarts = 1 + rng.below(count);
+                entry_at(text, restart_at, &format!("{{ restart = {{ count = {restarts} }} }}"));
             }
-            format!(
-                "{{ {} = {{ count = {count} }} }}",
-                rng.pick(&["crash", "crash", "crash", "kill"])
-            )
+
+            let verb = rng.pick(&["crash", "crash", "crash", "kill"]);
+            format!("{{ {verb} = {{ count = {count} }} }}")
         }
         2 if spare > 0 => {
             *gone += 1;
@@ -330,7 +327,7 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
             )
         }
         6 | 7 if spare > 1 => {
-            let group = some(rng, spare);
+            let group = format!("{{ count = {} }}", 1 + rng.below(spare.min(4)));
             *gone += 4.min(spare);
             let oneway = rng.below(4) == 0;
             format!(
@@ -344,15 +341,16 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
         }
         _ => format!("{{ latency = {{ add = \"{}ms\", for = \"{span}s\" }} }}", rng.below(30)),
     };
-    entry_at(text, at, &what);
+
+    entry_at(text, at, &action);
 }
 
-fn entry_at(text: &mut String, at: u64, what: &str) {
-    line(text, format_args!("\n[[at]]\nt = \"{at}s\"\noptional = true\ndo = {what}"));
+fn entry_at(text: &mut String, at: u64, action: &str) {
+    line(text, format_args!("\n[[at]]\nt = \"{at}s\"\noptional = true\ndo = {action}"));
 }
 
-fn line(text: &mut String, what: std::fmt::Arguments<'_>) {
-    writeln!(text, "{what}").expect("writing to a String cannot fail");
+fn line(text: &mut String, content: std::fmt::Arguments<'_>) {
+    writeln!(text, "{content}").expect("writing to a String cannot fail");
 }
 
 struct ScenarioRng(u64);
@@ -363,7 +361,8 @@ impl ScenarioRng {
         rng::below(self.0, bound)
     }
 
-    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
-        all[usize::try_from(self.below(all.len() as u64)).expect("index fits in usize")]
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        let index = self.below(choices.len() as u64);
+        choices[usize::try_from(index).expect("index fits in usize")]
     }
 }

@@ -30,6 +30,7 @@ pub(super) fn scenario(seed: u64) -> String {
     ];
     let mut theme = rng.pick(&themes);
     let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
+
     // Later additions use a separate random stream, so that most seeds keep their scenario.
     let mut later = ScenarioRng(rng::mix(seed ^ 0x7370_6172_7365));
     let mut spec = crate::world::default_spec();
@@ -39,14 +40,24 @@ pub(super) fn scenario(seed: u64) -> String {
             spec = NetworkSpec::default();
         }
     }
-    let (keys, tables) = (String::new(), String::new());
-    let mut draft = Draft { rng, members: 0, preset, spec, until_s: 60, keys, tables };
+
+    let mut draft = Draft {
+        rng,
+        members: 0,
+        preset,
+        spec,
+        until_s: 60,
+        keys: String::new(),
+        tables: String::new(),
+    };
     theme(&mut draft);
+
     let Draft { members, preset, spec, until_s, keys, tables, .. } = draft;
     let mut network =
         format!("members = {}\nepsilon = {}\n", spec.members, f64::from(spec.epsilon_ppm) / 1e6);
     network.extend(spec.rings.map(|rings| format!("rings = {rings}\n")));
     network.extend(spec.lease.map(|lease| format!("lease = \"{}s\"\n", lease.as_secs())));
+
     let preset = match preset {
         Preset::Local => "local",
         Preset::Lan => "lan",
@@ -73,7 +84,9 @@ struct Draft {
 impl Draft {
     /// Samples the number of members, favouring small clusters because they run faster.
     fn size(&mut self, min: u64, max: u64) {
-        self.members = min + self.rng.below(max - min + 1).min(self.rng.below(max - min + 1));
+        let first = self.rng.below(max - min + 1);
+        let second = self.rng.below(max - min + 1);
+        self.members = min + first.min(second);
     }
 
     fn network(&self) -> NetworkParams {
@@ -89,9 +102,9 @@ impl Draft {
     }
 
     fn any_strategy(&mut self, favourites: &[&'static str]) -> &'static str {
-        let all: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
+        let strategies: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
         let is_favourite = self.rng.below(2) == 0;
-        self.rng.pick(if is_favourite { favourites } else { &all })
+        self.rng.pick(if is_favourite { favourites } else { &strategies })
     }
 
     fn adversary(&mut self, strategy: &str, count: u64, from_s: u64) {
@@ -101,8 +114,8 @@ impl Draft {
         line(&mut self.tables, format_args!("\n[[adversary]]\n{who}"));
     }
 
-    fn at(&mut self, at_s: u64, what: &str) {
-        entry_at(&mut self.tables, at_s, what);
+    fn at(&mut self, at_s: u64, action: &str) {
+        entry_at(&mut self.tables, at_s, action);
     }
 
     fn crash(&mut self, at_s: u64) {
@@ -118,9 +131,11 @@ impl Draft {
 
     /// Sets the clocks of a few members ahead or behind, by less than the max clock skew.
     fn skew(&mut self) {
-        let most = u64::from(self.network().max_clock_skew_s) * 9 / 10;
-        let (count, sign) = (1 + self.rng.below(self.members / 3), self.rng.pick(&["", "", "-"]));
-        let by = self.rng.pick(&[3, most]);
+        let max_s = u64::from(self.network().max_clock_skew_s) * 9 / 10;
+        let count = 1 + self.rng.below(self.members / 3);
+        let sign = self.rng.pick(&["", "", "-"]);
+        let by = self.rng.pick(&[3, max_s]);
+
         let ids: Vec<_> = (0..count).collect();
         self.at(
             0,
@@ -132,12 +147,13 @@ impl Draft {
     fn pause(&mut self, at_ms: u64) {
         let span_ms = self.network().patience().as_millis() as u64 - 1 - self.rng.below(100);
         let share = self.rng.pick(&["0.1", "0.3", "0.5"]);
-        let what = format_args!(
+
+        let action = format_args!(
             "{{ pause = {{ members = {{ fraction = {share} }}, for = \"{span_ms}ms\" }} }}"
         );
         line(
             &mut self.tables,
-            format_args!("\n[[at]]\nt = \"{at_ms}ms\"\noptional = true\ndo = {what}"),
+            format_args!("\n[[at]]\nt = \"{at_ms}ms\"\noptional = true\ndo = {action}"),
         );
     }
 }
@@ -145,10 +161,13 @@ impl Draft {
 /// Theme: several Byzantine members collude, and a member crashes.
 fn colluders(draft: &mut Draft) {
     draft.size(12, 60);
-    let (strategy, count, from) =
-        (draft.any_strategy(COLLUDING), draft.attackers(2, 1), 1 + draft.rng.below(8));
+    let strategy = draft.any_strategy(COLLUDING);
+    let count = draft.attackers(2, 1);
+    let from = 1 + draft.rng.below(8);
+
     links(&mut draft.rng, &mut draft.tables);
     draft.adversary(strategy, count, from);
+
     let at = 1 + draft.rng.below(15);
     draft.crash(at);
 }
@@ -159,14 +178,17 @@ fn small(draft: &mut Draft) {
     if draft.members % 2 == 1 {
         draft.spec = NetworkSpec::default();
     }
+
+    let strategy = draft.any_strategy(HIDING);
     // Use the bound that R17 guarantees, not the bound computed by the core under test.
-    let (strategy, count) = (draft.any_strategy(HIDING), if draft.members < 5 { 1 } else { 2 });
+    let count = if draft.members < 5 { 1 } else { 2 };
     // Strategies that need a victim target member 1. Ring positions are still random.
     let ids = &[0, 2][..count];
     line(
         &mut draft.tables,
         format_args!("\n[[adversary]]\nstrategy = \"{strategy}\"\nmembers = {{ ids = {ids:?} }}"),
     );
+
     let at = 1 + draft.rng.below(30);
     draft.crash_selected(at, "{ ids = [1] }");
 }
@@ -176,14 +198,16 @@ fn pauses(draft: &mut Draft) {
     draft.size(5, 30);
     let count = draft.attackers(1, 0);
     draft.adversary("traffic-maker", count, 5);
-    let (notes, every) =
-        (draft.rng.pick(&[false, false, true]), draft.rng.pick(&["20ms", "100ms", "450ms"]));
+
+    let notes = draft.rng.pick(&[false, false, true]);
+    let every = draft.rng.pick(&["20ms", "100ms", "450ms"]);
     line(
         &mut draft.tables,
         format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"),
     );
-    let at_ms =
-        5000 + draft.rng.below(Params::derive(&draft.network()).delta.as_millis() as u64 * 2);
+
+    let delta_ms = Params::derive(&draft.network()).delta.as_millis() as u64;
+    let at_ms = 5000 + draft.rng.below(delta_ms * 2);
     draft.pause(at_ms);
     draft.until_s = 40;
 }
@@ -193,13 +217,16 @@ fn pauses(draft: &mut Draft) {
 fn churn(draft: &mut Draft) {
     draft.size(4, 8);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Local]);
-    let (rounds, gap) = (3 + draft.rng.below(6), 3 + draft.rng.below(8));
+
+    let rounds = 3 + draft.rng.below(6);
+    let gap = 3 + draft.rng.below(8);
     for round in 0..rounds {
         let count = 2 + draft.rng.below(draft.members - 1);
-        let how = draft.rng.pick(&["crash", "crash", "kill"]);
+        let verb = draft.rng.pick(&["crash", "crash", "kill"]);
         draft.at(1 + 2 * round * gap, &format!("{{ join = {{ count = {count} }} }}"));
-        draft.at(1 + (2 * round + 1) * gap, &format!("{{ {how} = {{ count = {count} }} }}"));
+        draft.at(1 + (2 * round + 1) * gap, &format!("{{ {verb} = {{ count = {count} }} }}"));
     }
+
     let last = 2 * rounds * gap + draft.rng.below(20);
     draft.at(last, "{ restart = { count = 1 } }");
     draft.at(last + 1, "{ join = { count = 2 } }");
@@ -210,11 +237,14 @@ fn churn(draft: &mut Draft) {
 fn regions(draft: &mut Draft) {
     draft.size(5, 40);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Wan, Preset::Wan]);
-    let (far, add_ms) = (1 + draft.rng.below(draft.members / 2), 20 + draft.rng.below(110));
+
+    let far = 1 + draft.rng.below(draft.members / 2);
+    let add_ms = 20 + draft.rng.below(110);
     draft.at(
         0,
         &format!("{{ latency = {{ members = {{ count = {far} }}, add = \"{add_ms}ms\" }} }}"),
     );
+
     let at = 5 + draft.rng.below(20);
     draft.crash(at);
 }
@@ -224,6 +254,7 @@ fn cpu(draft: &mut Draft) {
     draft.size(10, 60);
     let limit = draft.rng.pick(&["share = 0.02", "share = 0.1", "cores = 1"]);
     line(&mut draft.keys, format_args!("cpu = {{ {limit} }}"));
+
     let at_ms = 2000 + draft.rng.below(3000);
     draft.pause(at_ms);
     draft.crash(20);
@@ -232,14 +263,15 @@ fn cpu(draft: &mut Draft) {
 /// Theme: a root rotation, a revocation, wills and a restart occur in random order.
 fn lifecycle(draft: &mut Draft) {
     draft.size(8, 30);
-    for what in [
+    for action in [
         "{ rotate = { count = 2 } }",
         "{ revoke = { members = { count = 1 } } }",
         "{ join = { count = 2 } }",
     ] {
         let at = 1 + draft.rng.below(20);
-        draft.at(at, what);
+        draft.at(at, action);
     }
+
     let at = 1 + draft.rng.below(10);
     draft.at(at, "{ kill = { count = 2 } }");
     let at = at + draft.rng.below(10);
@@ -251,14 +283,17 @@ fn node(draft: &mut Draft) {
     draft.size(3, 12);
     let start = draft.rng.pick(&["converged", "bootstrap"]);
     line(&mut draft.keys, format_args!("stack = \"node\"\nstart = \"{start}\""));
+
     if start == "converged" && draft.rng.below(2) == 0 {
-        let (strategy, count) = (draft.rng.pick(SENDING_STRATEGIES), draft.attackers(1, 0));
+        let strategy = draft.rng.pick(SENDING_STRATEGIES);
+        let count = draft.attackers(1, 0);
         draft.adversary(strategy, count, 2);
         line(&mut draft.tables, format_args!("until = \"12s\""));
     }
     if draft.rng.below(2) == 0 {
         draft.at(0, "{ tamper = { fraction = 0.5 } }");
     }
+
     let at = 5 + draft.rng.below(30);
     draft.crash(at);
 }
@@ -266,22 +301,26 @@ fn node(draft: &mut Draft) {
 /// Theme: most members have no link to each other, so that they depend on relays. The attackers
 /// precede a member whose certificate may expire, which happens earlier on some clocks.
 fn sparse(draft: &mut Draft) {
-    (draft.members, draft.preset) = (12, Preset::Lan);
+    draft.members = 12;
+    draft.preset = Preset::Lan;
     draft.spec.rings = Some(draft.rng.pick(&[1, 3, 3]));
     let expires = draft.rng.below(2) == 0;
     draft.spec.lease = expires.then_some(Duration::from_secs(160));
     draft.skew();
+
     let strategy = draft.any_strategy(&["false-accuser", "chain-accuser"]);
     // The links of the join are closed by then.
     let from = if expires { 40 } else { 20 } + draft.rng.below(5);
     draft.adversary(strategy, 1, from);
     line(&mut draft.tables, format_args!("params = {{ around = 11 }}"));
+
     if expires {
         draft.at(1, "{ certificate = { members = { ids = [11] }, valid = \"40s\" } }");
         // A real CA never shortens a certificate, so replace the links that carry the longer one.
         draft.at(20, "{ crash = { ids = [11] } }");
         draft.at(20, "{ restart = { ids = [11] } }");
     }
+
     draft.at(from + 1, "{ publish = { members = { count = 2 }, bytes = 100 } }");
     let at = from + draft.rng.below(10);
     draft.at(at, "{ join = { count = 1, contacts = \"all\" } }");
@@ -297,9 +336,13 @@ fn expiry(draft: &mut Draft) {
     if draft.rng.below(2) == 0 {
         draft.skew();
     }
+    // The only table so far is the skew, if there is one.
     let lead = if draft.tables.is_empty() { 0 } else { draft.network().max_clock_skew_s };
-    let (ids, at): (Vec<_>, _) = ((0..draft.members).collect(), 145 + draft.rng.below(10));
+
+    let at = 145 + draft.rng.below(10);
     draft.crash_selected(at, "{ ids = [1] }");
+
+    let ids: Vec<_> = (0..draft.members).collect();
     let valid = draft.until_s + u64::from(lead);
     draft.at(
         1,
@@ -313,6 +356,7 @@ fn twins(draft: &mut Draft) {
     draft.preset = Preset::Lan;
     draft.spec.rings = draft.rng.pick(&[Some(3), None]);
     draft.at(1, "{ twin = { count = 1 } }");
+
     let mut at = 1 + draft.rng.below(3);
     for _ in 0..=draft.rng.below(3) {
         let ids: Vec<_> =
@@ -322,5 +366,6 @@ fn twins(draft: &mut Draft) {
         draft.at(at, &format!("{{ partition = {{ {groups}, for = \"{span}s\" }} }}"));
         at += span + draft.rng.below(3);
     }
+
     draft.crash_selected(at, "{ ids = [0] }");
 }

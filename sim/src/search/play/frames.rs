@@ -72,12 +72,14 @@ impl Interceptor for CoreFilter {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let mut tap = self.tap.lock().expect("mutex is not poisoned");
         tap.observe(message);
+
         let kinds: &[_] = match message {
             Message::Frame(Lane::Sync, _) => &[Traffic::Messages, Traffic::Frames, Traffic::Sync],
             Message::Frame(..) => &[Traffic::Messages, Traffic::Frames],
             Message::Datagram([DATAGRAM_PACKET, ..]) => &[Traffic::Answers],
             Message::Datagram(_) => &[Traffic::Messages, Traffic::Datagrams],
         };
+
         let hides =
             |bundle: &Bundle| self.colluders.contains(&bundle.id) || !bundle.accusations.is_empty();
         !kinds.iter().any(|kind| tap.mutes(*kind, &to)) && ctx.send_filtered(to, message, hides)
@@ -109,23 +111,27 @@ impl Playout<'_> {
 
     /// Starts or stops withholding traffic from the step's recipients.
     pub(super) fn withhold(&mut self, step: Step, starts: bool) {
-        let (traffic, liar) = (WITHHELD[usize::from(step[plan::EPOCH])].0, self.speaker(step));
+        let (traffic, _) = WITHHELD[usize::from(step[plan::EPOCH])];
+        let liar = self.speaker(step);
         let muted = match (starts, step[plan::NEAR].min(step[plan::FAR])) {
             (false, _) => Vec::new(),
             (true, 0) => self.recipients(step),
             (true, _) => (0..self.ids.len()).collect(),
         };
+
         if traffic == Traffic::Packets {
-            self.world.net.conditions.adversary_loss_ppm[liar] =
-                u32::from(!muted.is_empty()) * 1_000_000;
+            let loss_ppm = if muted.is_empty() { 0 } else { 1_000_000 };
+            self.world.net.conditions.adversary_loss_ppm[liar] = loss_ppm;
         }
-        self.tap(step)
-            .muted
-            .insert(traffic, muted.into_iter().map(|member| self.ids[member]).collect());
+
+        let muted_ids = muted.into_iter().map(|member| self.ids[member]).collect();
+        self.tap(step).muted.insert(traffic, muted_ids);
     }
 
     pub(super) fn send_frame(&mut self, step: Step) {
-        let (liar, (_, frames)) = (self.speaker(step), self.frames(step));
+        let liar = self.speaker(step);
+        let (_, frames) = self.frames(step);
+
         for to in self.recipients(step) {
             dial(&mut self.world, liar, to);
             for (lane, frame) in &frames {
@@ -150,7 +156,9 @@ impl Playout<'_> {
     pub(super) fn raise_alarm(&mut self, step: Step) {
         let named =
             self.alarmed(step).map_or_else(|| self.ids.clone(), |member| vec![self.ids[member]]);
-        let (liar, frame) = (self.speaker(step), wire::alarm(&named));
+        let liar = self.speaker(step);
+        let frame = wire::alarm(&named);
+
         for to in self.recipients(step) {
             dial(&mut self.world, liar, to);
             self.world.inject_frame(liar, to, Lane::Records, &frame);
@@ -158,8 +166,11 @@ impl Playout<'_> {
     }
 
     pub(super) fn flood_relays(&mut self, step: Step) {
-        let (liar, network) = (self.speaker(step), *self.world.pki().params());
-        let (observer, target) = (self.ids[liar], self.ids[self.roles.victim]);
+        let liar = self.speaker(step);
+        let network = *self.world.pki().params();
+        let observer = self.ids[liar];
+        let target = self.ids[self.roles.victim];
+
         for to in self.recipients(step) {
             dial(&mut self.world, liar, to);
             for index in 0..=RELAYED_BURST as u128 {
@@ -180,13 +191,17 @@ impl Playout<'_> {
             _ => None,
         };
         let id = subject.map_or(MemberId([0xee; 32]), |subject| self.ids[subject]);
-        let (wall, salt) = (self.world.wall().0, self.checks as u8);
+        let wall = self.world.wall().0;
+        let salt = self.checks as u8;
+
         let values = |number| {
             let mut signer = self.world.pki().signer(&self.world.scalar(liar));
             wire::values(self.world.pki().params(), id, number, &[], &mut *signer)
         };
-        let ([announced, forged], [_, stale]) = (values(wall * 2), values(0));
+        let [announced, forged] = values(wall * 2);
+        let [_, stale] = values(0);
         let wanted = [&[FRAME_VALUES_WANT], &announced[1..]].concat();
+
         let (name, lane, frames) = match step[plan::EPOCH] * 5 + step[plan::DATE] {
             0..=2 => ("an announcement", Lane::Records, vec![wire::announce(&[id], salt)]),
             3 | 4 => ("a redirect", Lane::Urgent, vec![wire::redirect(&[id], salt)]),
@@ -207,21 +222,18 @@ impl Playout<'_> {
             17 => ("forged values", Lane::Sync, vec![forged]),
             18 | 19 => ("stale values and a new announcement", Lane::Sync, vec![stale, announced]),
             gene => {
-                let (nth, tap) = (
-                    usize::from(gene - 20) * 2 + usize::from(step[plan::MORE] % 2),
-                    self.tap(step),
-                );
+                let nth = usize::from(gene - 20) * 2 + usize::from(step[plan::MORE] % 2);
+                let tap = self.tap(step);
                 let frame = tap.seen.values().cycle().nth(nth).cloned();
                 return ("a copy of an earlier frame".into(), frame.into_iter().collect());
             }
         };
+
         let subject = subject.map_or_else(
             || "an unknown member".into(),
             |subject| crate::testing::letter(subject).to_string(),
         );
-        (
-            format!("{name} (subject: {subject})"),
-            frames.into_iter().map(|frame| (lane, frame)).collect(),
-        )
+        let frames = frames.into_iter().map(|frame| (lane, frame)).collect();
+        (format!("{name} (subject: {subject})"), frames)
     }
 }

@@ -97,8 +97,8 @@ impl Latency {
     /// reaches the accused by two paths, directly and by gossip, and the probability that both are
     /// late must not exceed ε = 0.001.
     pub fn delivers_within(&self, delta: Duration, loss: f64) -> bool {
-        let late = |losses: &u32| loss.powi(2 * (*losses as i32 + 1));
-        let losses = (0..LOSSES_MAX).find(|losses| late(losses) <= 0.001);
+        let both_late = |losses: u32| loss.powi(2 * (losses as i32 + 1));
+        let losses = (0..LOSSES_MAX).find(|losses| both_late(*losses) <= 0.001);
         losses.is_some_and(|losses| {
             self.probe_timeout() * (2u32.pow(losses) - 1) + self.maximum() <= delta
         })
@@ -190,15 +190,21 @@ impl Conditions {
 
     /// Returns `true` if packets from `source` can reach `destination` at all.
     pub fn passes(&self, source: usize, destination: usize) -> bool {
-        let (from, to) = (self.groups[source], self.groups[destination]);
-        (from == to || self.oneway && from < to) && !self.cuts.contains(&(source, destination))
+        let from = self.groups[source];
+        let to = self.groups[destination];
+        let passes_partition = from == to || (self.oneway && from < to);
+        passes_partition && !self.cuts.contains(&(source, destination))
     }
 
     /// Returns the independent loss rates on a path, each in ppm.
     fn losses(&self, source: usize, destination: usize) -> [u32; 5] {
-        let (members, adversaries) = (&self.member_loss_ppm, &self.adversary_loss_ppm);
-        let [from, to] = [source, destination];
-        [self.loss_ppm, members[from], members[to], adversaries[from], adversaries[to]]
+        [
+            self.loss_ppm,
+            self.member_loss_ppm[source],
+            self.member_loss_ppm[destination],
+            self.adversary_loss_ppm[source],
+            self.adversary_loss_ppm[destination],
+        ]
     }
 
     /// Returns `true` if packets from `source` to `destination` may be lost.
@@ -208,9 +214,12 @@ impl Conditions {
 
     /// Returns `true` if the `n`-th packet from `source` to `destination` is lost.
     pub fn loses(&self, source: usize, destination: usize, n: u64) -> bool {
-        let passes = |all, ppm: u32| all * (1_000_000 - u64::from(ppm.min(1_000_000))) / 1_000_000;
-        let survives = self.losses(source, destination).into_iter().fold(1_000_000u64, passes);
-        let ppm = 1_000_000 - u32::try_from(survives).expect("value is at most 10⁶");
+        let mut surviving_ppm = 1_000_000u64;
+        for ppm in self.losses(source, destination) {
+            surviving_ppm = surviving_ppm * (1_000_000 - u64::from(ppm.min(1_000_000))) / 1_000_000;
+        }
+        let ppm = 1_000_000 - u32::try_from(surviving_ppm).expect("value is at most 10⁶");
+
         !self.passes(source, destination)
             || self.rng.chance(ppm, Decision::Loss, source, destination, n)
     }
@@ -224,22 +233,24 @@ impl Conditions {
     pub fn transit_time(&self, source: usize, destination: usize, n: u64) -> Duration {
         let draw =
             |n| self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n));
-        let reordered =
+        let is_reordered =
             self.rng.chance(self.reorder_ppm, Decision::Reorder, source, destination, n);
-        let more = if reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
-        draw(n) + more + self.member_delay[source] + self.member_delay[destination]
+        let extra = if is_reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
+        draw(n) + extra + self.member_delay[source] + self.member_delay[destination]
     }
 
     /// Queues `bytes` on the uplink of `source`. Returns the time until they have been sent,
     /// including queueing delay, or `None` if they are dropped.
     pub(super) fn uplink(&mut self, source: usize, bytes: u64, now: Mono) -> Option<Duration> {
         let Some(rate) = self.bandwidth else { return Some(Duration::ZERO) };
+
         let send_time = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate.max(1));
         let done = self.busy_until[source].max(now) + send_time;
         let delay = done.since(now);
         if delay > send_time.max(UPLINK_QUEUE) {
             return None;
         }
+
         self.busy_until[source] = done;
         Some(delay)
     }

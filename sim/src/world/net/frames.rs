@@ -40,11 +40,13 @@ impl Net {
     ) {
         let Some(link) = self.link_to(node, peer) else { return };
         let packets = self.pack(schedule, node, link, bytes.len() as u64 + FRAME_OVERHEAD);
+
         let Some(end) = self.end(node, link) else { return };
         let lane_end = end.lane(lane);
         let sequence = lane_end.next_out;
         lane_end.next_out += 1;
         lane_end.in_flight += bytes.len() as u32;
+
         let frame = LostFrame { sent: schedule.now(), bytes: bytes.into(), packets, attempt: 0 };
         self.transmit_frame(schedule, node, link, lane, sequence, frame);
     }
@@ -53,10 +55,12 @@ impl Net {
     fn pack(&mut self, schedule: &mut Schedule, node: usize, link: Link, bytes: u64) -> u32 {
         let now = schedule.now();
         let Some(end) = self.end(node, link) else { return 1 };
-        let spare = if end.burst.0 == now { end.burst.1 } else { 0 };
-        let rest = bytes.saturating_sub(spare);
-        let packets = rest.div_ceil(PACKET_CAPACITY);
+
+        let (last_sent, space_left) = end.burst;
+        let spare = if last_sent == now { space_left } else { 0 };
+        let packets = bytes.saturating_sub(spare).div_ceil(PACKET_CAPACITY);
         end.burst = (now, spare + packets * PACKET_CAPACITY - bytes);
+
         self.endpoints[node].sent += bytes + packets * PACKET_OVERHEAD;
         schedule.charge(packets * cpu::PACKET_OUT);
         u32::try_from(packets).unwrap_or(u32::MAX).max(1)
@@ -76,39 +80,35 @@ impl Net {
         if self.end(node, link).is_none() {
             return;
         }
+
+        // `pack` has already counted the bytes of the first transmission.
         if attempt > 0 {
-            // While nothing is acknowledged, QUIC sends two packets at a time (RFC 9002, 6.2.4).
-            let sent = if attempt > OUTAGE_ATTEMPTS { packets.min(2) } else { packets };
-            let share = bytes.len() as u64 * u64::from(sent)
-                / (bytes.len() as u64).div_ceil(PACKET_CAPACITY).max(1);
-            self.endpoints[node].sent +=
-                u64::from(sent) * (PACKET_OVERHEAD + FRAME_OVERHEAD) + share;
+            self.endpoints[node].sent += retransmission_size(bytes.len() as u64, packets, attempt);
         }
+
+        // The last packet delivers the frame, but only once all other packets have arrived.
         let now = schedule.now();
         let lost = (1..packets).filter(|_| self.loses_full_packet(node, link, now)).count() as u32;
-        // The last packet delivers the frame, but only once all other packets have arrived.
         let payload = Payload::Frame { lane, sequence, bytes: Rc::clone(&bytes) };
-        let lost = match lost == 0 && self.transmit(schedule, node, link, payload) {
-            true => return,
-            false => lost.max(1),
-        };
+        if lost == 0 && self.transmit(schedule, node, link, payload) {
+            return;
+        }
+
         let Some(end) = self.end(node, link) else { return };
         // If another frame on this link is being lost repeatedly, this frame also waits for an
         // acknowledgement.
-        let is_outage = attempt == 0 && end.lost.iter().any(|(.., lost)| lost.attempt > 1);
-        let attempt = if is_outage { OUTAGE_ATTEMPTS } else { attempt } + 1;
-        end.lost.insert(lane, sequence, LostFrame { sent: now, bytes, packets: lost, attempt });
+        let is_outage = attempt == 0 && end.lost.iter().any(|(.., other)| other.attempt > 1);
+        let attempt = if is_outage { OUTAGE_ATTEMPTS + 1 } else { attempt + 1 };
+        let frame = LostFrame { sent: now, bytes, packets: lost.max(1), attempt };
+        end.lost.insert(lane, sequence, frame);
+
         let at = now + self.conditions.probe_timeout() * (1 << (attempt - 1).min(DOUBLINGS));
-        schedule_link_event(
-            schedule,
-            node,
-            at,
-            LinkEvent::Retransmit { link, lane, sequence, attempt },
-        );
+        let event = LinkEvent::Retransmit { link, lane, sequence, attempt };
+        schedule_link_event(schedule, node, at, event);
     }
 
     fn loses_full_packet(&mut self, node: usize, link: Link, now: Mono) -> bool {
-        let Some(count) = self.end(node, link).map(LinkEnd::count) else { return true };
+        let Some(count) = self.end(node, link).map(LinkEnd::next_count) else { return true };
         let uplink = self.conditions.uplink(node, PACKET_CAPACITY + PACKET_OVERHEAD, now);
         uplink.is_none() || self.conditions.loses(node, link.peer, count)
     }
@@ -141,10 +141,13 @@ impl Net {
         acks: Mono,
     ) {
         let Some(end) = self.end(node, link) else { return };
-        let due =
-            end.lost.iter().filter(|(.., lost)| lost.attempt > OUTAGE_ATTEMPTS && lost.sent < acks);
-        let due: Vec<_> =
-            due.map(|(lane, sequence, lost)| (lane, sequence, lost.attempt)).collect();
+        let due: Vec<_> = end
+            .lost
+            .iter()
+            .filter(|(.., lost)| lost.attempt > OUTAGE_ATTEMPTS && lost.sent < acks)
+            .map(|(lane, sequence, lost)| (lane, sequence, lost.attempt))
+            .collect();
+
         for (lane, sequence, attempt) in due {
             self.retransmit(schedule, node, link, lane, sequence, attempt);
         }
@@ -161,6 +164,7 @@ impl Net {
         read_delay: Duration,
     ) -> Option<Rc<[u8]>> {
         self.schedule_written(schedule, node, link, lane, bytes.len(), read_delay);
+
         let end = self.end(node, link)?;
         let LaneEnd { next_in, is_blocked, .. } = *end.lane(lane);
         if sequence == next_in && !is_blocked {
@@ -197,13 +201,15 @@ impl Net {
     ) {
         let Some(end) = self.end(node, link) else { return };
         let next_in = end.lane(lane).next_in;
-        if let Some(bytes) = refused {
-            end.early.insert(lane, next_in, bytes);
-            end.lane(lane).is_blocked = true;
-            let at = schedule.now() + REDELIVERY;
-            return schedule_link_event(schedule, node, at, LinkEvent::Redeliver { link, lane });
-        }
-        end.lane(lane).next_in += 1;
+        let Some(bytes) = refused else {
+            end.lane(lane).next_in += 1;
+            return;
+        };
+
+        end.early.insert(lane, next_in, bytes);
+        end.lane(lane).is_blocked = true;
+        let at = schedule.now() + REDELIVERY;
+        schedule_link_event(schedule, node, at, LinkEvent::Redeliver { link, lane });
     }
 
     pub(in crate::world) fn unblock(&mut self, node: usize, link: Link, lane: Lane) {
@@ -226,10 +232,12 @@ impl Net {
         let back = other_end(node, link);
         let at = schedule.now() + self.conditions.latency.mean() + read_delay;
         let Some(sender) = self.end(link.peer, back) else { return };
-        let sent = sender.lane(lane);
-        sent.in_flight = sent.in_flight.saturating_sub(bytes as u32);
-        let is_first = sent.written == 0;
-        sent.written += bytes as u32;
+
+        let lane_end = sender.lane(lane);
+        lane_end.in_flight = lane_end.in_flight.saturating_sub(bytes as u32);
+        let is_first = lane_end.written == 0;
+        lane_end.written += bytes as u32;
+
         if is_first {
             schedule_link_event(schedule, link.peer, at, LinkEvent::Written { link: back, lane });
         }
@@ -242,6 +250,15 @@ impl Net {
         link: Link,
         lane: Lane,
     ) -> Option<u32> {
-        Some(core::mem::take(&mut self.end(node, link)?.lane(lane).written))
+        let lane_end = self.end(node, link)?.lane(lane);
+        Some(core::mem::take(&mut lane_end.written))
     }
+}
+
+/// Returns the wire size of a retransmission of a frame of `len` bytes with `missing` lost packets.
+fn retransmission_size(len: u64, missing: u32, attempt: u32) -> u64 {
+    // While nothing is acknowledged, QUIC sends two packets at a time (RFC 9002, 6.2.4).
+    let packets = u64::from(if attempt > OUTAGE_ATTEMPTS { missing.min(2) } else { missing });
+    let payload = len * packets / len.div_ceil(PACKET_CAPACITY).max(1);
+    packets * (PACKET_OVERHEAD + FRAME_OVERHEAD) + payload
 }

@@ -43,13 +43,12 @@ impl Dial {
         expect: Option<MemberId>,
         is_expected: bool,
     ) -> Self {
-        let started = Mono(0);
         Self {
             target,
             expect,
             is_expected,
             seed: None,
-            started,
+            started: Mono(0),
             probes: 0,
             flights: 0,
             attempt: 0,
@@ -74,10 +73,11 @@ impl Net {
     }
 
     pub(in crate::world) fn dial(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
-        let dials = self.dials.entry((node, dial.target.unwrap_or(node))).or_default();
+        let dials = self.dials.entry((node, dial.address_key(node))).or_default();
         *dials += 1;
         // Reserve sixteen RNG counter values per dial, disjoint from those used by links.
-        dial.count = 1 << 62 | *dials << 4;
+        dial.count = (1 << 62) | (*dials << 4);
+
         dial.started = schedule.now() + self.conditions.dial_delay;
         schedule_link_event(schedule, node, dial.started, LinkEvent::Dial(dial.into()));
     }
@@ -100,20 +100,23 @@ impl Net {
             && dial.is_expected
             && self.is_alive(node, target)
         {
-            let Some((_, at)) = self.endpoints[node].connecting.get(&target) else {
+            let Some(&(_, up_at)) = self.endpoints[node].connecting.get(&target) else {
                 return Some(target);
             };
             // The target has dialled simultaneously, and that link is about to come up.
-            schedule_link_event(schedule, node, (*at).max(now), LinkEvent::Dial(dial.into()));
+            let at = up_at.max(now);
+            schedule_link_event(schedule, node, at, LinkEvent::Dial(dial.into()));
             return None;
         }
-        if dial.flights == 0 && self.endpoints[node].unreachable.contains(&dial.address_key(node)) {
-            self.send_dial_probe(schedule, node, dial);
-            return None;
-        }
+
         if dial.flights == 0 {
+            if self.endpoints[node].unreachable.contains(&dial.address_key(node)) {
+                self.send_dial_probe(schedule, node, dial);
+                return None;
+            }
             self.endpoints[node].sent += INITIAL;
         }
+
         if let Some(target) = dial.target.filter(|target| schedule.is_running(*target)) {
             if !dial.is_expected {
                 // TLS immediately reveals that a different member is at this address.
@@ -121,24 +124,29 @@ impl Net {
                 schedule_link_event(schedule, node, at, LinkEvent::DialFailed(dial.into()));
                 return None;
             }
+
             self.send_flights(node, target, &mut dial);
             if dial.flights == FLIGHTS {
                 self.finish_handshake(schedule, node, target, dial);
                 return None;
             }
         }
-        let retry_at = now + INITIAL_TIMEOUT * (1 << dial.attempt.min(8));
-        dial.attempt += 1;
-        match retry_at < dial.started + DEADLINE {
-            true => schedule_link_event(schedule, node, retry_at, LinkEvent::Dial(dial.into())),
-            false => schedule_link_event(
-                schedule,
-                node,
-                dial.started + DEADLINE,
-                LinkEvent::DialFailed(dial.into()),
-            ),
-        }
+
+        Self::schedule_retry(schedule, node, dial);
         None
+    }
+
+    /// Schedules the next attempt with exponential backoff, or the dial's failure at its deadline.
+    fn schedule_retry(schedule: &mut Schedule, node: usize, mut dial: Dial) {
+        let retry_at = schedule.now() + INITIAL_TIMEOUT * (1 << dial.attempt.min(8));
+        let deadline = dial.started + DEADLINE;
+        dial.attempt += 1;
+
+        if retry_at < deadline {
+            schedule_link_event(schedule, node, retry_at, LinkEvent::Dial(dial.into()));
+        } else {
+            schedule_link_event(schedule, node, deadline, LinkEvent::DialFailed(dial.into()));
+        }
     }
 
     /// Marks the dialled address as probably unreachable, so that future dials start with a dial
@@ -151,31 +159,36 @@ impl Net {
     fn send_dial_probe(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
         let now = schedule.now();
         if dial.probes == DIAL_PROBES {
-            return schedule_link_event(schedule, node, now, LinkEvent::DialFailed(dial.into()));
+            schedule_link_event(schedule, node, now, LinkEvent::DialFailed(dial.into()));
+            return;
         }
+
         self.endpoints[node].sent += PROBE_BYTES;
-        let count = dial.count << 8 | u64::from(dial.probes) << 4 | 8;
+        let count = (dial.count << 8) | (u64::from(dial.probes) << 4) | 8;
         let timeout = DIAL_PROBE_TIMEOUT * (1 << dial.probes);
         dial.probes += 1;
+
+        // The dial continues when the response arrives, or else after the timeout.
         let listener =
             dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
         let mut at = now + timeout;
-        if let Some(target) = listener.filter(|target| !self.conditions.loses(node, *target, count))
+        if let Some(target) = listener
+            && !self.conditions.loses(node, target, count)
         {
             self.endpoints[target].sent += PROBE_RESPONSE_BYTES;
             if !self.conditions.loses(target, node, count) {
                 self.endpoints[node].unreachable.remove(&target);
-                let takes = |from, to| self.conditions.transit_time(from, to, count);
-                at = now + takes(node, target) + takes(target, node);
+                let transit = |from, to| self.conditions.transit_time(from, to, count);
+                at = now + transit(node, target) + transit(target, node);
             }
         }
         schedule_link_event(schedule, node, at, LinkEvent::Dial(dial.into()));
     }
 
     /// Returns `true` if both ends agree on the same link.
-    fn is_alive(&self, one: usize, other: usize) -> bool {
-        let generation = self.endpoints[one].generation(other);
-        generation.is_some() && generation == self.endpoints[other].generation(one)
+    fn is_alive(&self, node: usize, peer: usize) -> bool {
+        let generation = self.endpoints[node].generation(peer);
+        generation.is_some() && generation == self.endpoints[peer].generation(node)
     }
 
     /// Delivers flights until one is lost. Retransmitted flights are sent twice, like QUIC probes.
@@ -184,7 +197,7 @@ impl Net {
         while dial.flights < FLIGHTS {
             let (from, to) = if dial.flights == 1 { (target, node) } else { (node, target) };
             let base =
-                dial.count << 8 | u64::from(dial.attempt) << 4 | u64::from(dial.flights) << 1;
+                (dial.count << 8) | (u64::from(dial.attempt) << 4) | (u64::from(dial.flights) << 1);
             if (0..copies).all(|copy| self.conditions.loses(from, to, base | copy)) {
                 return;
             }
@@ -200,9 +213,11 @@ impl Net {
         dial: Dial,
     ) {
         self.endpoints[node].sent += DIALER_BYTES - INITIAL;
-        let takes =
-            |from, to, flight| self.conditions.transit_time(from, to, dial.count << 8 | flight);
-        let flights = takes(node, target, 1) + takes(target, node, 2) + takes(node, target, 3);
+
+        let transit =
+            |from, to, flight| self.conditions.transit_time(from, to, (dial.count << 8) | flight);
+        let flights =
+            transit(node, target, 1) + transit(target, node, 2) + transit(node, target, 3);
         let at = schedule.now() + flights + schedule.spent();
         let event = EventKind::Link(LinkEvent::Accept { from: node, dial: dial.into() });
         schedule.enqueue_for_any_incarnation(target, at, event);
@@ -222,27 +237,21 @@ impl Net {
         if schedule.is_stopped(from) || !self.is_wanted(from, &dial) {
             return None;
         }
-        let at = schedule.now()
-            + schedule.spent()
-            + self.conditions.transit_time(node, from, dial.count << 8 | 5);
+
+        let transit = self.conditions.transit_time(node, from, (dial.count << 8) | 5);
+        let at = schedule.now() + schedule.spent() + transit;
         if self.is_alive(node, from) {
+            // The two are already linked, so the dial completes with the existing link.
             let generation = self.endpoints[from].generation(node).expect("the link is alive");
             let link = Link { peer: node, generation };
-            schedule_link_event(
-                schedule,
-                from,
-                at,
-                LinkEvent::Connected { link, dial: dial.into() },
-            );
+            let event = LinkEvent::Connected { link, dial: dial.into() };
+            schedule_link_event(schedule, from, at, event);
             return None;
         }
+
         if !self.conditions.passes(node, from) {
-            schedule_link_event(
-                schedule,
-                from,
-                dial.started + DEADLINE,
-                LinkEvent::DialFailed(dial.into()),
-            );
+            let deadline = dial.started + DEADLINE;
+            schedule_link_event(schedule, from, deadline, LinkEvent::DialFailed(dial.into()));
             return None;
         }
         Some(at)
@@ -261,13 +270,10 @@ impl Net {
         let generation = self.generations.entry((node.min(from), node.max(from))).or_default();
         *generation += 1;
         let link = Link { peer: from, generation: *generation };
+
         self.endpoints[from].connecting.insert(node, (link.generation, at));
-        schedule_link_event(
-            schedule,
-            from,
-            at,
-            LinkEvent::Connected { link: other_end(node, link), dial: dial.into() },
-        );
+        let event = LinkEvent::Connected { link: other_end(node, link), dial: dial.into() };
+        schedule_link_event(schedule, from, at, event);
         link
     }
 

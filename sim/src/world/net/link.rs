@@ -73,6 +73,7 @@ impl LinkEnds {
         match self.find(peer) {
             Ok(at) => self.ends[at] = end,
             Err(at) => {
+                // Grow in small steps, because doubling would leave much of the memory unused.
                 if self.ends.len() == self.ends.capacity() {
                     self.ends.reserve_exact(self.ends.len() / 8 + 4);
                 }
@@ -84,12 +85,10 @@ impl LinkEnds {
 
     /// Removes the link to `peer`. Returns `true` if it existed.
     pub(super) fn remove(&mut self, peer: usize) -> bool {
-        let found = self.find(peer);
-        if let Ok(at) = found {
-            self.peers.remove(at);
-            self.ends.remove(at);
-        }
-        found.is_ok()
+        let Ok(at) = self.find(peer) else { return false };
+        self.peers.remove(at);
+        self.ends.remove(at);
+        true
     }
 }
 
@@ -163,8 +162,10 @@ impl<T> Frames<T> {
     }
 
     pub(super) fn remove(&mut self, lane: Lane, sequence: u32) -> Option<T> {
-        let (_, frame) = self.0.remove(self.find(lane, sequence).ok()?);
+        let at = self.find(lane, sequence).ok()?;
+        let (_, frame) = self.0.remove(at);
         if self.0.is_empty() {
+            // Free the allocation.
             self.0 = Vec::new();
         }
         Some(frame)
@@ -200,9 +201,9 @@ impl LinkEnd {
     }
 
     /// Returns the next RNG counter value for fault injection on this link.
-    pub(super) fn count(&mut self) -> u64 {
+    pub(super) fn next_count(&mut self) -> u64 {
         self.packets += 1;
-        u64::from(self.generation) << 32 | u64::from(self.packets)
+        (u64::from(self.generation) << 32) | u64::from(self.packets)
     }
 
     pub(super) fn lane(&mut self, lane: Lane) -> &mut LaneEnd {

@@ -53,11 +53,10 @@ const PROBES: u32 = 6;
 ///
 /// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
 /// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to
-///   send emits an ACK-only packet: at once for a datagram, as `ifrit-node` does, and otherwise after 25 ms.
-///   [`Event::PeerAlive`](ifrit_core::Input::PeerAlive)
-///   fires once per ping, when the ping or any later packet is acknowledged. If a ping or its
-///   acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with
-///   exponential backoff.
+///   send emits an ACK-only packet: at once for a datagram, as `ifrit-node` does, and otherwise
+///   after 25 ms. [`Input::PeerAlive`](ifrit_core::Input::PeerAlive) fires once per ping, when the
+///   ping or any later packet is acknowledged. If a ping or its acknowledgement is lost, QUIC sends
+///   two probes after 1.5 RTT + 25 ms, up to six times with exponential backoff.
 /// - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all
 ///   of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with
 ///   exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping
@@ -94,7 +93,7 @@ pub struct Net {
     /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
     /// injection.
     dials: BTreeMap<(usize, usize), u64>,
-    /// The links whose packets are dropped, as the lower member, the higher member and the generation.
+    /// The links whose packets are dropped, as (lower member, higher member, generation).
     severed: BTreeSet<(usize, usize, u32)>,
     has_idle_timeout: bool,
 }
@@ -114,9 +113,10 @@ impl Net {
     }
 
     /// Drops all further packets of the current link between two members, without telling either,
-    /// as a firewall does that has forgotten the connection. A new link works.
-    pub fn sever(&mut self, one: usize, other: usize) {
-        let (low, high) = (one.min(other), one.max(other));
+    /// like a firewall that has forgotten the connection. A new link works.
+    pub fn sever(&mut self, node: usize, peer: usize) {
+        let low = node.min(peer);
+        let high = node.max(peer);
         if let Some(generation) = self.generations.get(&(low, high)) {
             self.severed.insert((low, high, *generation));
         }
@@ -168,14 +168,16 @@ impl Net {
         peer_id: &MemberId,
     ) {
         let now = schedule.now();
-        self.endpoints[node].links.insert(link.peer, LinkEnd::new(link.generation, now));
-        if self.has_idle_timeout
-            && !core::mem::replace(&mut self.endpoints[node].is_check_scheduled, true)
-        {
+        let endpoint = &mut self.endpoints[node];
+        endpoint.links.insert(link.peer, LinkEnd::new(link.generation, now));
+
+        if self.has_idle_timeout && !endpoint.is_check_scheduled {
+            endpoint.is_check_scheduled = true;
             schedule_link_event(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck);
         }
-        self.endpoints[node].dialing.remove(peer_id);
-        self.endpoints[node].unreachable.remove(&link.peer);
+
+        endpoint.dialing.remove(peer_id);
+        endpoint.unreachable.remove(&link.peer);
     }
 
     /// Removes one end of a link without notifying the peer. Returns `true` if the link existed.
@@ -188,9 +190,13 @@ impl Net {
     pub(super) fn close(&mut self, schedule: &mut Schedule, node: usize, peer: usize) {
         let endpoint = &mut self.endpoints[node];
         let Some(generation) = endpoint.generation(peer) else { return };
-        if let Some(end) = endpoint.links.get(peer).filter(|end| end.burst.0 == schedule.now()) {
-            endpoint.discarded.insert(peer, (generation, end.burst.0));
+
+        let now = schedule.now();
+        let has_just_sent_frames = endpoint.links.get(peer).is_some_and(|end| end.burst.0 == now);
+        if has_just_sent_frames {
+            endpoint.discarded.insert(peer, (generation, now));
         }
+
         endpoint.links.remove(peer);
         endpoint.connecting.remove(&peer);
         self.send_close(schedule, node, Link { peer, generation });
@@ -198,13 +204,15 @@ impl Net {
 
     fn send_close(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
         self.endpoints[node].sent += CLOSE;
+
         // The link's packet counter was dropped with this end, so use a separate RNG counter.
         let count = self.dials.entry((node, link.peer)).or_default();
         *count += 1;
-        let count = 1 << 63 | *count;
+        let count = (1 << 63) | *count;
         if self.conditions.loses(node, link.peer, count) {
             return;
         }
+
         let at = schedule.now() + self.conditions.transit_time(node, link.peer, count);
         let packet = Packet { sent: schedule.now(), acks: Mono(0), payload: Payload::Close };
         deliver(schedule, link.peer, at, other_end(node, link), packet);
@@ -216,7 +224,9 @@ impl Net {
         let longest_idle = self.endpoints[node].links.longest_idle();
         self.endpoints[node].is_check_scheduled = longest_idle.is_some();
         let (last_received, peer) = longest_idle?;
-        let (ends_at, now) = (last_received + IDLE_TIMEOUT, schedule.now());
+
+        let now = schedule.now();
+        let ends_at = last_received + IDLE_TIMEOUT;
         schedule_link_event(schedule, node, ends_at.max(now), LinkEvent::IdleCheck);
         (ends_at <= now).then_some(peer)
     }
@@ -232,14 +242,19 @@ impl Net {
         let Some(link) = self.link_to(node, peer) else { return false };
         self.endpoints[node].sent += bytes.len() as u64 + DATAGRAM_OVERHEAD;
         schedule.charge(cpu::PACKET_OUT);
+
         let is_ping = matches!(bytes, [DATAGRAM_PING | DATAGRAM_QUIET_PING, ..]);
         if is_ping && let Some(end) = self.end(node, link) {
             end.pinged = Some(schedule.now());
         }
-        match self.transmit(schedule, node, link, Payload::Datagram(bytes.into())) {
-            false if is_ping => self.schedule_probe(schedule, node, link),
-            false => self.count_probe(node, peer),
-            true => {}
+
+        let will_arrive = self.transmit(schedule, node, link, Payload::Datagram(bytes.into()));
+        if !will_arrive {
+            if is_ping {
+                self.schedule_probe(schedule, node, link);
+            } else {
+                self.count_probe(node, peer);
+            }
         }
         true
     }
@@ -261,14 +276,16 @@ impl Net {
     ) -> bool {
         let sent = schedule.now();
         let Some(end) = self.end(node, link) else { return false };
-        let (count, acks) = (end.count(), end.acks);
+        let count = end.next_count();
+        let acks = end.acks;
+
         let uplink = self.conditions.uplink(node, wire_size(&payload), sent);
-        let is_lost = uplink.is_some() && self.conditions.loses(node, link.peer, count);
-        let (Some(uplink), false) = (uplink, is_lost) else {
+        let Some(uplink) = uplink.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
             // The lost packet would have acknowledged the peer's ping.
             self.schedule_probe(schedule, link.peer, other_end(node, link));
             return false;
         };
+
         let at = sent + uplink + self.conditions.transit_time(node, link.peer, count);
         deliver(schedule, link.peer, at, other_end(node, link), Packet { sent, acks, payload });
         true
@@ -287,11 +304,11 @@ impl Net {
         if self.is_severed(node, link) {
             return None;
         }
-        if let Some((generation, at)) = self.endpoints[node].connecting.get(&link.peer).copied()
+        if let Some((generation, up_at)) = self.endpoints[node].connecting.get(&link.peer).copied()
             && generation == link.generation
         {
             // The packet overtook the link-up event.
-            deliver(schedule, node, at.max(now), link, packet);
+            deliver(schedule, node, up_at.max(now), link, packet);
             return None;
         }
         if matches!(packet.payload, Payload::Frame { .. })
@@ -300,24 +317,27 @@ impl Net {
         {
             return None;
         }
+
         // Small frames share packets.
         schedule.charge(match &packet.payload {
             Payload::Frame { bytes, .. } => cpu::PACKET_IN * bytes.len() as u64 / PACKET_CAPACITY,
             _ => cpu::PACKET_IN,
         });
+
         let Some(end) = self.end(node, link) else {
             if !matches!(packet.payload, Payload::Close | Payload::Ack { .. }) {
                 self.send_close(schedule, node, link);
             }
             return None;
         };
+
         end.last_received = now;
         end.acks = end.acks.max(packet.sent);
         let is_ping_acked = end.pinged.take_if(|pinged| packet.acks >= *pinged).is_some();
-        let ack_delay = if let Payload::Ack { ack_delay } = packet.payload {
-            ack_delay
-        } else {
-            Duration::ZERO
+
+        let ack_delay = match packet.payload {
+            Payload::Ack { ack_delay } => ack_delay,
+            _ => Duration::ZERO,
         };
         let round_trip = now.since(packet.acks + ack_delay);
         Some((packet, is_ping_acked.then_some(round_trip)))
@@ -336,32 +356,38 @@ impl Net {
         schedule: &mut Schedule,
         node: usize,
         link: Link,
-        (sent, is_datagram): (Mono, bool),
+        sent: Mono,
+        is_datagram: bool,
     ) {
         if self.end(node, link).is_none() {
             return;
         }
         self.endpoints[node].sent += ACK_ONLY;
+
         let back = other_end(node, link);
         let passes = self.conditions.passes(node, link.peer);
         let now = schedule.now();
         let Some(peer) = self.end(link.peer, back) else { return };
-        if peer.pinged.is_none_or(|pinged| pinged > sent) {
+        let is_awaited = peer.pinged.is_some_and(|pinged| pinged <= sent);
+        if !is_awaited {
             if passes {
                 peer.last_received = now;
             }
             if self.conditions.is_lossy(node, link.peer)
-                && let Some(count) = self.end(node, link).map(LinkEnd::count)
+                && let Some(count) = self.end(node, link).map(LinkEnd::next_count)
                 && self.conditions.loses(node, link.peer, count)
             {
                 self.count_probe(link.peer, node);
             }
             return;
         }
-        let Some(count) = self.end(node, link).map(LinkEnd::count) else { return };
+
+        let Some(count) = self.end(node, link).map(LinkEnd::next_count) else { return };
         if self.conditions.loses(node, link.peer, count) {
-            return self.schedule_probe(schedule, link.peer, back);
+            self.schedule_probe(schedule, link.peer, back);
+            return;
         }
+
         let ack_delay = if is_datagram { Duration::ZERO } else { ACK_DELAY };
         let at = now + ack_delay + self.conditions.transit_time(node, link.peer, count);
         let payload = Payload::Ack { ack_delay };
@@ -383,6 +409,7 @@ impl Net {
         if end.probing == end.pinged {
             return;
         }
+
         end.probing = end.pinged;
         let at = (ping + wait).max(schedule.now());
         schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt: 0 });
@@ -398,8 +425,9 @@ impl Net {
         attempt: u32,
     ) {
         let Some(end) = self.end(node, link).filter(|end| end.pinged == Some(ping)) else { return };
-        let counts = [end.count(), end.count()];
+        let counts = [end.next_count(), end.next_count()];
         self.endpoints[node].sent += 2 * PROBE;
+
         let back = other_end(node, link);
         let now = schedule.now();
         for count in counts {
@@ -408,25 +436,27 @@ impl Net {
             if !is_alive || self.conditions.loses(node, link.peer, count) {
                 continue;
             }
-            let Some(ack_count) = self.end(link.peer, back).map(LinkEnd::count) else { continue };
+
+            let Some(ack_count) = self.end(link.peer, back).map(LinkEnd::next_count) else {
+                continue;
+            };
             self.endpoints[link.peer].sent += ACK_ONLY;
-            if !self.conditions.loses(link.peer, node, ack_count) {
-                let outbound_delay = self.conditions.transit_time(node, link.peer, count);
-                let at =
-                    now + outbound_delay + self.conditions.transit_time(link.peer, node, ack_count);
-                let payload = Payload::Ack { ack_delay: Duration::ZERO };
-                let ack = Packet { sent: now, acks: now, payload };
-                return deliver(schedule, node, at, link, ack);
+            if self.conditions.loses(link.peer, node, ack_count) {
+                continue;
             }
+
+            let outbound_delay = self.conditions.transit_time(node, link.peer, count);
+            let return_delay = self.conditions.transit_time(link.peer, node, ack_count);
+            let payload = Payload::Ack { ack_delay: Duration::ZERO };
+            let ack = Packet { sent: now, acks: now, payload };
+            deliver(schedule, node, now + outbound_delay + return_delay, link, ack);
+            return;
         }
-        if attempt + 1 < PROBES {
-            let at = now + self.conditions.probe_timeout() * (1 << (attempt + 1));
-            schedule_link_event(
-                schedule,
-                node,
-                at,
-                LinkEvent::Probe { link, ping, attempt: attempt + 1 },
-            );
+
+        let attempt = attempt + 1;
+        if attempt < PROBES {
+            let at = now + self.conditions.probe_timeout() * (1 << attempt);
+            schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt });
         }
     }
 
@@ -443,18 +473,16 @@ impl Net {
         let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else {
             return;
         };
+
         let mut arrive = |count| {
             let at =
                 schedule.now() + self.conditions.transit_time(node, peer, count) + schedule.spent();
-            schedule.enqueue_for_any_incarnation(
-                peer,
-                at,
-                EventKind::Udp { from, ecn, bytes: bytes.into() },
-            );
+            let event = EventKind::Udp { from, ecn, bytes: bytes.into() };
+            schedule.enqueue_for_any_incarnation(peer, at, event);
         };
         arrive(count);
         if self.conditions.duplicates(node, peer, count) {
-            arrive(count | 1 << 63);
+            arrive(count | (1 << 63));
         }
     }
 }
@@ -475,11 +503,8 @@ fn schedule_link_event(schedule: &mut Schedule, node: usize, at: Mono, event: Li
 /// Schedules delivery of a packet to whichever incarnation of `node` is running at that time.
 fn deliver(schedule: &mut Schedule, node: usize, at: Mono, link: Link, packet: Packet) {
     let at = at + schedule.spent();
-    schedule.enqueue_for_any_incarnation(
-        node,
-        at,
-        EventKind::Link(LinkEvent::Packet { link, packet }),
-    );
+    let event = EventKind::Link(LinkEvent::Packet { link, packet });
+    schedule.enqueue_for_any_incarnation(node, at, event);
 }
 
 /// Returns `node`'s link as seen from the peer.

@@ -54,16 +54,17 @@ impl Tamperer {
     /// the randomness.
     pub(in crate::world) fn on_packet(
         &mut self,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         is_receiver_running: bool,
         bytes: &[u8],
         bits: u64,
     ) -> (bool, Vec<Injected>) {
-        if !self.victims.contains(&from) && !self.victims.contains(&to) || bytes.is_empty() {
+        let involves_victim = self.victims.contains(&from) || self.victims.contains(&to);
+        if !involves_victim || bytes.is_empty() {
             return (true, Vec::new());
         }
-        let copy = |delay, bytes: &[u8]| Injected { from, to, delay, bytes: bytes.into() };
-        let later = |n: u64| Duration::from_millis(20 + below(mix(bits ^ n), REPLAY_WITHIN_MS));
+
         if !is_receiver_running {
             let withheld =
                 self.links.get_mut(&(to, from)).and_then(|stash| stash.withheld.pop_front());
@@ -71,24 +72,37 @@ impl Tamperer {
                 |bytes| Injected { from: to, to: from, delay: Duration::from_millis(1), bytes };
             return (true, withheld.map(response).into_iter().collect());
         }
+
+        let copy = |delay, bytes: &[u8]| Injected { from, to, delay, bytes: bytes.into() };
+        let replay = |salt: u64| {
+            let delay_ms = 20 + below(mix(bits ^ salt), REPLAY_WITHIN_MS);
+            copy(Duration::from_millis(delay_ms), bytes)
+        };
         let forged = || {
             let mut forged = bytes.to_vec();
             forged[below(mix(bits), bytes.len() as u64) as usize] ^= 1 << (bits % 7);
             copy(Duration::ZERO, &forged)
         };
+
         if bytes[0] & LONG_HEADER != 0 {
             // Any observer can disrupt a handshake (RFC 9000, section 21.2), so leave most of them
             // intact.
-            let copies = (1..=HANDSHAKE_COPIES as u64).map(|n| copy(later(n), bytes));
-            return (true, copies.chain((below(bits, 8) == 0).then(forged)).collect());
+            let mut injected: Vec<_> = (1..=HANDSHAKE_COPIES as u64).map(replay).collect();
+            if below(bits, 8) == 0 {
+                injected.push(forged());
+            }
+            return (true, injected);
         }
-        if self.victims.contains(&from)
-            && self.links.entry((from, to)).or_default().try_withhold(bytes)
-        {
-            return (false, Vec::new());
+
+        if self.victims.contains(&from) {
+            let stash = self.links.entry((from, to)).or_default();
+            if stash.try_withhold(bytes) {
+                return (false, Vec::new());
+            }
         }
+
         let injected = match below(bits, 8) {
-            0 => Some(copy(later(1), bytes)),
+            0 => Some(replay(1)),
             1 => Some(forged()),
             _ => None,
         };

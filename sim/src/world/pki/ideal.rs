@@ -33,17 +33,16 @@ impl Ideal {
     }
 
     fn sign(&self, key: &PublicKey, message: &[u8]) -> Signature {
-        let half = |label: &[u8]| -> [u8; 32] {
-            Sha256::new()
-                .chain_update(self.secret)
-                .chain_update(label)
-                .chain_update(key.0)
-                .chain_update(message)
-                .finalize()
-                .into()
-        };
+        let half: [u8; 32] = Sha256::new()
+            .chain_update(self.secret)
+            .chain_update(b"r")
+            .chain_update(key.0)
+            .chain_update(message)
+            .finalize()
+            .into();
+
         let mut bytes = [0; 64];
-        bytes[..32].copy_from_slice(&half(b"r"));
+        bytes[..32].copy_from_slice(&half);
         // Duplicating the first half does not make forgery easier. The top bits of s are cleared so
         // that s is low.
         bytes.copy_within(..32, 32);
@@ -52,19 +51,24 @@ impl Ideal {
     }
 
     fn check_ca(&self, ca: &PublicKey, message: &[u8], signature: &Signature) -> bool {
-        let check =
-            Sha256::new().chain_update(ca.0).chain_update(signature.0).chain_update(message);
+        let key: Hash = Sha256::new()
+            .chain_update(ca.0)
+            .chain_update(signature.0)
+            .chain_update(message)
+            .finalize()
+            .into();
+
         let mut checked = self.checked.lock().expect("mutex is not poisoned");
-        let key = check.finalize().into();
         *checked.entry(key).or_insert_with(|| RingVerifier.verify(ca, message, signature))
     }
 }
 
 impl Verifier for Ideal {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
-        match self.ca.contains(key) {
-            true => self.check_ca(key, message, signature),
-            false => self.sign(key, message) == *signature,
+        if self.ca.contains(key) {
+            self.check_ca(key, message, signature)
+        } else {
+            self.sign(key, message) == *signature
         }
     }
 }

@@ -74,14 +74,16 @@ impl Pki {
         let key =
             P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
         let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
-        let before = Wall(WALL_START.0 - 24 * 3600 * 1000);
-        let authority = Authority::create(key, network, spec, before, WALL_START + VALIDITY);
-        let authority = authority.expect("network spec is valid");
+        let not_before = Wall(WALL_START.0 - 24 * 3600 * 1000);
+        let authority = Authority::create(key, network, spec, not_before, WALL_START + VALIDITY)
+            .expect("network spec is valid");
+
         let next =
             P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("scalar is below the group order");
-        let cas = [authority.root().key, next.public_key()];
+        let ca_keys = [authority.root().key, next.public_key()];
         let ideal = (crypto == Crypto::Ideal)
-            .then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), cas));
+            .then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), ca_keys));
+
         Self {
             authority,
             next,
@@ -194,7 +196,9 @@ impl Pki {
         let patience_ms =
             u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
         let params = NetworkParams { patience_ms, ..*self.params() };
-        let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
+
+        let from = self.root().not_before;
+        let to = WALL_START + VALIDITY * 2;
         let next = self.authority.successor_with(&params, self.next.clone(), from, to, until);
         next.expect("validity dates are consistent")
     }
@@ -215,7 +219,8 @@ impl Pki {
     /// # Panics
     /// Panics if `until` is before the start of the world.
     pub fn succeed_by(&self, key: P256Signer, until: Wall) -> Authority {
-        let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
+        let from = self.root().not_before;
+        let to = WALL_START + VALIDITY * 2;
         self.authority.successor(key, from, to, until).expect("validity dates are consistent")
     }
 

@@ -130,6 +130,7 @@ impl QuicNode {
 
     /// Returns the node's next action.
     pub(super) fn poll(&mut self, now: Now) -> Step {
+        // `next_step` borrows all of `self`, so the scope runs on a copy of the RNG.
         let mut tls_rng = self.tls_rng;
         let step = tls_rng.scope(|| self.next_step(now));
         self.tls_rng = tls_rng;
@@ -138,7 +139,7 @@ impl QuicNode {
 
     fn next_step(&mut self, now: Now) -> Step {
         loop {
-            let (seed, addr) = match self.node.poll(now) {
+            match self.node.poll(now) {
                 Output::Datagram { to, ecn, segment, bytes, .. } => {
                     let segment = segment.unwrap_or(bytes.len()).max(1);
                     let sent = self.sent.entry(to).or_default();
@@ -146,18 +147,19 @@ impl QuicNode {
                     *sent += bytes.len().div_ceil(segment) as u64;
                     return Step::Send { to, ecn, segment, bytes: bytes.to_vec(), first };
                 }
-                Output::Resolve { seed, name } => (seed, name.parse::<SocketAddr>().ok()),
+                Output::Resolve { seed, name } => {
+                    let addrs = Vec::from_iter(name.parse::<SocketAddr>().ok());
+                    self.node.handle(now, Input::Resolved { seed, addrs }).ok();
+                }
                 Output::Persist { seq: Some(seq), what: Save::EpochCeiling(ceiling) } => {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
                 }
                 Output::Persist { seq: Some(seq), what: Save::Records(records) } => {
-                    return Step::Persist {
-                        seq,
-                        write: DiskWrite::Records(Records::Bytes(records)),
-                    };
+                    let write = DiskWrite::Records(Records::Bytes(records));
+                    return Step::Persist { seq, write };
                 }
                 // The world supplies each incarnation with the most recently renewed certificate.
-                Output::Persist { .. } => continue,
+                Output::Persist { .. } => {}
                 Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
                 Output::Notify(NodeEvent::Message { from, body }) => {
                     return Step::Notify(Notification::Message { from, bytes: body[..].into() });
@@ -166,13 +168,9 @@ impl QuicNode {
                     return Step::Notify(Notification::Sent { to, token, result });
                 }
                 Output::Ca(_) => unreachable!("simulated nodes are configured without a CA"),
-                Output::Notify(event) => {
-                    self.events.push(event);
-                    continue;
-                }
+                Output::Notify(event) => self.events.push(event),
                 Output::Wait { until, .. } => return Step::Wait { until },
-            };
-            self.node.handle(now, Input::Resolved { seed, addrs: Vec::from_iter(addr) }).ok();
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and P-256 key exchange.
 //!
-//! Everything else comes from the provider of rustls, as in production. Never use this on a real network: anyone who
-//! knows the seed can decrypt all traffic.
+//! Everything else comes from the provider of rustls, as in production. Never use this on a real
+//! network: anyone who knows the seed can decrypt all traffic.
 
 use crate::rng::mix;
 use p256::{
@@ -91,6 +91,7 @@ impl SupportedKxGroup for Deterministic {
         // Keep the scalar non-zero and below the group order.
         scalar[0] &= 0x7f;
         scalar[31] |= 1;
+
         let secret = NonZeroScalar::try_from(&scalar[..])
             .map_err(|_| Error::General("invalid scalar".into()))?;
         let public =
@@ -139,9 +140,10 @@ struct Key(P256Key);
 
 impl SigningKey for Key {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        offered
-            .contains(&SignatureScheme::ECDSA_NISTP256_SHA256)
-            .then(|| Box::new(self.clone()) as Box<dyn Signer>)
+        if !offered.contains(&SignatureScheme::ECDSA_NISTP256_SHA256) {
+            return None;
+        }
+        Some(Box::new(self.clone()))
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {

@@ -21,8 +21,8 @@ pub enum Excuse {
     Loss,
     /// Their mean round trip took longer than the preset's maximum ping timeout.
     SlowNetwork,
-    /// The socket of either overflowed, or a packet waited for the member's CPU for longer than that
-    /// timeout.
+    /// The socket of either overflowed, or a packet waited for the member's CPU for longer than
+    /// that timeout.
     Overload,
 }
 
@@ -102,9 +102,11 @@ impl History {
     /// same member at both ends, the other end is taken to be flawless.
     pub fn excuse(&self, observer: usize, subject: usize, since: Mono) -> Option<Excuse> {
         let excuse = |period: &Period| {
-            let (near, far) = (period.members[observer], period.members[subject]);
+            let near = period.members[observer];
+            let far = period.members[subject];
             let path = period.network.and(far.packets);
             let path = if observer == subject { path } else { path.and(near.packets) };
+
             let excuses = [
                 (Excuse::Partition, near.group != far.group),
                 (Excuse::LongPause, far.is_paused),
@@ -119,8 +121,9 @@ impl History {
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
     pub fn could_talk(&self, a: usize, b: usize, since: Mono) -> bool {
         let is_absent = |member: MemberConditions| member.is_paused || member.is_rejected;
-        self.excuse(a, b, since).is_none()
-            && !self.since(since).any(|it| is_absent(it.members[a]) || is_absent(it.members[b]))
+        let is_either_absent =
+            |period: &Period| is_absent(period.members[a]) || is_absent(period.members[b]);
+        self.excuse(a, b, since).is_none() && !self.since(since).any(is_either_absent)
     }
 }
 

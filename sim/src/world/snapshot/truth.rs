@@ -122,6 +122,7 @@ impl GroundTruth {
             list: 0,
         };
         let facts = (0..members).map(fact).collect();
+
         Self {
             facts,
             grace: params.detection,
@@ -148,7 +149,7 @@ impl GroundTruth {
     }
 
     fn is_in_effect(&self, until: Mono, now: Mono) -> bool {
-        until == Mono::NEVER || until != Mono(0) && now < until + self.grace
+        until == Mono::NEVER || (until != Mono(0) && now < until + self.grace)
     }
 
     /// Returns `true` if `member` is correct, running and not disturbed.
@@ -173,13 +174,15 @@ impl GroundTruth {
 
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
     pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> Removal {
-        let (observer_facts, subject_facts) = (&self.facts[observer], &self.facts[subject]);
+        let observer_facts = &self.facts[observer];
+        let subject_facts = &self.facts[subject];
         if epoch < subject_facts.first_epoch
             || !observer_facts.is_present()
             || !subject_facts.is_present()
         {
             return Removal::Legitimate;
         }
+
         let since = now - self.test_window;
         let overload = (subject_facts.overloaded_at >= Some(since)).then_some(Excuse::Overload);
         let excuse = self.history.excuse(observer, subject, since).or(overload);
@@ -198,22 +201,22 @@ impl GroundTruth {
     pub fn can_detect_departure(&self, observer: usize, subject: usize) -> bool {
         let fact = &self.facts[subject];
         fact.crashed.is_some()
-            || fact.revoked.is_none_or(|named| named <= self.facts[observer].list)
+            || fact.revoked.is_none_or(|first_list| first_list <= self.facts[observer].list)
     }
 
     /// Propagates the latest revocation list of any correct, running member to all members on the
     /// same side of the partition.
     pub(crate) fn spread_lists(&mut self) {
+        let can_spread = |fact: &&MemberFacts| fact.list > 0 && fact.correct && fact.is_running();
         let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
-        for fact in
-            self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.is_running())
-        {
+        for fact in self.facts.iter().filter(can_spread) {
             let list = latest.entry(fact.group).or_default();
             *list = fact.list.max(*list);
         }
         if latest.is_empty() {
             return;
         }
+
         for fact in &mut self.facts {
             fact.list = fact.list.max(latest.get(&fact.group).copied().unwrap_or(0));
         }

@@ -42,7 +42,8 @@ impl Views {
 
     /// Returns `true` if `observer` sees `subject` as live.
     pub fn live(&self, observer: usize, subject: usize) -> bool {
-        self.bits[observer * self.members.div_ceil(64) + subject / 64] >> (subject % 64) & 1 == 1
+        let word = self.bits[observer * self.members.div_ceil(64) + subject / 64];
+        (word >> (subject % 64)) & 1 == 1
     }
 
     /// Returns the number of members that `observer` sees as live, including itself.
@@ -66,6 +67,7 @@ impl Views {
         if self.live(observer, subject) == live {
             return false;
         }
+
         self.bits[observer * self.members.div_ceil(64) + subject / 64] ^= 1 << (subject % 64);
         self.live[observer] = self.live[observer] + u32::from(live) - u32::from(!live);
         self.changed[observer] = now;

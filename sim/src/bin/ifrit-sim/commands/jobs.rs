@@ -44,6 +44,7 @@ impl Job {
         if let Some(members) = self.members {
             command.args(["--members", &members.to_string()]);
         }
+
         // Force colours. They are stripped later if the summary is written to a file.
         command.env("CLICOLOR_FORCE", "1").output().map_err(|error| error.to_string())
     }
@@ -76,10 +77,13 @@ pub(super) fn run<T: Send>(
     let bar = if jobs.len() < 2 { ProgressBar::hidden() } else { progress::bar(Some(jobs.len())) };
     let next = AtomicUsize::new(0);
     let concurrency = concurrency.clamp(1, jobs.len().max(1));
+
     thread::scope(|scope| {
         let (tx, rx) = mpsc::sync_channel(concurrency);
         for _ in 0..concurrency {
-            let (tx, next, run) = (tx.clone(), &next, &run);
+            let tx = tx.clone();
+            let next = &next;
+            let run = &run;
             scope.spawn(move || {
                 while let Some((i, job)) = take(next, jobs) {
                     if tx.send((i, run(job))).is_err() {
@@ -88,7 +92,10 @@ pub(super) fn run<T: Send>(
                 }
             });
         }
+        // The loop below ends when the last sender is dropped.
         drop(tx);
+
+        // Results that arrive early wait here for those before them.
         let mut finished = BTreeMap::new();
         let mut next_in_order = 0;
         for (i, outcome) in rx {
@@ -100,11 +107,13 @@ pub(super) fn run<T: Send>(
                 next_in_order += 1;
             }
         }
+
         bar.finish_and_clear();
         Ok(())
     })
 }
 
+/// Claims the next job that no thread has started, and returns it with its index.
 fn take<'a>(next: &AtomicUsize, jobs: &'a [Job]) -> Option<(usize, &'a Job)> {
     let i = next.fetch_add(1, Ordering::Relaxed);
     Some((i, jobs.get(i)?))

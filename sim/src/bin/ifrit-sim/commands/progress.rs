@@ -8,6 +8,7 @@ pub(super) fn bar(runs: Option<usize>) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
+
     let (bar, template) = match runs {
         Some(runs) => (
             ProgressBar::new(runs as u64),
@@ -15,6 +16,7 @@ pub(super) fn bar(runs: Option<usize>) -> ProgressBar {
         ),
         None => (ProgressBar::no_length(), "{spinner} {pos} runs, {elapsed} elapsed"),
     };
+
     let bar =
         bar.with_style(ProgressStyle::with_template(template).expect("the template is valid"));
     bar.enable_steady_tick(Duration::from_millis(500));

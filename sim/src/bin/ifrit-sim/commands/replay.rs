@@ -90,14 +90,21 @@ fn print_member_result(
         Err(differs @ ReplayError::Differs(_)) => (false, format!("differs: {differs}")),
         Err(error) => return Err(error.to_string()),
     };
+
     if !args.json {
         anstream::println!("{message}");
         return Ok(equal);
     }
+
     let line = match &replayed {
         Ok(replayed) => serde_json::json!({
-            "format": 1, "equal": true, "member": replayed.member.to_string(), "version": replayed.version,
-            "records": replayed.records, "events": replayed.events, "actions": replayed.actions,
+            "format": 1,
+            "equal": true,
+            "member": replayed.member.to_string(),
+            "version": replayed.version,
+            "records": replayed.records,
+            "events": replayed.events,
+            "actions": replayed.actions,
             "ended": ended(replayed.ended),
         }),
         Err(_) => serde_json::json!({ "format": 1, "equal": false, "detail": message }),
@@ -107,21 +114,18 @@ fn print_member_result(
 }
 
 fn describe(replayed: &Replayed) -> String {
-    format!(
-        "equal: {} records from {}, recorded by version {}\n  {} events, {} actions, all matching the recording\n  {}",
-        replayed.records,
-        replayed.member,
-        replayed.version,
-        replayed.events,
-        replayed.actions,
-        match replayed.ended {
-            Ended::Complete => "the run ended normally",
-            Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
-            Ended::Truncated { mid_record: false } =>
-                "the recording stops there: the member was killed, or is still running",
-            Ended::Truncated { mid_record: true } =>
-                "the trace is truncated in the middle of a record",
+    let ending = match replayed.ended {
+        Ended::Complete => "the run ended normally",
+        Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
+        Ended::Truncated { mid_record: false } => {
+            "the recording stops there: the member was killed, or is still running"
         }
+        Ended::Truncated { mid_record: true } => "the trace is truncated in the middle of a record",
+    };
+
+    format!(
+        "equal: {} records from {}, recorded by version {}\n  {} events, {} actions, all matching the recording\n  {ending}",
+        replayed.records, replayed.member, replayed.version, replayed.events, replayed.actions,
     )
 }
 
@@ -137,10 +141,16 @@ fn print_simulation_result(args: &Args, trace: &Trace, repeated: &ReplayResult) 
     let equal = repeated.differs.is_none();
     if args.json {
         let detail = repeated.differs.as_ref().map(ToString::to_string);
-        let line = serde_json::json!({ "format": 1, "equal": equal, "moments": repeated.equal, "detail": detail });
+        let line = serde_json::json!({
+            "format": 1,
+            "equal": equal,
+            "moments": repeated.equal,
+            "detail": detail,
+        });
         anstream::println!("{line}");
         return equal;
     }
+
     let header = &trace.header;
     match &repeated.differs {
         None => anstream::println!(

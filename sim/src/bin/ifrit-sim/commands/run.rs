@@ -54,6 +54,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     for output in args.trace.iter().chain(&args.report) {
         check_distinct(&args.file, output)?;
     }
+
     let scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
     match (args.seed, &scenario.seeds[..]) {
         (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),
@@ -65,21 +66,26 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 }
 
 fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
+    // The JSON line alone needs no trace.
     if args.json && args.trace.is_none() && args.report.is_none() {
         let outcome = ifrit_sim::run(scenario, seed, Options::default())
             .map_err(|error| error.to_string())?;
         anstream::println!("{}", outcome.line());
         return Ok(outcome.passed());
     }
+
     let text = Scenario::text(&args.file).map_err(|error| error.to_string())?;
     let mut recorder = TraceRecorder::new(scenario, &text, seed, args.members);
     let options = Options { listener: Some(&mut recorder) };
     let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
     let trace = recorder.finish(outcome);
-    match args.json {
-        true => anstream::println!("{}", trace.outcome.line()),
-        false => anstream::print!("{}", ifrit_sim::report_summary(&trace)),
+
+    if args.json {
+        anstream::println!("{}", trace.outcome.line());
+    } else {
+        anstream::print!("{}", ifrit_sim::report_summary(&trace));
     }
+
     if let Some(file) = &args.trace {
         save(file, |out| trace.write(out))?;
     }
@@ -91,15 +97,16 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
 
 fn run_each(args: &Args, seeds: &[u64]) -> CommandResult {
     let job = |seed: &u64| Job { file: args.file.clone(), seed: *seed, members: args.members };
-    let all: Vec<_> = seeds.iter().map(job).collect();
+    let runs: Vec<_> = seeds.iter().map(job).collect();
+
     let mut passed = true;
     if args.json {
-        jobs::run(&all, args.jobs, Job::outcome, |_, outcome| {
+        jobs::run(&runs, args.jobs, Job::outcome, |_, outcome| {
             passed &= outcome.passed();
             anstream::println!("{}", outcome.line());
         })?;
     } else {
-        jobs::run(&all, args.jobs, Job::summary, |_, (summary, has_passed)| {
+        jobs::run(&runs, args.jobs, Job::summary, |_, (summary, has_passed)| {
             passed &= has_passed;
             anstream::println!("{summary}");
         })?;

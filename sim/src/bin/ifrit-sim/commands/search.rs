@@ -9,7 +9,7 @@ use std::{
     num::NonZero,
     sync::{
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-        mpsc::{self, RecvTimeoutError},
+        mpsc::{self, RecvTimeoutError, SyncSender},
     },
     thread,
     time::{Duration, Instant},
@@ -74,42 +74,30 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         println!("{story}");
         return Ok(harm.is_none());
     }
+
     let jobs =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)).max(1);
     let without = Exclude {
         clocks: args.without.contains(&Exclusion::Clocks),
         faults: args.without.contains(&Exclusion::Faults),
     };
-    let (started, bar) = (now(), progress::bar(None));
-    let (runs, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+
+    let started = now();
+    let bar = progress::bar(None);
+    let runs = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let mut finds = 0;
+
     thread::scope(|scope| {
         let (tx, rx) = mpsc::sync_channel(jobs);
         for seed in (args.seed..).take(jobs) {
-            let (tx, runs, stop) = (tx.clone(), &runs, &stop);
-            scope.spawn(move || {
-                let mut search = Search::new(seed, without);
-                while !stop.load(Relaxed) {
-                    let found = search.step();
-                    runs.fetch_add(1, Relaxed);
-                    let Some(plan) = found else { continue };
-                    let seconds = now().duration_since(started).as_secs_f64();
-                    let plan = search.shrink(plan);
-                    let story = search::show(&plan, false).0;
-                    let counterexample = Counterexample {
-                        seed,
-                        runs: search.runs(),
-                        seconds,
-                        plan: plan.to_string(),
-                        story,
-                    };
-                    if tx.send(counterexample).is_err() {
-                        return;
-                    }
-                }
-            });
+            let tx = tx.clone();
+            let runs = &runs;
+            let stop = &stop;
+            scope.spawn(move || search_until_stopped(seed, without, started, runs, stop, &tx));
         }
         drop(tx);
+
         while finds < args.finds && started.elapsed() < args.span {
             match rx.recv_timeout(TICK) {
                 Ok(counterexample) => {
@@ -121,33 +109,64 @@ pub(crate) fn run(args: &Args) -> CommandResult {
             }
         }
         stop.store(true, Relaxed);
+
         // Also shrink and print plans that were found just before the deadline.
         for counterexample in rx.iter().take(args.finds - finds) {
             finds += 1;
             bar.suspend(|| print(args, &counterexample));
         }
+
         // Drop the receiver so that threads with further counterexamples do not block forever.
         drop(rx);
     });
     bar.finish_and_clear();
+
     let summary =
         Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
-    match args.json {
-        true => println!("{}", line(&summary)),
-        false => {
-            println!(
-                "{} runs in {:.0} s: {} attacks found",
-                summary.runs, summary.seconds, summary.finds
-            )
-        }
+    if args.json {
+        println!("{}", line(&summary));
+    } else {
+        println!(
+            "{} runs in {:.0} s: {} attacks found",
+            summary.runs, summary.seconds, summary.finds
+        );
     }
     Ok(finds == 0)
 }
 
+/// Runs one search and sends each shrunk counterexample, until `stop` is set or nobody listens.
+fn search_until_stopped(
+    seed: u64,
+    without: Exclude,
+    started: Instant,
+    runs: &AtomicU64,
+    stop: &AtomicBool,
+    tx: &SyncSender<Counterexample>,
+) {
+    let mut search = Search::new(seed, without);
+    while !stop.load(Relaxed) {
+        let found = search.step();
+        runs.fetch_add(1, Relaxed);
+        let Some(plan) = found else { continue };
+
+        let seconds = now().duration_since(started).as_secs_f64();
+        let plan = search.shrink(plan);
+        let story = search::show(&plan, false).0;
+
+        let counterexample =
+            Counterexample { seed, runs: search.runs(), seconds, plan: plan.to_string(), story };
+        if tx.send(counterexample).is_err() {
+            return;
+        }
+    }
+}
+
 fn print(args: &Args, counterexample: &Counterexample) {
     if args.json {
-        return println!("{}", line(counterexample));
+        println!("{}", line(counterexample));
+        return;
     }
+
     println!(
         "A guarantee was broken (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
         counterexample.seed,

@@ -2,7 +2,7 @@
 
 use super::{CommandResult, jobs::Job, progress};
 use ifrit_sim::{
-    NOT_EXERCISED, Outcome, run_command,
+    NOT_EXERCISED, Violation, run_command,
     scenario::{Failures, Scenario, ShrinkResult, shrink},
 };
 use std::path::{Path, PathBuf};
@@ -32,6 +32,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let mut scenario =
         Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
     scenario.seeds = vec![args.seed];
+
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let file = dir.path().join("candidate.toml");
     let failures = failures(&file, &scenario, args.seed)?;
@@ -43,6 +44,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         ));
     }
     anstream::eprintln!("failures: {}", join_names(&failures));
+
     let bar = progress::bar(None);
     let fails = |candidate: &Scenario| {
         bar.inc(1);
@@ -55,12 +57,14 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     };
     let shrunk = shrink(scenario, &failures, args.runs, fails, report);
     bar.finish_and_clear();
+
     let out = args
         .out
         .clone()
         .unwrap_or_else(|| format!("{}-{}.toml", shrunk.scenario.name, args.seed).into());
     std::fs::write(&out, text(args, &shrunk, &failures))
         .map_err(|error| format!("{}: {error}", out.display()))?;
+
     anstream::println!(
         "{}: {} members, {:?}, {} entries, {} adversaries, after {} runs{}\n  reproduce: {}",
         out.display(),
@@ -79,19 +83,25 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, String> {
     std::fs::write(file, scenario.to_toml())
         .map_err(|error| format!("{}: {error}", file.display()))?;
-    let named = |outcome: Outcome| {
-        let expected = [&scenario.expect.violations, &scenario.expect.violations_allowed];
-        let is_failure = |it: &ifrit_sim::Violation| {
-            !it.detail.starts_with(NOT_EXERCISED)
-                && !expected.iter().any(|names| names.contains(&it.invariant))
-        };
-        outcome.violations.into_iter().filter(is_failure).map(|it| it.invariant).collect()
+
+    let job = Job { file: file.to_owned(), seed, members: None };
+    let outcome = match job.outcome() {
+        Ok(outcome) => outcome,
+        Err(error) if error.contains("terminated abnormally") => {
+            return Ok([PANICS.to_owned()].into());
+        }
+        Err(error) => return Err(error),
     };
-    match (Job { file: file.to_owned(), seed, members: None }).outcome() {
-        Ok(outcome) => Ok(named(outcome)),
-        Err(error) if error.contains("terminated abnormally") => Ok([PANICS.to_owned()].into()),
-        Err(error) => Err(error),
-    }
+
+    let failed = outcome.violations.into_iter().filter(|violation| is_failure(scenario, violation));
+    Ok(failed.map(|violation| violation.invariant).collect())
+}
+
+/// Returns `true` unless the check was not exercised, or the scenario allows the violation.
+fn is_failure(scenario: &Scenario, violation: &Violation) -> bool {
+    !violation.detail.starts_with(NOT_EXERCISED)
+        && !scenario.expect.violations.contains(&violation.invariant)
+        && !scenario.expect.violations_allowed.contains(&violation.invariant)
 }
 
 fn join_names(failures: &Failures) -> String {

@@ -43,12 +43,13 @@ struct Shard {
 }
 
 fn shard(text: &str) -> Result<Shard, String> {
-    let parts =
-        text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
-    let shard = parts.map(|(index, of)| Shard { index, of }).filter(|shard| shard.index < shard.of);
-    shard.ok_or_else(|| {
-        format!("invalid shard `{text}`: expected I/N, such as 0/4 to 3/4 for 4 shards")
-    })
+    let invalid =
+        || format!("invalid shard `{text}`: expected I/N, such as 0/4 to 3/4 for 4 shards");
+    let (index, of) = text.split_once('/').ok_or_else(invalid)?;
+    match (index.parse::<usize>(), of.parse::<usize>()) {
+        (Ok(index), Ok(of)) if index < of => Ok(Shard { index, of }),
+        _ => Err(invalid()),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,72 +67,98 @@ fn seeds(text: &str) -> Result<Seeds, String> {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let mut all = Vec::new();
-    for file in &args.files {
-        let scenario = Scenario::read(file, args.members).map_err(|error| error.to_string())?;
-        let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
-        all.extend(seeds.into_iter().map(|seed| Job {
-            file: file.clone(),
-            seed,
-            members: args.members,
-        }));
-    }
-    if args.generated
-        && let Some(Seeds(seeds)) = &args.seeds
-    {
-        let job =
-            |seed| Job { file: scenario::generated_name(seed).into(), seed, members: args.members };
-        all.extend(seeds.clone().map(job));
-    }
-    if let Some(Shard { index, of }) = args.shard {
-        all = all.into_iter().skip(index).step_by(of).collect();
-    }
+    let selected = select_jobs(args)?;
     let concurrency =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
+
     let mut runs = Vec::new();
-    jobs::run(&all, concurrency, Job::outcome, |job, outcome| {
+    jobs::run(&selected, concurrency, Job::outcome, |job, outcome| {
         if args.json {
             println!("{}", outcome.line());
         }
         runs.push((job.clone(), outcome));
     })?;
+
     if !args.json {
         summary(&runs);
     }
     Ok(runs.iter().all(|(_, outcome)| outcome.passed()))
 }
 
-/// Name, accessor (higher is worse) and unit of a metric whose worst run is printed.
-type Metric = (&'static str, fn(&Outcome) -> Option<f64>, &'static str);
+/// Returns one job per scenario and seed, restricted to the selected shard.
+fn select_jobs(args: &Args) -> Result<Vec<Job>, String> {
+    let members = args.members;
+    let mut jobs = Vec::new();
+
+    for file in &args.files {
+        let scenario = Scenario::read(file, members).map_err(|error| error.to_string())?;
+        let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
+        jobs.extend(seeds.into_iter().map(|seed| Job { file: file.clone(), seed, members }));
+    }
+
+    if args.generated
+        && let Some(Seeds(seeds)) = &args.seeds
+    {
+        let job = |seed| Job { file: scenario::generated_name(seed).into(), seed, members };
+        jobs.extend(seeds.clone().map(job));
+    }
+
+    if let Some(Shard { index, of }) = args.shard {
+        jobs = jobs.into_iter().skip(index).step_by(of).collect();
+    }
+    Ok(jobs)
+}
+
+/// A metric whose worst run is printed.
+struct Metric {
+    name: &'static str,
+    /// Measures a run. Higher is worse.
+    measure: fn(&Outcome) -> Option<f64>,
+    unit: &'static str,
+}
 
 const METRICS: &[Metric] = &[
-    ("slowest convergence after the last disturbance", |outcome| outcome.converged_after_s, "s"),
-    ("slowest detection", |outcome| outcome.detection.all_s, "s"),
-    ("most false removals, in pairs", |outcome| Some(outcome.false_removals.pairs as f64), ""),
-    (
-        "most state changes among healthy members",
-        |outcome| Some(outcome.transitions.healthy as f64),
-        "",
-    ),
-    (
-        "most state changes of a disturbed member",
-        |outcome| Some(outcome.transitions.disturbed_max as f64),
-        "",
-    ),
-    ("highest traffic", |outcome| Some(outcome.traffic.bytes_per_member_per_s.max), "B/s"),
+    Metric {
+        name: "slowest convergence after the last disturbance",
+        measure: |outcome| outcome.converged_after_s,
+        unit: "s",
+    },
+    Metric { name: "slowest detection", measure: |outcome| outcome.detection.all_s, unit: "s" },
+    Metric {
+        name: "most false removals, in pairs",
+        measure: |outcome| Some(outcome.false_removals.pairs as f64),
+        unit: "",
+    },
+    Metric {
+        name: "most state changes among healthy members",
+        measure: |outcome| Some(outcome.transitions.healthy as f64),
+        unit: "",
+    },
+    Metric {
+        name: "most state changes of a disturbed member",
+        measure: |outcome| Some(outcome.transitions.disturbed_max as f64),
+        unit: "",
+    },
+    Metric {
+        name: "highest traffic",
+        measure: |outcome| Some(outcome.traffic.bytes_per_member_per_s.max),
+        unit: "B/s",
+    },
 ];
 
 fn summary(runs: &[(Job, Outcome)]) {
     let failed: Vec<_> = runs.iter().filter(|(_, outcome)| !outcome.passed()).collect();
     println!("{} of {} runs passed", runs.len() - failed.len(), runs.len());
-    for (name, metric, unit) in METRICS {
-        let worst = runs.iter().filter_map(|run| metric(&run.1).map(|value| (value, run)));
-        if let Some((value, (job, outcome))) =
-            worst.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(value, _)| *value > 0.0)
+
+    for Metric { name, measure, unit } in METRICS {
+        let values = runs.iter().filter_map(|run| measure(&run.1).map(|value| (value, run)));
+        if let Some((value, (job, outcome))) = values.max_by(|a, b| a.0.total_cmp(&b.0))
+            && value > 0.0
         {
             println!("  {name}: {value} {unit} ({}, seed {})", outcome.scenario, job.seed);
         }
     }
+
     let mut excused = BTreeMap::new();
     for (excuse, count) in runs.iter().flat_map(|(_, outcome)| &outcome.excused_removals) {
         *excused.entry(*excuse).or_default() += count;
@@ -139,6 +166,7 @@ fn summary(runs: &[(Job, Outcome)]) {
     if let Some(line) = excused_removals(&excused) {
         println!("  {line}");
     }
+
     for (job, outcome) in failed {
         let reason = outcome.violations.first().map_or(String::new(), |violation| {
             format!("{}: {}", violation.invariant, violation.detail)

@@ -1,7 +1,7 @@
 //! Prints what a member's recording contains.
 //!
-//! The recording is replayed twice. The first pass, the [`Survey`], collects the members' names, so that
-//! a member has its name even in the lines before the recorded member learnt it.
+//! The recording is replayed twice. The first pass, the [`Survey`], collects the members' names, so
+//! that a member has its name even in the lines before the recorded member learnt it.
 
 use ifrit_core::{
     Action, MemberId, Mono, Notification, Now,
@@ -149,7 +149,9 @@ impl Survey {
         if self.steps == 0 {
             self.start = step.now.mono;
             self.remember(step.view.me(), &step.view);
-            step.view.members().for_each(|member| self.remember(member.id, &step.view));
+            for member in step.view.members() {
+                self.remember(member.id, &step.view);
+            }
         }
         for id in notifications(step).filter_map(Notification::subject) {
             self.remember(id, &step.view);
@@ -361,7 +363,8 @@ impl Timeline<'_> {
         let time = humantime::format_rfc3339_millis(moment.wall).to_string();
         if self.json {
             let line = Line { format: 1, time, elapsed_ms: moment.elapsed.as_millis(), entry };
-            return anstream::println!("{}", serde_json::json!(line));
+            anstream::println!("{}", serde_json::json!(line));
+            return;
         }
 
         let prefix = format!("{time} {:>9.3}s  ", moment.elapsed.as_secs_f64());
