@@ -27,20 +27,24 @@ fn accuse_repeatedly(
 fn r3_false_accusation_is_rebutted() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
-        let (victim, attacker) = (3, world.along(2, 3, -1));
+        let victim = 3;
+        let attacker = world.along(2, victim, -1);
         let epoch = world.sees(victim, victim).unwrap().epoch;
+
         let since = world.now();
         world.accuse_to_all(attacker, victim, 2);
         world.run_for(s(1));
+
         let notified = world.observations_since(since).iter().any(|seen| {
             seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. })
         });
         assert!(notified, "seed {seed}: victim was not notified");
-        let higher = |world: &World, node: usize| world.sees(node, victim).unwrap().epoch > epoch;
+        let has_rebuttal = |node: &usize| world.sees(*node, victim).unwrap().epoch > epoch;
         assert!(
-            world.correct().iter().all(|node| higher(&world, *node)),
+            world.correct().iter().all(has_rebuttal),
             "seed {seed}: rebuttal did not reach all members"
         );
+
         world.converge_within(s(10));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
         let mask = world.sees(victim, victim).unwrap().mask;
@@ -52,17 +56,17 @@ fn r3_false_accusation_is_rebutted() {
 fn r3_accusation_reaches_accused_via_third_party() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
-        let (victim, attacker) = (3, world.along(2, 3, -1));
+        let victim = 3;
+        let attacker = world.along(2, victim, -1);
         let accusation = world.accuse(attacker, victim, 2);
-        let other =
+        let third_party =
             (0..7).map(|ring| world.along(ring, attacker, 1)).find(|node| *node != victim).unwrap();
+
         let since = world.now();
-        world.send_records(
-            attacker,
-            other,
-            &[Bundle::of(world.id(victim)).accusation(&accusation)],
-        );
+        let bundle = Bundle::of(world.id(victim)).accusation(&accusation);
+        world.send_records(attacker, third_party, &[bundle]);
         world.run_for(world.params().delta / 4);
+
         let notified = world.observations_since(since).iter().any(|seen| {
             seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. })
         });
@@ -75,12 +79,15 @@ fn r3_member_accused_on_t_rings_stays_live_and_monitored() {
     let mut world = converged(20, 7, 2);
     let victim = 3;
     let attackers: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+
     accuse_repeatedly(&mut world, &attackers, victim, s(1), s(20));
     assert_eq!(world.removals(Mono(0)), []);
     assert!(world.all_see(victim, State::Live) || world.all_see(victim, State::Accused));
     let mask = world.sees(victim, victim).unwrap().mask;
     assert!((0..3).all(|ring| !mask.enabled(ring)), "{mask:?}");
     assert_eq!(mask.count(), 4, "exactly t rings should be disabled");
+
+    // The monitors on the remaining rings still detect a crash.
     world.crash(victim);
     let bound = world.params().detection + world.params().delta * 4;
     assert!(world.run_until_condition(bound, |world| world.all_see(victim, State::Down)).is_some());
@@ -91,7 +98,9 @@ fn r3_more_than_t_accusers_do_not_remove_member() {
     let mut world = converged(20, 7, 3);
     let victim = 3;
     let attackers: Vec<_> = (0..7).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+
     accuse_repeatedly(&mut world, &attackers, victim, s(1) / 2, s(30));
+
     assert_eq!(world.removals(Mono(0)), []);
     world.converge_within(s(10));
 }
@@ -101,8 +110,10 @@ fn r1_accusation_skipping_live_members_is_invalid() {
     let mut world = converged(20, 7, 4);
     let victim = 3;
     let attacker = world.along(2, victim, -3);
+
     let since = world.now();
     accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(1), s(20));
+
     let accused = world
         .observations_since(since)
         .iter()
@@ -117,10 +128,14 @@ fn r1_accusation_on_disabled_ring_is_ignored() {
     let mut world = converged(20, 7, 5);
     let victim = 3;
     let attacker = world.along(2, victim, -1);
+
+    // The rebuttal of a single accusation disables the ring.
     accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(2), s(2));
+
     let since = world.now();
     let epoch = world.sees(victim, victim).unwrap().epoch;
     accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(1), s(20));
+
     let accused = world
         .observations_since(since)
         .iter()
@@ -136,6 +151,7 @@ fn r3_rebuttal_propagates_under_loss() {
         world.net.conditions.loss_ppm = 200_000;
         let victim = 3;
         let attacker = world.along(1, victim, -1);
+
         accuse_repeatedly(&mut world, &[(1, attacker)], victim, s(3), s(30));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
     }
@@ -152,11 +168,13 @@ fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
     for attacker in 0..t {
         world.mark_byzantine(attacker);
     }
-    let signed = |world: &World| -> u64 {
+
+    let total_rebuttals = |world: &World| -> u64 {
         (t..MEMBERS).map(|node| world.member(node).counters().rebuttals).sum()
     };
     let attack = |world: &mut World, span: Duration| {
-        let (before, end) = (signed(world), world.now() + span);
+        let before = total_rebuttals(world);
+        let end = world.now() + span;
         while world.now() < end {
             for attacker in 0..t {
                 for ring in 0..k {
@@ -165,8 +183,9 @@ fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
             }
             world.run_for(s(1) / 10);
         }
-        signed(world) - before
+        total_rebuttals(world) - before
     };
+
     let rebuttals = attack(&mut world, s(20));
     assert!(rebuttals > 0 && rebuttals <= 2 * t as u64 * u64::from(k), "{rebuttals} rebuttals");
     assert_eq!(attack(&mut world, s(10)), 0, "rebuttals should have stopped");

@@ -1,4 +1,5 @@
-//! Audits, alarms and relays (R35 to R37): no attacker hides a crash, and no cluster pays with a false report.
+//! Audits, alarms and relays (R35 to R37): no attacker hides a crash, and no cluster pays with a
+//! false report.
 
 use super::s;
 use ifrit_core::{
@@ -22,23 +23,26 @@ fn lap(world: &World) -> Duration {
     world.params().audit_bound(world.len() as u32, world.has_packets())
 }
 
-fn separate(world: &mut World, one: Range<usize>, other: Range<usize>) {
-    for a in one {
-        for b in other.clone() {
-            world.net.conditions.cut(a, b);
-            world.net.conditions.cut(b, a);
+/// Drops all packets between the two groups, in both directions.
+fn separate(world: &mut World, left: Range<usize>, right: Range<usize>) {
+    for from in left {
+        for to in right.clone() {
+            world.net.conditions.cut(from, to);
+            world.net.conditions.cut(to, from);
         }
     }
 }
 
+/// Stops all gossip through `members`.
 fn drop_all_frames(world: &mut World, members: Range<usize>) {
     let strategy = adversary::strategy("gossip-dropper").unwrap();
     world.corrupt_all(strategy, &Vec::from_iter(members), &toml::Table::new()).unwrap();
 }
 
 fn notifications_about(world: &World, observer: usize, subject: usize) -> Vec<&Notification> {
-    let seen = world.observations().iter().filter(|seen| seen.observer == observer);
-    seen.map(|seen| &seen.notice).filter(|it| it.subject() == Some(world.id(subject))).collect()
+    let observed = world.observations().iter().filter(|seen| seen.observer == observer);
+    let notices = observed.map(|seen| &seen.notice);
+    notices.filter(|notice| notice.subject() == Some(world.id(subject))).collect()
 }
 
 #[test]
@@ -57,11 +61,14 @@ fn r35_crash_is_reported_without_any_gossip_and_stays_reported() {
     }
 }
 
+/// Without gossip, only the monitor knows of its accusation. A distant member has to audit.
 #[test]
 fn r35_down_names_an_accusation_only_if_one_caused_it() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
-    let (monitor, stranger) = (world.along(0, 0, -1), world.along(0, 0, 6));
+    let monitor = world.along(0, 0, -1);
+    let stranger = world.along(0, 0, 6);
     drop_all_frames(&mut world, 0..12);
+
     world.crash(0);
     world.run_for(lap(&world));
 
@@ -73,11 +80,12 @@ fn r35_down_names_an_accusation_only_if_one_caused_it() {
     assert_eq!(world.member(stranger).counters().accusations, 0);
 }
 
+/// An attacker releases, one by one, notes that a member signed before it crashed.
 #[test]
 fn r35_withheld_notes_only_delay_the_report() {
     let mut world = World::converged(shipped(10, 1));
     let notes: Vec<_> =
-        (1..=40).map(|index| world.note(0, index * 20, |it| it.rebuttal = true)).collect();
+        (1..=40).map(|index| world.note(0, index * 20, |note| note.rebuttal = true)).collect();
     world.mark_byzantine(1);
     world.crash(0);
 
@@ -118,6 +126,7 @@ fn r35_checks_tolerate_pauses_and_loss() {
     assert_eq!(world.removals(Mono(0)), []);
 }
 
+/// Only member 12 can reach both groups.
 #[test]
 fn r37_groups_stay_listed_through_a_single_bridge() {
     for (seed, rings, loss_ppm) in [(1, 35, 0), (2, 35, 10_000), (3, 11, 0)] {
@@ -189,7 +198,8 @@ struct DoesNotRelay;
 
 impl Interceptor for DoesNotRelay {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        !matches!(message, Message::Datagram([DATAGRAM_PACKET, packet @ ..]) if is_relayed_probe(packet))
+        let Message::Datagram([DATAGRAM_PACKET, packet @ ..]) = message else { return true };
+        !is_relayed_probe(packet)
     }
 
     fn on_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, bytes: &[u8]) -> bool {
@@ -197,7 +207,7 @@ impl Interceptor for DoesNotRelay {
     }
 }
 
-/// Lets member 10 join ten members that say that they run version 0.2.0. It cannot reach member 0.
+/// Lets member 10 join ten members that claim to run version 0.2.0. It cannot reach member 0.
 #[cfg(debug_assertions)]
 fn join_legacy_members(setup: Setup) -> World {
     let mut world = World::converged(Setup { newcomers: 1, ..setup });
@@ -228,8 +238,10 @@ fn r37_broken_pair_stays_listed_during_an_upgrade() {
 #[cfg(debug_assertions)]
 fn r35_claimed_version_does_not_switch_audits_off() {
     let mut world = join_legacy_members(shipped(10, 1).rings(1));
+    // The victim is far from member 10 on the ring. Taking the higher index rules out member 0.
     let victim = [5, 6].map(|steps| world.along(0, 10, steps)).into_iter().max().unwrap();
     world.run_for(s(10));
+
     drop_all_frames(&mut world, 0..10);
     world.crash(victim);
 
@@ -237,19 +249,24 @@ fn r35_claimed_version_does_not_switch_audits_off() {
     assert!(!world.sees_live(10, victim));
 }
 
+/// Sends `observer` an alarm about `subject`, on behalf of its successor (R36).
 fn raise_alarm(world: &mut World, observer: usize, subject: usize) {
-    let (neighbour, frame) = (world.along(0, observer, 1), alarm(&[world.id(subject)]));
+    let neighbour = world.along(0, observer, 1);
+    let frame = alarm(&[world.id(subject)]);
     world.inject_frame(neighbour, observer, Lane::Records, &frame);
 }
 
 /// Makes `bridge` the only relay between `observer` and `remote`, in a world with one ring.
 fn leave_one_bridge(world: &mut World, observer: usize, bridge: usize, remote: &[usize]) {
     let neighbours = [-1, 1].map(|steps| world.along(0, observer, steps));
-    for other in (0..world.len()).filter(|it| *it != bridge && !neighbours.contains(it)) {
+    for other in (0..world.len()).filter(|node| *node != bridge && !neighbours.contains(node)) {
         separate(world, observer..observer + 1, other..other + 1);
     }
-    for (near, far) in remote.iter().flat_map(|far| neighbours.map(|near| (near, *far))) {
-        separate(world, near..near + 1, far..far + 1);
+
+    for &far in remote {
+        for near in neighbours {
+            separate(world, near..near + 1, far..far + 1);
+        }
     }
 }
 
@@ -257,21 +274,28 @@ fn leave_one_bridge(world: &mut World, observer: usize, bridge: usize, remote: &
 fn r37_known_bridge_is_enough_among_many_members_despite_loss() {
     let mut world = World::converged(shipped(100, 1).rings(1));
     let ring = world.ring(0);
-    let (observer, remote) = (ring[0], &ring[40..70]);
+    let observer = ring[0];
+    let remote = &ring[40..70];
     leave_one_bridge(&mut world, observer, ring[20], remote);
+
+    // The search for one remote member finds the bridge.
     raise_alarm(&mut world, observer, remote[0]);
     world.run_for(s(6));
 
     world.net.conditions.loss_ppm = 150_000;
-    remote.iter().for_each(|member| raise_alarm(&mut world, observer, *member));
+    for member in remote {
+        raise_alarm(&mut world, observer, *member);
+    }
     world.run_for(s(12));
     assert_eq!(remote.iter().find(|member| !world.sees_live(observer, **member)), None);
 }
 
+/// The bridge also advertises an IPv6 address, which the observer cannot use.
 #[test]
 fn r37_relay_is_addressed_in_a_family_that_the_observer_has() {
     let mut world = World::converged(Setup::new(12, 1).rings(1));
-    let [observer, subject, bridge] = [0, 4, 8].map(|at| world.ring(0)[at]);
+    let [observer, subject, bridge] = [0, 4, 8].map(|position| world.ring(0)[position]);
+
     let unusable = SocketAddr::from(([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1], 1));
     let mut addrs = world.sees(bridge, bridge).unwrap().addrs;
     addrs.push(unusable);
@@ -283,6 +307,7 @@ fn r37_relay_is_addressed_in_a_family_that_the_observer_has() {
         raise_alarm(&mut world, observer, subject);
         world.run_for(s(10));
     }
+
     assert!(world.sees_live(observer, subject));
     assert_eq!(world.journal().packet_bytes_to(unusable), 0);
 }
@@ -314,6 +339,7 @@ fn r37_member_without_an_address_returns_at_another_without_a_common_neighbour()
 fn r37_relay_is_forgotten_if_only_the_second_address_works() {
     let mut world = World::converged(Setup::new(6, 1).rings(1));
     let observer = world.along(0, 0, 3);
+
     let mut addrs = world.sees(0, 0).unwrap().addrs;
     addrs.insert(0, SocketAddr::from(([192, 0, 2, 1], 1)));
     world.command(0, Command::SetAddrs(addrs)).unwrap();

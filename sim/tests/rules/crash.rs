@@ -1,8 +1,8 @@
 //! R4, R5, R6: unresponsive members, and only those, go Down in every view.
 
-use super::{converged, s};
-use ifrit_core::{Mono, Notification, view::State};
-use ifrit_sim::{Setup, World};
+use super::{converged, s, withheld::Silent};
+use ifrit_core::{Command, Mono, Notification, view::State};
+use ifrit_sim::{Setup, World, world::Observation};
 use std::time::Duration;
 
 /// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin
@@ -12,19 +12,17 @@ fn await_detection(world: &mut World, gone: &[usize]) {
     let detected = world.run_until_condition(bound, |world| {
         gone.iter().all(|subject| world.all_see(*subject, State::Down))
     });
-    let states: Vec<_> = gone
-        .iter()
-        .map(|gone| {
-            world
-                .correct()
-                .iter()
-                .filter(|o| world.sees(**o, *gone).map(|v| v.state) != Some(State::Down))
-                .count()
-        })
-        .collect();
+
+    let count_lagging = |subject: &usize| {
+        let lags = |observer: &usize| {
+            world.sees(*observer, *subject).map(|view| view.state) != Some(State::Down)
+        };
+        world.correct().into_iter().filter(lags).count()
+    };
+    let lagging: Vec<_> = gone.iter().map(count_lagging).collect();
     assert!(
         detected.is_some(),
-        "{gone:?} not down after {bound:?}; lagging observers per member: {states:?}"
+        "{gone:?} not down after {bound:?}; lagging observers per member: {lagging:?}"
     );
 }
 
@@ -34,26 +32,30 @@ fn r4_slow_links_are_reported_and_accusations_stop() {
     let mut world = converged(12, 23, 1);
     world.net.conditions.latency = world.net.conditions.latency.plus(Duration::from_millis(300));
     world.run_for(s(20));
-    let slow = |node| {
-        let is_slow_report = |seen: &ifrit_sim::world::Observation| {
+
+    let has_reported = |node| {
+        let is_slow_report = |seen: &Observation| {
             seen.observer == node && matches!(seen.notice, Notification::Slow { .. })
         };
         world.observations_since(Mono(0)).iter().any(is_slow_report)
     };
-    assert!((0..12).all(slow));
-    let signed =
+    assert!((0..12).all(has_reported));
+
+    let total_accusations =
         |world: &World| (0..12).map(|node| world.member(node).counters().accusations).sum::<u64>();
-    let before = signed(&world);
+    let before = total_accusations(&world);
     world.run_for(s(40));
-    assert_eq!(signed(&world), before);
+    assert_eq!(total_accusations(&world), before);
 }
 
 #[test]
 fn r5_crashed_member_goes_down_everywhere() {
     for (members, rings) in [(2, 1), (3, 3), (7, 3), (20, 23)] {
         let mut world = converged(members, rings, 1);
+
         world.crash(1);
         await_detection(&mut world, &[1]);
+
         world.converge_within(s(10));
         assert_eq!(world.removals(Mono(0)), [], "{members} members");
     }
@@ -65,10 +67,12 @@ fn r11_mass_join_or_crash_does_not_throttle_correct_members() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
+
     for node in 60..100 {
         world.crash(node);
     }
     world.converge_within(s(60));
+
     let refused: Vec<_> = (0..60).map(|node| world.member(node).counters().refused).collect();
     assert_eq!(refused.iter().sum::<u64>(), 0, "{refused:?}");
 }
@@ -77,17 +81,19 @@ fn r11_mass_join_or_crash_does_not_throttle_correct_members() {
 fn r5_five_simultaneous_crashes_are_detected() {
     let mut world = converged(100, 23, 4);
     let gone = [10, 20, 30, 40, 50];
+
     for node in &gone {
         world.crash(*node);
     }
     await_detection(&mut world, &gone);
+
     world.converge_within(s(10));
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 /// Returns, for each member in `gone`, the seconds from `crashed` to its first accusation.
 fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
-    let accused = |subject: usize| {
+    let accused_at = |subject: usize| {
         world.observations_since(crashed).iter().find_map(|seen| match &seen.notice {
             Notification::Accused { accusation } if accusation.accused == world.id(subject) => {
                 Some(seen.at)
@@ -95,14 +101,12 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
             _ => None,
         })
     };
-    gone.iter()
-        .map(|gone| {
-            accused(*gone)
-                .expect("a down member must have been accused")
-                .since(crashed)
-                .as_secs_f64()
-        })
-        .collect()
+
+    let delay = |subject: &usize| {
+        let at = accused_at(*subject).expect("a down member must have been accused");
+        at.since(crashed).as_secs_f64()
+    };
+    gone.iter().map(delay).collect()
 }
 
 #[test]
@@ -110,6 +114,7 @@ fn r5_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
     let bound = params.ping_period + params.ping_timeout * (params.misses(params.loss_ppm) + 1);
+
     for gone in [[3, 20], [40, 41], [50, 59]] {
         // Crash at different phases of the monitoring cycle.
         world.run_for(params.ping_period * 7);
@@ -118,6 +123,7 @@ fn r5_staggered_monitors_detect_crash_within_one_period() {
             world.crash(*node);
         }
         await_detection(&mut world, &gone);
+
         for took in first_accused(&world, &gone, crashed) {
             assert!(
                 took <= bound.as_secs_f64(),
@@ -131,10 +137,12 @@ fn r5_staggered_monitors_detect_crash_within_one_period() {
 fn r5_queued_dials_do_not_cause_accusations() {
     let mut world = World::new(Setup::new(40, 1));
     world.net.conditions.dial_delay = s(4);
+
     for node in 0..40 {
         world.start(node);
     }
     world.run_for(s(30));
+
     assert_eq!(world.correct().iter().map(|node| world.live_view(*node).len()).min(), Some(40));
     let accused = world
         .observations()
@@ -152,14 +160,17 @@ fn r5_dial_started_before_restart_does_not_cause_accusation() {
         let gone = turn;
         world.crash(gone);
         await_detection(&mut world, &[gone]);
-        // Peers keep dialling the Down member, retransmitting the initial packet after 1, 2 and 4
-        // s.
+
+        // Peers keep dialling the Down member, and retransmit the initial packet after 1, 2 and
+        // 4 s. Each turn restarts it at a different point of that schedule.
         world.run_for(s(3) + s(1) * turn as u32 / 6);
+
         let restarted = world.now();
         world.start(gone);
-        // Lower epochs belong to the previous incarnation; rebuttals have higher ones.
+        // Lower epochs belong to the previous run; rebuttals have higher ones.
         let epoch = world.member(gone).view().epoch();
         world.run_for(s(12));
+
         let accused: Vec<_> = world
             .observations_since(restarted)
             .iter()
@@ -180,19 +191,22 @@ fn r5_dial_started_before_restart_does_not_cause_accusation() {
 #[test]
 fn r7_push_reaches_all_members_without_digest_sync() {
     let mut world = converged(120, 23, 6);
+
     // Random pushes alone would miss one member in fifty.
-    for (gone, others) in [7, 30, 60, 90].into_iter().zip((116..=119).rev()) {
+    for (gone, survivors) in [7, 30, 60, 90].into_iter().zip((116..=119).rev()) {
         let crashed = world.now();
         world.crash(gone);
         await_detection(&mut world, &[gone]);
-        let accused: Vec<Mono> = world
+
+        let accused_at: Vec<Mono> = world
             .observations_since(crashed)
             .iter()
             .filter(|seen| matches!(seen.notice, Notification::Accused { .. }))
             .map(|seen| seen.at)
             .collect();
-        assert_eq!(accused.len(), others);
-        let last = accused[others - 1].since(accused[0]);
+        assert_eq!(accused_at.len(), survivors);
+
+        let last = accused_at[survivors - 1].since(accused_at[0]);
         // Twelve hops of at most 5 ms each. Waiting for a sync would take up to 400 ms.
         assert!(last.as_millis() <= 60, "last member was notified {last:?} after the first");
     }
@@ -205,10 +219,12 @@ fn r5_clock_skew_and_jumps_cause_no_removals() {
         world.skew(node, node as i64 * 1013 - 9000);
     }
     world.run_for(s(20));
+
     for node in 0..30 {
         world.skew(node, 5000 - node as i64 * 777);
     }
     world.crash(4);
+
     await_detection(&mut world, &[4]);
     assert_eq!(world.removals(Mono(0)), []);
 }
@@ -216,10 +232,12 @@ fn r5_clock_skew_and_jumps_cause_no_removals() {
 #[test]
 fn r1_simultaneous_crash_of_half_the_network_converges() {
     let mut world = converged(40, 23, 5);
+
     let gone: Vec<_> = (20..40).collect();
     for node in &gone {
         world.crash(*node);
     }
+
     world.converge_within(s(30));
     assert_eq!(world.removals(Mono(0)), []);
 }
@@ -231,17 +249,20 @@ fn r6_crashed_member_stays_down_as_network_grows() {
         world.start(node);
     }
     world.converge_within(s(30));
+
     world.crash(5);
     await_detection(&mut world, &[5]);
+
     for node in 10..30 {
         world.start(node);
     }
     world.converge_within(s(30));
+
     let since = world.now();
     world.run_for(s(30));
     assert!(world.has_converged(), "{}", world.explain());
     let revived = world.observations_since(since).iter().any(
-        |seen| matches!(seen.notice, ifrit_core::Notification::Up { member, .. } if member == world.id(5)),
+        |seen| matches!(seen.notice, Notification::Up { member, .. } if member == world.id(5)),
     );
     assert!(!revived);
 }
@@ -252,6 +273,7 @@ fn r5_loss_causes_no_removals() {
         let mut world = converged(30, 23, seed);
         world.net.conditions.loss_ppm = loss_ppm;
         world.run_for(s(120));
+
         assert_eq!(world.removals(Mono(0)), [], "{loss_ppm} ppm");
         assert_eq!(world.correct().iter().map(|node| world.live_view(*node).len()).min(), Some(30));
     }
@@ -262,24 +284,29 @@ fn r5_crash_is_detected_under_loss() {
     let mut world = converged(30, 23, 3);
     world.net.conditions.loss_ppm = 200_000;
     world.run_for(s(20));
+
     world.crash(7);
     let bound = world.params().detection * 2;
     let detected = world.run_until_condition(bound, |world| world.all_see(7, State::Down));
+
     assert!(detected.is_some(), "crash not detected within {bound:?}");
     assert_eq!(world.removals(Mono(0)), []);
 }
 
+/// The observer pauses just after it has received a false accusation.
 #[test]
 fn r4_resumed_observer_removes_no_members() {
     let mut world = converged(20, 7, 7);
     let attacker = world.along(0, 3, -1);
     let observer = (0..20).find(|node| ![3, attacker].contains(node)).unwrap();
+
     world.accuse_to_all(attacker, 3, 0);
     world.run_for(s(1) / 20);
     world.pause(observer, s(10));
     let paused = world.now();
     world.run_for(s(11));
     world.converge_within(s(60));
+
     let wrong: Vec<_> = world
         .removals(paused)
         .into_iter()
@@ -295,6 +322,7 @@ fn r4_member_wakes_on_time_after_pause() {
     let mut world = converged(12, 7, 1);
     world.pause(4, s(5));
     world.run_for(s(30));
+
     assert_eq!(
         world.member(4).counters().notifications.stalled,
         1,
@@ -305,45 +333,29 @@ fn r4_member_wakes_on_time_after_pause() {
 #[test]
 fn r4_mass_pause_causes_no_removals_by_paused_members() {
     let mut world = converged(20, 7, 8);
+
     let paused = world.now();
     for node in 0..10 {
         world.pause(node, s(10));
     }
     world.run_for(s(11));
     world.converge_within(s(60));
+
     let wrong: Vec<_> = world.removals(paused).into_iter().filter(|(_, by, _)| *by < 10).collect();
     assert_eq!(wrong, []);
 }
 
 #[test]
 fn r11_silent_member_does_not_slow_neighbours() {
-    #[derive(Debug)]
-    struct Silent;
-    impl ifrit_sim::world::Interceptor for Silent {
-        fn on_send(
-            &mut self,
-            _: &mut ifrit_sim::world::AdversaryCtx<'_>,
-            _: ifrit_core::MemberId,
-            _: ifrit_sim::world::Message<'_>,
-        ) -> bool {
-            false
-        }
-        fn on_receive(
-            &mut self,
-            _: &mut ifrit_sim::world::AdversaryCtx<'_>,
-            _: ifrit_core::MemberId,
-            _: ifrit_sim::world::Message<'_>,
-        ) -> bool {
-            false
-        }
-    }
-    let spread = |silent: bool| {
+    // Returns the time in which a new note reaches everybody else, and Δ.
+    let spread = |has_silent_member: bool| {
         let mut world = converged(20, 7, 9);
-        if silent {
+        if has_silent_member {
             world.corrupt(7, Box::new(Silent));
         }
+
         let tags = b"new".to_vec();
-        world.command(3, ifrit_core::Command::SetTags(tags.clone())).unwrap();
+        world.command(3, Command::SetTags(tags.clone())).unwrap();
         let knows =
             |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == tags);
         let took = world.run_until_condition(s(20), |world| {
@@ -351,8 +363,9 @@ fn r11_silent_member_does_not_slow_neighbours() {
         });
         (took.unwrap(), world.params().delta)
     };
+
     let (took, delta) = spread(true);
-    let without = spread(false).0;
+    let (without, _) = spread(false);
     assert!(took <= delta.max(without), "took {took:?}, but {without:?} without the silent member");
 }
 
@@ -366,12 +379,10 @@ fn r9_crash_is_detected_in_time_with_short_certificates() {
             world.renew_certificate(node, s(lifetime));
         }
         world.run_for(s(10));
+
         world.crash(4);
-        let known = |world: &World| world.all_see(4, State::Down);
-        let bound = world.params().detection;
-        assert!(
-            world.run_until_condition(bound, known).is_some(),
-            "certificate lifetime of {lifetime} s"
-        );
+        let is_down = |world: &World| world.all_see(4, State::Down);
+        let took = world.run_until_condition(world.params().detection, is_down);
+        assert!(took.is_some(), "certificate lifetime of {lifetime} s");
     }
 }

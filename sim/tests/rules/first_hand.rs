@@ -61,12 +61,14 @@ fn pause_without_gossip(step_ms: usize) {
         let mut world = converged(16, 7, offset);
         world.run_for(s(3));
         world.net.conditions.loss_ppm = 200_000;
+
         for victim in victims {
             world.corrupt(victim, Box::new(NoGossip));
             accuse(&mut world, victim);
         }
         world.crash(crashed);
         world.run_for(Duration::from_millis(offset));
+
         let patience = world.params().patience;
         for victim in victims {
             world.pause(victim, patience);
@@ -75,6 +77,7 @@ fn pause_without_gossip(step_ms: usize) {
         world.run_for(patience);
         world.net.conditions.member_loss_ppm.fill(0);
         world.run_for(world.params().detection);
+
         assert_eq!(reported_down(&world), [crashed].into(), "pause at {offset} ms");
         assert!(world.all_see(crashed, State::Down), "pause at {offset} ms");
         let is_skippable = |victim| world.member(5).view().is_skippable(&world.id(victim));
@@ -89,27 +92,34 @@ fn r29_member_that_stays_accused_is_reported_down_when_it_crashes() {
     accuse(&mut world, 0);
     world.run_for(s(30));
     assert!(world.all_see(0, State::Accused));
+
     world.crash(0);
     let is_down = |world: &World| world.all_see(0, State::Down);
     assert!(world.run_until_condition(world.params().detection, is_down).is_some());
 }
 
-fn newcomer_among_dead(live: usize, all: usize) {
-    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    for node in live..all {
+/// Crashes all but `live` of the members, and asserts that a newcomer lists exactly the survivors.
+fn newcomer_among_dead(live: usize, members: usize) {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(members, 1).rings(5) });
+    for node in live..members {
         world.crash(node);
     }
     world.converge_within(s(3600));
-    world.set_seeds(all, vec![0]);
+
+    let newcomer = members;
+    world.set_seeds(newcomer, vec![0]);
     let since = world.now();
-    world.start(all);
-    world.run_until_condition(s(10), |world| world.member(all).view().joined()).unwrap();
-    assert_eq!(world.live_view(all), (0..live).chain([all]).collect());
+    world.start(newcomer);
+    world.run_until_condition(s(10), |world| world.member(newcomer).view().joined()).unwrap();
+    assert_eq!(world.live_view(newcomer), (0..live).chain([newcomer]).collect());
     assert!(world.now().since(since) < s(5));
+
+    // No dead member is reported up later either.
     world.run_for(world.params().detection * 3);
     let is_up = |notice: &Notification| matches!(notice, Notification::Up { .. });
-    let seen = world.observations_since(since).iter();
-    assert_eq!(seen.filter(|seen| seen.observer == all && is_up(&seen.notice)).count(), live);
+    let observed = world.observations_since(since).iter();
+    let ups = observed.filter(|seen| seen.observer == newcomer && is_up(&seen.notice));
+    assert_eq!(ups.count(), live);
     assert!(world.has_converged(), "{}", world.explain());
 }
 
@@ -131,6 +141,7 @@ fn r30_members_that_cannot_reach_each_other_stay_live() {
         world.net.conditions.cut(20, other);
         world.net.conditions.cut(other, 20);
     }
+
     world.set_seeds(20, vec![0, 1, 2]);
     world.start(20);
     world.run_for(world.params().detection * 2);
@@ -141,11 +152,13 @@ fn r30_members_that_cannot_reach_each_other_stay_live() {
     world.crash(3);
     world.run_for(world.params().detection * 4);
     assert!(world.all_see(3, State::Down));
+
     world.restart(3);
     world.run_for(world.params().detection * 2);
     assert!(world.sees_live(20, 3));
 }
 
+/// A newcomer is cut off and paused just after it has learnt of a crashed member.
 #[test]
 fn r30_time_that_the_observer_was_frozen_lists_no_crashed_member() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(35) });
@@ -153,14 +166,19 @@ fn r30_time_that_the_observer_was_frozen_lists_no_crashed_member() {
     world.crash(3);
     world.start(12);
     world.run_until_condition(s(5), |world| world.member(12).view().known() == 13).unwrap();
+
     world.partition(&[vec![12]], false);
     world.run_for(s(1) / 2);
     world.pause(12, s(30));
     world.run_for(s(33));
     world.heal();
     world.run_for(s(30));
+
     let crashed = world.id(3);
-    let is_up = |notice: &Notification| matches!(notice, Notification::Up { member, .. } if *member == crashed);
+    let is_up = |notice: &Notification| match notice {
+        Notification::Up { member, .. } => *member == crashed,
+        _ => false,
+    };
     assert!(!world.observations().iter().any(|seen| is_up(&seen.notice)));
 }
 
@@ -174,7 +192,8 @@ impl Interceptor for Replayer {
     }
 
     fn on_send_packet(&mut self, ctx: &mut AdversaryCtx<'_>, to: SocketAddr, bytes: &[u8]) -> bool {
-        ctx.send_packet(to, self.0.get_or_insert_with(|| bytes.to_vec()).clone());
+        let first_answer = self.0.get_or_insert_with(|| bytes.to_vec());
+        ctx.send_packet(to, first_answer.clone());
         false
     }
 }
@@ -183,6 +202,7 @@ impl Interceptor for Replayer {
 fn r27_replayed_answer_passes_no_later_test() {
     let mut world = converged(12, 7, 1);
     world.corrupt(0, Box::new(Replayer::default()));
+
     accuse(&mut world, 0);
     world.run_for(world.params().detection);
     assert!(world.all_see(0, State::Down), "{}", world.explain());
@@ -192,19 +212,25 @@ fn r27_replayed_answer_passes_no_later_test() {
 /// member signs a note per second and is accused after each.
 fn reflected(members: usize) -> u64 {
     let mut world = converged(members, 35, 1);
-    let (attacker, victim) = (0, SocketAddr::from(([192, 0, 2, 1], 53)));
+    let attacker = 0;
+    let victim = SocketAddr::from(([192, 0, 2, 1], 53));
     world.mark_byzantine(attacker);
-    let (interval, start) = (world.params().ping_interval(), world.now());
+
+    let interval = world.params().ping_interval();
+    let start = world.now();
     while world.now() < start + interval * 4 {
         world.command(attacker, Command::SetAddrs(vec![victim])).unwrap();
         world.run_for(s(1) / 2);
+
         let ring = world.own_mask(attacker).unwrap().rings().next().unwrap();
         // A prompt rebuttal would cancel the tests before they start.
         world.pause(attacker, s(2) / 5);
         world.accuse_to_all(world.along(ring, attacker, -1), attacker, ring);
         world.run_for(s(1) / 2);
     }
-    let (bytes, elapsed) = (world.journal().packet_bytes_to(victim), world.now().since(start));
+
+    let bytes = world.journal().packet_bytes_to(victim);
+    let elapsed = world.now().since(start);
     // One test for each observer and interval, and the one at the start. A probe has 203 bytes.
     let tests = members as f64 * (elapsed.as_secs_f64() / interval.as_secs_f64() + 1.0);
     assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 203) as f64, "{bytes} bytes");
@@ -223,14 +249,17 @@ fn r27_transport_without_packets_joins_and_detects_crashes() {
     let mut world = World::converged(setup);
     world.start(30);
     world.converge_within(s(5));
+
     world.corrupt(0, Box::new(NoGossip));
     accuse(&mut world, 0);
     world.crash(1);
     world.run_for(world.params().detection * 2);
     assert_eq!(reported_down(&world), [1].into());
     assert!(world.all_see(1, State::Down));
-    let sent = |node| world.journal().packet_bytes_to(world.sees(2, node).unwrap().addrs[0]);
-    assert_eq!((0..=30).map(sent).sum::<u64>(), 0);
+
+    let packet_bytes =
+        |node| world.journal().packet_bytes_to(world.sees(2, node).unwrap().addrs[0]);
+    assert_eq!((0..=30).map(packet_bytes).sum::<u64>(), 0);
 }
 
 /// An event loop that has not been taught about packets.
@@ -250,10 +279,12 @@ fn r27_loop_that_ignores_packets_is_told() {
         if ignores {
             world.corrupt(3, Box::new(IgnoresPackets));
         }
+
         world.start(3);
         world.run_for(s(20));
-        let mut seen = world.observations_since(Mono(0)).iter();
-        let is_told = seen.any(|seen| seen.notice == Notification::Unreported(Unreported::Packet));
+
+        let warning = Notification::Unreported(Unreported::Packet);
+        let is_told = world.observations_since(Mono(0)).iter().any(|seen| seen.notice == warning);
         assert_eq!(is_told, ignores);
     }
 }
@@ -263,11 +294,13 @@ fn r29_restarted_member_stays_up_although_its_new_note_is_withheld() {
     let mut world = converged(12, 7, 1);
     let (observer, victim) = (1, 0);
     let run = world.sees(observer, victim).unwrap().run;
+
     world.corrupt(victim, Box::new(NoGossip));
     world.restart(victim);
     world.run_for(s(1));
     accuse(&mut world, victim);
     world.run_for(world.params().detection);
+
     assert_eq!(world.sees(observer, victim).unwrap().run, run, "gossip should have failed");
     assert!(!reported_down(&world).contains(&victim));
 }
@@ -277,9 +310,11 @@ fn r30_new_run_is_not_listed_under_the_note_of_the_previous_one() {
     let mut world = converged(12, 7, 1);
     world.crash(0);
     world.run_until_condition(s(20), |world| world.all_see(0, State::Down)).unwrap();
+
     world.corrupt(0, Box::new(NoGossip));
     world.start(0);
     world.run_for(world.params().detection);
+
     assert!(!world.linked(0).is_empty() && world.all_see(0, State::Down), "{}", world.explain());
 }
 
@@ -291,12 +326,14 @@ fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
     world.mark_byzantine(attacker);
     let notes = [100, 200, 300, 400].map(|above| world.note(victim, above, |_| {}));
     world.crash(victim);
+
     for note in notes {
         world.run_until_condition(s(30), |world| world.all_see(victim, State::Accused)).unwrap();
         world.run_for(s(1));
         world.send_records_to_all(attacker, &[Bundle::of(world.id(victim)).note(&note)]);
         world.run_for(s(1) / 10);
     }
+
     let is_down = |world: &World| world.all_see(victim, State::Down);
     assert!(world.run_until_condition(world.params().detection, is_down).is_some());
 }
@@ -305,18 +342,22 @@ fn r17_withheld_notes_delay_a_detection_by_at_most_one_bound_each() {
 fn r29_one_bad_link_changes_no_other_view() {
     for is_two_way in [false, true] {
         let mut world = converged(12, 7, 1);
-        let (a, b) = (0, world.along(0, 0, 1));
+        let monitor = 0;
+        let successor = world.along(0, monitor, 1);
+
         for _ in 0..5 {
-            world.net.conditions.cut(b, a);
+            world.net.conditions.cut(successor, monitor);
             if is_two_way {
-                world.net.conditions.cut(a, b);
+                world.net.conditions.cut(monitor, successor);
             }
             world.run_for(s(30));
             world.heal();
             world.run_for(s(10));
         }
-        assert!(world.member(a).counters().accusations > 0);
-        for seen in world.observations().iter().filter(|seen| ![a, b].contains(&seen.observer)) {
+
+        assert!(world.member(monitor).counters().accusations > 0);
+        let is_bystander = |observer: usize| ![monitor, successor].contains(&observer);
+        for seen in world.observations().iter().filter(|seen| is_bystander(seen.observer)) {
             assert!(seen.notice.liveness().is_none_or(|(_, is_live)| is_live), "{seen:?}");
         }
     }
@@ -329,7 +370,7 @@ fn r38_tolerated_pause_and_loss_end_no_link() {
     world.net.conditions.loss_ppm = 200_000;
 
     let links =
-        |world: &World| (0..6).map(|it| world.member(it).view().links().count()).sum::<usize>();
+        |world: &World| (0..6).map(|node| world.member(node).view().links().count()).sum::<usize>();
     let before = links(&world);
     for round in 0..12 {
         world.pause(round % 6, world.params().patience);

@@ -12,7 +12,8 @@ fn changes(world: &World, subject: usize, since: Mono) -> usize {
     let id = world.id(subject);
     let mut max_count = 0;
     for observer in world.correct().into_iter().filter(|node| *node != subject) {
-        let (mut live, mut count) = (true, 0);
+        let mut was_live = true;
+        let mut count = 0;
         for seen in world.observations_since(since).iter().filter(|seen| seen.observer == observer)
         {
             let is_live = match &seen.notice {
@@ -20,8 +21,8 @@ fn changes(world: &World, subject: usize, since: Mono) -> usize {
                 Notification::Down { member, .. } if *member == id => false,
                 _ => continue,
             };
-            count += usize::from(is_live != live);
-            live = is_live;
+            count += usize::from(is_live != was_live);
+            was_live = is_live;
         }
         max_count = max_count.max(count);
     }
@@ -30,8 +31,9 @@ fn changes(world: &World, subject: usize, since: Mono) -> usize {
 
 /// Returns the removals in which both observer and subject are healthy.
 fn healthy_removals(world: &World, since: Mono, unhealthy: &[usize]) -> Vec<(Mono, usize, usize)> {
-    let healthy = |node: &usize| !unhealthy.contains(node);
-    world.removals(since).into_iter().filter(|(_, by, of)| healthy(by) && healthy(of)).collect()
+    let is_healthy = |node: &usize| !unhealthy.contains(node);
+    let removals = world.removals(since).into_iter();
+    removals.filter(|(_, observer, subject)| is_healthy(observer) && is_healthy(subject)).collect()
 }
 
 #[test]
@@ -40,10 +42,12 @@ fn r31_lossy_member_goes_down_at_most_once() {
     for (members, seed) in [(20, 1), (50, 2), (100, 3)] {
         let mut world = converged(members, 23, seed);
         let start = world.now();
+
         world.net.conditions.member_loss_ppm[7] = 800_000;
         world.run_for(s(300));
         world.net.conditions.member_loss_ppm[7] = 0;
         world.run_for(s(60));
+
         assert_eq!(healthy_removals(&world, start, &[7]), [], "{members} members");
         assert!(world.all_see(7, State::Live), "{}", world.explain());
         assert!(changes(&world, 7, start) <= 2, "{members} members");
@@ -55,6 +59,7 @@ fn r31_member_that_comes_and_goes_is_reported_each_time() {
     for members in [3, 4, 5, 9, 24] {
         let mut world = converged(members, 23, members as u64);
         let start = world.now();
+
         for round in 0..4 {
             world.partition(&[vec![1]], true);
             world.run_for(s(20));
@@ -74,9 +79,12 @@ fn r31_member_that_comes_and_goes_is_reported_each_time() {
 fn r31_explanation_tells_when_a_member_goes_down_and_returns() {
     let mut world = converged(12, 7, 1);
     let explain = |world: &World| world.member(0).view().explain(&world.id(1)).unwrap();
+
     for _ in 0..2 {
         world.net.conditions.member_loss_ppm[1] = 1_000_000;
         world.run_until_condition(s(30), |world| explain(world).down_at.is_some()).unwrap();
+
+        // The member is still only accused just before the predicted time, and down just after it.
         let accused = explain(&world);
         let remaining = accused.down_at.unwrap().since(world.clocks(0).mono);
         world.run_for(remaining - world.params().ping_timeout);
@@ -109,6 +117,7 @@ fn r31_members_return_after_each_network_outage() {
 fn r31_accusations_alone_cause_no_flapping() {
     let mut world = converged(20, 7, 4);
     let attackers: Vec<_> = (0..5).map(|ring| (ring, world.along(ring, 3, -1))).collect();
+
     // With more than t accusers the victim must rebut forever (R17).
     for _ in 0..60 {
         for (ring, attacker) in &attackers {
@@ -117,6 +126,7 @@ fn r31_accusations_alone_cause_no_flapping() {
         }
         world.run_for(s(1));
     }
+
     assert_eq!(changes(&world, 3, Mono(0)), 0);
     world.converge_within(s(10));
 }
@@ -124,7 +134,7 @@ fn r31_accusations_alone_cause_no_flapping() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r31_members_return_after_each_heal_and_restart() {
-    let halves = |n: usize| vec![(0..n / 2).collect::<Vec<_>>()];
+    let halves = |members: usize| vec![(0..members / 2).collect::<Vec<_>>()];
     let cases = [
         (2, 3, halves(2)),
         (3, 3, vec![vec![0]]),
@@ -133,21 +143,25 @@ fn r31_members_return_after_each_heal_and_restart() {
         (20, 9, vec![vec![0, 1, 2]]),
         (20, 9, vec![vec![5]]),
     ];
+
     for (seed, (members, rings, groups)) in (1..).zip(cases) {
-        for (oneway, cut) in [(false, 5), (false, 40), (true, 5), (true, 40)] {
+        for (oneway, seconds) in [(false, 5), (false, 40), (true, 5), (true, 40)] {
             let mut world = converged(members, rings, seed);
             world.partition(&groups, oneway);
-            world.run_for(s(cut));
+            world.run_for(s(seconds));
+
             world.heal();
             world.run_for(s(25));
-            assert!(world.has_converged(), "{groups:?} {oneway} {cut}: {}", world.explain());
+            assert!(world.has_converged(), "{groups:?} {oneway} {seconds}: {}", world.explain());
         }
     }
+
     let mut world = converged(20, 9, 9);
     for _ in 0..3 {
         world.crash(4);
         world.run_for(s(8));
         assert!(world.all_see(4, State::Down));
+
         world.restart(4);
         world.run_for(s(8));
         assert!(world.all_see(4, State::Live));
@@ -164,16 +178,20 @@ impl Interceptor for MuteTo {
     }
 }
 
+/// A member's connectivity recovers, but six of its successors no longer respond to its pings.
 #[test]
 fn r31_selectively_mute_attackers_do_not_block_recovery() {
     let mut world = converged(40, 23, 5);
-    let (unhealthy, id) = (7, world.id(7));
+    let unhealthy = 7;
+    let id = world.id(unhealthy);
     world.net.conditions.member_loss_ppm[unhealthy] = 800_000;
     world.run_for(s(60));
+
     for ring in 0..6 {
         world.corrupt(world.along(ring, unhealthy, 1), Box::new(MuteTo(id)));
     }
     world.net.conditions.member_loss_ppm[unhealthy] = 0;
     world.run_for(s(60));
+
     assert!(world.all_see(unhealthy, State::Live), "{}", world.explain());
 }

@@ -9,7 +9,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, announce, read_records, redirect, want},
-    world::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message, Observation},
 };
 use std::{net::SocketAddr, time::Duration};
 
@@ -18,14 +18,11 @@ fn r16_hundred_members_join_through_one_seed() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
+
     assert_eq!(world.removals(Mono(0)), []);
-    let joined =
-        |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Joined { .. });
-    assert_eq!(
-        world.observations().iter().filter(joined).count(),
-        100,
-        "each member should join exactly once"
-    );
+    let is_join = |seen: &&Observation| matches!(seen.notice, Notification::Joined { .. });
+    let joins = world.observations().iter().filter(is_join).count();
+    assert_eq!(joins, 100, "each member should join exactly once");
 }
 
 /// Returns a world in which 100 members have joined concurrently through one seed.
@@ -41,9 +38,11 @@ fn r16_bootstrap_load_is_spread_across_members() {
     let mut world = booted();
     // The cost of a join includes the links that are opened at their first ping (R5).
     world.run_for(world.params().ping_interval());
+
     let mean = (0..100).map(|node| world.sent(node)).sum::<u64>() / 100;
     assert!(world.sent(0) < 6 * mean, "seed sent {} bytes, mean is {mean}", world.sent(0));
-    // R7: duplicates occur only in the greeting on a new link, once per link.
+
+    // Duplicates occur only in the greeting on a new link, once per link (R7).
     let duplicates =
         (0..100).map(|node| world.member(node).counters().duplicates).sum::<u64>() / 100;
     assert!(duplicates < 75, "{duplicates} duplicate records per member");
@@ -60,9 +59,9 @@ fn r13_syncs_are_deferred_while_records_arrive() {
 #[test]
 fn r16_successors_in_partial_view_are_not_dialled() {
     let world = booted();
-    let count = |of: &dyn Fn(usize) -> usize| (0..100).map(of).sum::<usize>();
-    let links = count(&|node| world.linked(node).len());
-    let needed = count(&|node| world.member(node).view().neighbours().count());
+    let links: usize = (0..100).map(|node| world.linked(node).len()).sum();
+    let needed: usize = (0..100).map(|node| world.member(node).view().neighbours().count()).sum();
+
     // The surplus consists of links to contacts, and of links dialled early by members whose views
     // grew slowly.
     assert!(
@@ -77,13 +76,17 @@ fn r5_mutual_successors_dial_only_once() {
     let mut world = World::bootstrap(Setup::new(7, 1));
     world.converge_within(s(10));
     world.run_for(s(10));
-    for (one, other) in (0..7).flat_map(|one| (0..one).map(move |other| (one, other))) {
-        assert!(world.linked(one).contains(&other), "{one} and {other} should have a link");
-        let dials = world.journal().dials(one, other) + world.journal().dials(other, one);
-        assert!(dials <= 1, "{one} and {other} dialled {dials} times");
+
+    for node in 0..7 {
+        for peer in 0..node {
+            assert!(world.linked(node).contains(&peer), "{node} and {peer} should have a link");
+            let dials = world.journal().dials(node, peer) + world.journal().dials(peer, node);
+            assert!(dials <= 1, "{node} and {peer} dialled {dials} times");
+        }
     }
 }
 
+/// The member advertises no address or a wrong one, and has the lowest or the highest id.
 #[test]
 fn r5_unreachable_member_dials_out() {
     for addrs in [vec![], vec![SocketAddr::from(([10, 9, 9, 9], 7000))]] {
@@ -92,12 +95,14 @@ fn r5_unreachable_member_dials_out() {
             for node in 0..7 {
                 world.start(node);
             }
-            let ids = || (1..7).map(|node| (world.id(node), node));
-            let (_, hidden) =
-                if is_highest { ids().max() } else { ids().min() }.expect("range is not empty");
+
+            let by_id = (1..7).map(|node| (world.id(node), node));
+            let extreme = if is_highest { by_id.max() } else { by_id.min() };
+            let (_, hidden) = extreme.expect("range is not empty");
             world.command(hidden, Command::SetAddrs(addrs.clone())).expect("command is accepted");
             world.converge_within(s(10));
             world.run_for(s(10));
+
             assert_eq!(world.linked(hidden).len(), 6, "{addrs:?}");
             assert_eq!(world.removals(Mono(0)), []);
         }
@@ -127,6 +132,7 @@ fn r16_small_networks_converge() {
         for (rings, seed) in [(3, 1), (23, 2)] {
             let mut world = converged(members, rings, seed);
             world.run_for(s(20));
+
             assert!(
                 world.has_converged(),
                 "{members} members, {rings} rings:\n{}",
@@ -143,12 +149,14 @@ fn r16_member_joins_when_seed_starts_late() {
     world.start(1);
     world.start(2);
     world.run_for(s(30));
+
     assert!(!world.member(1).view().joined(), "member should not join without a seed");
     let reported = world
         .observations()
         .iter()
         .any(|seen| matches!(seen.notice, Notification::SeedsUnreachable));
     assert!(reported, "unreachable seeds should be reported");
+
     world.start(0);
     world.converge_within(s(90));
 }
@@ -157,6 +165,7 @@ fn r16_member_joins_when_seed_starts_late() {
 fn r16_unconfirmed_member_keeps_trying_other_seeds() {
     let mut world = World::new(Setup::new(4, 1).rings(7));
     world.start(0);
+
     world.set_seeds(3, vec![0, 1, 2]);
     world.start(3);
     let joined = world.run_until_condition(s(60), |world| world.member(3).view().joined());
@@ -164,6 +173,7 @@ fn r16_unconfirmed_member_keeps_trying_other_seeds() {
         joined.is_some() && world.member(3).view().unconfirmed(),
         "one contact out of three may be Byzantine"
     );
+
     world.start(1);
     world.start(2);
     let confirmed = world.run_until_condition(s(90), |world| !world.member(3).view().unconfirmed());
@@ -172,23 +182,29 @@ fn r16_unconfirmed_member_keeps_trying_other_seeds() {
 
 /// Dials the target members and requests all records from them 20 times per second.
 #[derive(Debug)]
-struct GreedyRequester(Vec<MemberId>, Vec<MemberId>);
+struct GreedyRequester {
+    /// The members whose records are requested.
+    wanted: Vec<MemberId>,
+    targets: Vec<MemberId>,
+}
 
 impl Interceptor for GreedyRequester {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + s(1) / 20);
-        let everything = want(&self.0);
-        let ask = WalkRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
-        let differs = [&[FRAME_WALK_REQUEST][..], &ask.encode()].concat();
-        for to in self.1.iter().copied() {
-            match ctx.peers.contains(&to) {
-                true => {
-                    ctx.send_frame(to, Lane::Sync, differs.clone());
-                    for _ in 0..4 {
-                        ctx.send_frame(to, Lane::Records, everything.clone());
-                    }
+
+        let everything = want(&self.wanted);
+        // A made-up digest differs from that of any view.
+        let walk = WalkRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
+        let walk_frame = [&[FRAME_WALK_REQUEST][..], &walk.encode()].concat();
+
+        for to in self.targets.iter().copied() {
+            if ctx.peers.contains(&to) {
+                ctx.send_frame(to, Lane::Sync, walk_frame.clone());
+                for _ in 0..4 {
+                    ctx.send_frame(to, Lane::Records, everything.clone());
                 }
-                false => ctx.dial(to),
+            } else {
+                ctx.dial(to);
             }
         }
     }
@@ -199,17 +215,20 @@ fn r16_request_flood_does_not_delay_newcomer_for_long() {
     let mut unconfirmed = 0;
     for seed in 1..=2 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, seed) }.rings(9));
-        let all: Vec<_> = (0..40).map(|node| world.id(node)).collect();
+        let wanted: Vec<_> = (0..40).map(|node| world.id(node)).collect();
         let contacts = [1, 2, 3, 4, 5];
         let targets: Vec<_> = contacts.iter().map(|node| world.id(*node)).collect();
         for attacker in 10..14 {
-            world.corrupt(attacker, Box::new(GreedyRequester(all.clone(), targets.clone())));
+            let requester = GreedyRequester { wanted: wanted.clone(), targets: targets.clone() };
+            world.corrupt(attacker, Box::new(requester));
         }
         world.run_for(s(2));
+
         world.set_seeds(40, contacts.to_vec());
         world.start(40);
-        let joins = |world: &World| world.member(40).view().joined();
-        assert!(world.run_until_condition(s(2), joins).is_some(), "seed {seed}");
+        let has_joined = |world: &World| world.member(40).view().joined();
+        assert!(world.run_until_condition(s(2), has_joined).is_some(), "seed {seed}");
+
         // The redirect targets have already sent their records, so the remaining difference is
         // small enough to be served despite the flood.
         let is_confirmed = |world: &World| !world.member(40).view().unconfirmed();
@@ -217,19 +236,23 @@ fn r16_request_flood_does_not_delay_newcomer_for_long() {
         assert!(world.run_until_condition(s(2), is_confirmed).is_some(), "seed {seed}");
         world.converge_within(s(10));
     }
+
     assert!(unconfirmed > 0, "contacts should have been overloaded");
 }
 
 /// Sends a redirect to the given members on the given lane during every sync.
 #[derive(Debug)]
-struct Redirector(Lane, Vec<MemberId>);
+struct Redirector {
+    lane: Lane,
+    named: Vec<MemberId>,
+}
 
 impl Interceptor for Redirector {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         if let Message::Frame(_, frame) = message
             && frame.first() == Some(&FRAME_WALK_RESPONSE)
         {
-            ctx.send_frame(to, self.0, redirect(&self.1, 7));
+            ctx.send_frame(to, self.lane, redirect(&self.named, 7));
         }
         true
     }
@@ -241,14 +264,14 @@ fn r16_known_contacts_count_even_if_named_in_redirect() {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (attacker, newcomer, others) = (1, 8, [2, 3]);
         world.mark_byzantine(attacker);
-        world.corrupt(
-            attacker,
-            Box::new(Redirector(Lane::Records, others.map(|other| world.id(other)).to_vec())),
-        );
+        let named = others.map(|other| world.id(other)).to_vec();
+        world.corrupt(attacker, Box::new(Redirector { lane: Lane::Records, named }));
+
         // Slow down the other contacts, so that the Byzantine member responds first.
         for other in &others {
             world.net.conditions.member_delay[*other] = s(1) / 5;
         }
+
         world.set_seeds(newcomer, vec![attacker, 2, 3, 4]);
         world.start(newcomer);
         let confirmed = world.run_until_condition(s(30), |world| {
@@ -271,18 +294,19 @@ fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 5, ..Setup::new(40, seed) });
         let (attackers, newcomer) = (40..44, 44);
+
         // From the newcomer's perspective, the attackers know only each other.
         for attacker in attackers.clone() {
-            world.set_seeds(
-                attacker,
-                attackers.clone().filter(|other| *other != attacker).collect(),
-            );
+            let accomplices = attackers.clone().filter(|other| *other != attacker).collect();
+            world.set_seeds(attacker, accomplices);
             world.start(attacker);
         }
         world.run_for(s(10));
+
         world.set_seeds(newcomer, vec![40, 41, 42]);
         world.start(newcomer);
         world.run_for(s(60));
+
         let is_unconfirmed = |world: &World| world.member(newcomer).view().unconfirmed();
         assert!(is_unconfirmed(&world), "seed {seed}: all three contacts may be Byzantine");
         assert!(
@@ -296,17 +320,14 @@ fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
         world.restart(newcomer);
         world.run_for(s(60));
         assert!(is_unconfirmed(&world), "seed {seed}");
+
         assign_contacts(&mut world, newcomer, &[41, 3, 9, 17, 22, 30], 44);
-        assert!(
-            world.run_until_condition(s(20), |world| !is_unconfirmed(world)).is_some(),
-            "seed {seed}"
-        );
+        let confirmed = world.run_until_condition(s(20), |world| !is_unconfirmed(world));
+        assert!(confirmed.is_some(), "seed {seed}");
+
         let is_known = |world: &World| (0..40).all(|other| world.sees_live(other, newcomer));
-        assert!(
-            world.run_until_condition(s(20), is_known).is_some(),
-            "seed {seed}: {}",
-            world.explain()
-        );
+        let known = world.run_until_condition(s(20), is_known);
+        assert!(known.is_some(), "seed {seed}: {}", world.explain());
     }
 }
 
@@ -317,10 +338,12 @@ fn r16_majority_of_small_network_confirms_join() {
         world.start_leaving(gone);
     }
     world.run_for(s(5));
+
     world.set_seeds(40, vec![0, 1, 2]);
     world.start(40);
     world.run_for(s(10));
     assert!(world.member(40).view().unconfirmed(), "network may be larger than the view");
+
     assign_contacts(&mut world, 40, &[0, 1, 2], 5);
     let confirmed =
         world.run_until_condition(s(10), |world| !world.member(40).view().unconfirmed());
@@ -334,9 +357,11 @@ fn r16_remembered_members_are_not_live_after_lone_restart() {
     for member in 0..4 {
         world.crash(member);
     }
+
     let before = world.now();
     world.restart(1);
     world.run_for(s(60));
+
     let remembers =
         |world: &World| [0, 2, 3].map(|other| world.sees(1, other).map(|seen| seen.state));
     assert!(!world.member(1).view().joined());
@@ -344,11 +369,13 @@ fn r16_remembered_members_are_not_live_after_lone_restart() {
         (remembers(&world), world.member(1).view().live()),
         ([Some(State::Remembered); 3], 1)
     );
+
     // None of the other members has checked in with the CA recently.
     assign_contacts(&mut world, 1, &[], 0);
     let are_down = |world: &World| remembers(world) == [Some(State::Down); 3];
     assert!(world.run_until_condition(s(60), are_down).is_some(), "{:?}", remembers(&world));
     assert!(world.member(1).view().joined());
+
     let notices: Vec<_> =
         world.observations_since(before).iter().map(|seen| (seen.at, &seen.notice)).collect();
     assert!(
@@ -363,6 +390,7 @@ fn r16_newcomer_never_sees_previously_crashed_member_live() {
     let (gone, newcomer) = (3, 12);
     world.crash(gone);
     world.run_for(s(15));
+
     let before = world.now();
     world.set_seeds(newcomer, vec![1, 5]);
     world.start(newcomer);
@@ -373,30 +401,30 @@ fn r16_newcomer_never_sees_previously_crashed_member_live() {
         assert!(world.now().since(before) < s(30), "{}", world.explain());
         world.run_for(s(1) / 50);
     }
-    let id = world.id(gone);
-    let ups =
-        |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Up { .. });
-    let up: Vec<_> = world
+
+    let reported_up: Vec<_> = world
         .observations_since(before)
         .iter()
-        .filter(ups)
+        .filter(|seen| matches!(seen.notice, Notification::Up { .. }))
         .filter_map(|seen| seen.notice.subject())
         .collect();
-    assert!(!up.contains(&id) && up.contains(&world.id(7)));
+    assert!(!reported_up.contains(&world.id(gone)) && reported_up.contains(&world.id(7)));
 }
 
 #[test]
 fn r16_member_with_dead_contacts_joins_via_inbound_links() {
     for seed in 1..=3 {
         let mut world = converged(8, 7, seed);
-        let (member, only) = (3, 5);
+        let (member, only_seed) = (3, 5);
         world.run_for(s(10));
         world.crash(member);
-        world.crash(only);
+        world.crash(only_seed);
         world.run_for(s(10));
-        world.set_seeds(member, vec![only]);
+
+        world.set_seeds(member, vec![only_seed]);
         let disk = PersistedState { records: Vec::new(), ..world.disk(member) };
         world.restart_with_disk(member, disk);
+
         let joined =
             world.run_until_condition(s(120), |world| world.member(member).view().joined());
         assert!(joined.is_some(), "seed {seed}");
@@ -404,6 +432,7 @@ fn r16_member_with_dead_contacts_joins_via_inbound_links() {
             world.member(member).view().unconfirmed(),
             "seed {seed}: inbound peers may be Byzantine"
         );
+
         world.run_for(s(10));
         assert!(world.has_converged(), "seed {seed}: {}", world.explain());
     }
@@ -416,40 +445,44 @@ fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
     for (seed, by_disk) in [(1, true), (2, true), (1, false), (2, false)] {
         let mut world = converged(8, 7, seed);
         world.run_for(s(10));
+
         let (member, gone) = (3, [5, 6]);
         for node in gone.into_iter().chain([member]) {
             world.crash(node);
         }
         world.run_for(s(1) / 10);
+
         if by_disk {
             world.restart(member);
         } else {
             world.set_seeds(member, vec![1, 5, 6]);
-            world.restart_with_disk(
-                member,
-                PersistedState { records: Vec::new(), ..world.disk(member) },
-            );
+            let disk = PersistedState { records: Vec::new(), ..world.disk(member) };
+            world.restart_with_disk(member, disk);
         }
-        let patience = world.member(member).view().params().delta * 4 + s(1);
-        let joined =
-            world.run_until_condition(patience, |world| world.member(member).view().joined());
+
+        let limit = world.member(member).view().params().delta * 4 + s(1);
+        let joined = world.run_until_condition(limit, |world| world.member(member).view().joined());
         assert!(joined.is_some(), "seed {seed}, contacts from disk: {by_disk}");
     }
 }
 
+/// Only a redirect on the records lane names new contacts.
 #[test]
 fn r16_members_named_in_sync_are_not_dialled_as_contacts() {
     let dials = |lane| {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 1).rings(7) });
         let (newcomer, named) = (8, [4, 5]);
-        world.corrupt(1, Box::new(Redirector(lane, named.map(|other| world.id(other)).to_vec())));
+        let ids = named.map(|other| world.id(other)).to_vec();
+        world.corrupt(1, Box::new(Redirector { lane, named: ids }));
         world.crash(2);
+
         world.set_seeds(newcomer, vec![1, 2]);
         world.start(newcomer);
         world.run_for(s(2));
         assert!(!world.member(newcomer).view().joined(), "newcomer should wait for its other seed");
         named.map(|other| world.journal().dials(newcomer, other))
     };
+
     assert_eq!(
         dials(Lane::Records),
         [1, 1],
@@ -472,19 +505,23 @@ impl Interceptor for DropFrom {
 fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
-        let (newcomer, only) = (8, 5);
-        world.corrupt(only, Box::new(DropFrom(world.id(newcomer))));
-        world.set_seeds(newcomer, vec![only]);
+        let (newcomer, only_seed) = (8, 5);
+        world.corrupt(only_seed, Box::new(DropFrom(world.id(newcomer))));
+        world.set_seeds(newcomer, vec![only_seed]);
         world.start(newcomer);
         world.run_until_condition(s(5), |world| !world.linked(newcomer).is_empty()).unwrap();
+
+        // The seed introduces two members, and crashes before the sync is complete.
         let bundles = [1, 2].map(|other| {
-            let (id, view) = (world.id(other), world.member(only).view());
+            let id = world.id(other);
+            let view = world.member(only_seed).view();
             let bundle = Bundle::of(id).certificate(world.certificate(other));
             Bundle { note: view.note(&id).map(<[u8]>::to_vec), ..bundle }
         });
-        world.send_records(only, newcomer, &bundles);
+        world.send_records(only_seed, newcomer, &bundles);
         world.run_for(s(1) / 20);
-        world.crash(only);
+        world.crash(only_seed);
+
         let joined =
             world.run_until_condition(s(120), |world| world.member(newcomer).view().joined());
         assert!(joined.is_some(), "seed {seed}");
@@ -492,6 +529,7 @@ fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
             world.member(newcomer).view().unconfirmed(),
             "seed {seed}: the learnt members may be Byzantine"
         );
+
         world.run_for(s(20));
         assert_eq!(world.live_view(newcomer).len(), 8, "seed {seed}: {}", world.explain());
     }
@@ -516,13 +554,11 @@ fn r16_contact_counts_only_after_sending_announced_records() {
     world.start(12);
     world.run_for(world.params().delta * 20);
     assert!(!world.member(12).view().joined(), "joined with {:?}", world.live_view(12));
+
     world.set_seeds(12, vec![3, 5]);
     world.restart(12);
-    assert!(
-        world.run_until_condition(s(20), World::has_converged).is_some(),
-        "{}",
-        world.explain()
-    );
+    let took = world.run_until_condition(s(20), World::has_converged);
+    assert!(took.is_some(), "{}", world.explain());
 }
 
 #[test]
@@ -539,13 +575,16 @@ fn same_seed_gives_identical_run() {
         let setup = Setup { loss_ppm: 100_000, ..Setup::new(20, seed).rings(7) };
         let mut world = World::bootstrap(setup);
         world.run_for(s(10));
+
         world.crash(3);
         world.pause(4, s(2));
         world.run_for(s(10));
         world.restart(3);
         world.run_for(s(10));
+
         (world.digest(), world.journal().events_handled(), world.observations().len())
     };
+
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));
 }
@@ -562,6 +601,7 @@ impl Interceptor for Bursts {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         self.sent = (self.sent + 1) % 32;
         ctx.send_frame(self.to, Lane::Records, announce(&[MemberId([self.sent; 32])], 1));
+
         let pause = if self.sent == 0 {
             self.delta / 8 + Duration::from_millis(1)
         } else {
@@ -574,39 +614,45 @@ impl Interceptor for Bursts {
 #[test]
 fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
     for seed in 1..6 {
-        let all = 40;
-        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, seed).rings(5) });
+        let members = 40;
+        let newcomer = members;
+        let mut world =
+            World::converged(Setup { newcomers: 1, ..Setup::new(members, seed).rings(5) });
         let delta = world.params().delta;
-        world.corrupt(0, Box::new(Bursts { to: world.id(all), delta, sent: 0 }));
+        world.corrupt(0, Box::new(Bursts { to: world.id(newcomer), delta, sent: 0 }));
+
         // The other contacts respond after the first burst has begun.
         for contact in 1..10 {
             world.pause(contact, delta / 4);
         }
-        world.set_seeds(all, (0..10).collect());
-        world.start(all);
+
+        world.set_seeds(newcomer, (0..10).collect());
+        world.start(newcomer);
         world.run_for(delta * 5);
-        assert!(world.member(all).view().joined(), "seed {seed}");
+        assert!(world.member(newcomer).view().joined(), "seed {seed}");
     }
 }
 
 #[test]
 fn r16_made_up_announcements_do_not_delay_a_restart() {
-    let (mut world, member) = (converged(6, 35, 1), 5);
+    let mut world = converged(6, 35, 1);
+    let member = 5;
     world.run_for(s(20));
     world.restart(member);
-    let (began, mut attacker, mut announced) = (world.now(), None, 0);
+
+    // The member's first peer announces unknown members for as long as the join lasts.
+    let began = world.now();
+    let mut attacker = None;
+    let mut announced = 0;
     while !world.member(member).view().joined() {
         attacker = attacker.or_else(|| world.linked(member).into_iter().next());
         if let Some(attacker) = attacker {
             announced += 1;
-            world.inject_frame(
-                attacker,
-                member,
-                Lane::Records,
-                &announce(&[MemberId([(announced % 200) as u8; 32])], 0),
-            );
+            let made_up = MemberId([(announced % 200) as u8; 32]);
+            world.inject_frame(attacker, member, Lane::Records, &announce(&[made_up], 0));
         }
         world.run_for(s(1) / 500);
     }
+
     assert!(announced > 0 && world.now().since(began) < world.params().delta, "{announced}");
 }

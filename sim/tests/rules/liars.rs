@@ -9,11 +9,13 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message},
 };
 
+/// Makes `attackers` follow the strategy with the given name.
 fn start_attack(world: &mut World, name: &str, attackers: &[usize]) {
     // A lower attack rate speeds up the test. The strategy tests use the full rate.
-    let params = strategy(name).unwrap().params;
-    let slow = params.iter().any(|(key, ..)| *key == "every").then_some("every = \"1s\"");
-    let params = toml::from_str(slow.unwrap_or_default()).unwrap();
+    let known_params = strategy(name).unwrap().params;
+    let has_rate = known_params.iter().any(|(key, ..)| *key == "every");
+    let params = toml::from_str(if has_rate { "every = \"1s\"" } else { "" }).unwrap();
+
     world.corrupt_all(strategy(name).unwrap(), attackers, &params).unwrap();
 }
 
@@ -23,36 +25,50 @@ fn r1_chain_accuser_removes_no_members() {
     for (members, rings, seed) in [(20, 7, 1), (50, 23, 2)] {
         let mut world = converged(members, rings, seed);
         let attacker = 5;
-        let direct: Vec<_> =
+        let successors: Vec<_> =
             (0..rings).map(|ring| world.id(world.along(ring, attacker, 1))).collect();
+
         let since = world.now();
         start_attack(&mut world, "chain-accuser", &[attacker]);
         world.run_for(s(10));
+
         assert_eq!(world.removals(Mono(0)), [], "{members} members");
         for seen in world.observations_since(since) {
             if let Notification::Accused { accusation } = &seen.notice {
                 let ring = usize::from(accusation.ring);
                 assert_eq!(
-                    accusation.accused, direct[ring],
+                    accusation.accused, successors[ring],
                     "only accusations of the direct successor are valid"
                 );
             }
         }
+
         let live = world.correct().iter().map(|node| world.live_view(*node).len()).min();
         assert_eq!(live, Some(members), "no member should be hidden");
     }
 }
 
-/// Finds members `a` and `b` that each directly precede the other on some ring, and a successor `v`
-/// of `a`. Also returns the rings for a→b, b→a and a→v.
-fn mutual_pair(world: &World, rings: u8) -> Option<(usize, usize, usize, [u8; 3])> {
-    let all = || (0..rings).flat_map(|ring| (0..world.len()).map(move |node| (ring, node)));
-    all().find_map(|(q, a)| {
-        let b = world.along(q, a, 1);
-        let back = (0..rings).find(|ring| world.along(*ring, b, 1) == a)?;
-        let (r, v) =
-            (0..rings).map(|ring| (ring, world.along(ring, a, 1))).find(|(_, v)| *v != b)?;
-        Some((a, b, v, [q, back, r]))
+/// Two members that each directly precede the other on some ring.
+struct MutualPair {
+    first: usize,
+    second: usize,
+    /// Another successor of `first`.
+    victim: usize,
+    /// The rings on which `first` precedes `second`, `second` precedes `first`, and `first`
+    /// precedes `victim`.
+    rings: [u8; 3],
+}
+
+/// Returns the first such pair in `world`, if there is one.
+fn mutual_pair(world: &World, rings: u8) -> Option<MutualPair> {
+    let mut candidates = (0..rings).flat_map(|ring| (0..world.len()).map(move |node| (ring, node)));
+    candidates.find_map(|(forward_ring, first)| {
+        let second = world.along(forward_ring, first, 1);
+        let back_ring = (0..rings).find(|ring| world.along(*ring, second, 1) == first)?;
+
+        let mut successors = (0..rings).map(|ring| (ring, world.along(ring, first, 1)));
+        let (victim_ring, victim) = successors.find(|(_, successor)| *successor != second)?;
+        Some(MutualPair { first, second, victim, rings: [forward_ring, back_ring, victim_ring] })
     })
 }
 
@@ -63,39 +79,45 @@ pub(crate) struct NeverRebuts;
 impl Interceptor for NeverRebuts {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let own = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
-        !read_records(frame).is_some_and(|bundles| bundles.iter().any(own))
+        let is_own_note = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
+        !read_records(frame).is_some_and(|bundles| bundles.iter().any(is_own_note))
     }
 }
 
 #[test]
 fn r2_mutual_accusers_remove_no_members() {
-    let mut done = 0;
+    let mut tested = 0;
     for seed in 1..=6 {
         let mut world = World::new(Setup::new(10, seed).rings(7));
-        let Some((a, b, v, rings)) = mutual_pair(&world, 7) else { continue };
+        let Some(MutualPair { first, second, victim, rings }) = mutual_pair(&world, 7) else {
+            continue;
+        };
         for node in 0..10 {
             world.start(node);
         }
         world.converge_within(s(30));
-        let accusations = [(a, b, rings[0]), (b, a, rings[1]), (a, v, rings[2])]
-            .map(|(accuser, accused, ring)| (accused, world.accuse(accuser, accused, ring)));
-        for attacker in [a, b] {
+
+        let accusations =
+            [(first, second, rings[0]), (second, first, rings[1]), (first, victim, rings[2])]
+                .map(|(accuser, accused, ring)| (accused, world.accuse(accuser, accused, ring)));
+        for attacker in [first, second] {
             world.corrupt(attacker, Box::new(NeverRebuts));
         }
+
         // Every other peer receives the records in reverse order.
-        let peers = world.linked(a);
-        for (n, to) in peers.into_iter().enumerate() {
+        let peers = world.linked(first);
+        for (index, to) in peers.into_iter().enumerate() {
             let mut order: Vec<&(usize, Accusation)> = accusations.iter().collect();
-            if n % 2 == 1 {
+            if index % 2 == 1 {
                 order.reverse();
             }
             for (accused, accusation) in order {
                 let bundle = Bundle::of(world.id(*accused)).accusation(accusation);
-                world.send_records(a, to, &[bundle]);
+                world.send_records(first, to, &[bundle]);
             }
         }
         world.run_for(s(20));
+
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
         let correct = world.correct();
         let digests: Vec<_> =
@@ -105,9 +127,9 @@ fn r2_mutual_accusers_remove_no_members() {
             "seed {seed}:\n{}",
             world.explain()
         );
-        done += 1;
+        tested += 1;
     }
-    assert!(done >= 2, "too few networks with a mutual pair: {done}");
+    assert!(tested >= 2, "too few networks with a mutual pair: {tested}");
 }
 
 #[test]
@@ -119,6 +141,7 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
         let attacker = world.along(0, victim, -1);
         start_attack(&mut world, "signature-racer", &[attacker]);
         world.accuse_to_all(attacker, victim, 0);
+
         // Briefly let only the attacker receive from the victim, so that its forged copy arrives
         // first everywhere.
         for node in (0..12).filter(|node| ![attacker, victim].contains(node)) {
@@ -127,6 +150,7 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
         world.run_for(s(1) / 5);
         world.heal();
         world.run_for(s(10));
+
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
         let reported = world
             .observations()
@@ -134,6 +158,7 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
             .any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }));
         caught += u32::from(reported);
     }
+
     // If the genuine note arrives first, a forged signature on the same body is treated as a
     // duplicate and is not reported.
     assert!(caught > 0, "attacker should be reported");
@@ -148,20 +173,23 @@ fn r10_replayed_records_neither_remove_nor_revive_members() {
         world.start(node);
     }
     world.converge_within(s(60));
+
+    // Give the attackers records to replay: a rebutted accusation, and a crashed member's note.
     let attacker = world.along(0, 5, -1);
     world.accuse_to_all(attacker, 5, 0);
     world.run_for(s(5));
     world.crash(9);
     world.converge_within(s(30));
+
     let since = world.now();
     world.run_for(s(20));
     assert!(world.has_converged(), "{}", world.explain());
     assert_eq!(world.removals(Mono(0)), []);
-    let changes = world
+    let revived = world
         .observations_since(since)
         .iter()
         .any(|seen| matches!(seen.notice, Notification::Up { .. }));
-    assert!(!changes, "no member should be revived");
+    assert!(!revived, "no member should be revived");
 }
 
 #[test]
@@ -169,6 +197,7 @@ fn bit_flipper_harms_only_itself() {
     let mut world = converged(15, 7, 1);
     start_attack(&mut world, "bit-flipper", &[2]);
     world.run_for(s(60));
+
     assert_eq!(world.removals(Mono(0)), []);
     for node in world.correct() {
         let live = world.live_view(node);

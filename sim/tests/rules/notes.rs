@@ -12,10 +12,12 @@ fn r15_restart_advances_epoch_and_needs_no_seed() {
     let mut world = converged(10, 7, 1);
     let before = world.sees(3, 3).unwrap().epoch;
     world.run_for(s(5));
+
     world.crash(3);
     world.run_for(s(10));
     world.crash(0); // member 3's only seed
     world.run_for(s(10));
+
     world.restart(3);
     world.converge_within(s(30));
     assert!(world.sees(3, 3).unwrap().epoch > before);
@@ -25,29 +27,35 @@ fn r15_restart_advances_epoch_and_needs_no_seed() {
 fn r15_member_is_live_again_after_quick_restart() {
     let mut world = converged(10, 7, 2);
     let before = world.sees(3, 3).unwrap().epoch;
+
     world.restart(3);
     world.converge_within(s(20));
+
     assert!(world.sees(5, 3).unwrap().epoch > before);
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 #[test]
 fn r15_restart_with_stale_disk_uses_higher_epoch() {
-    for lost in [false, true] {
+    for is_lost in [false, true] {
         let mut world = converged(10, 7, 3);
         world.run_for(s(5));
-        let old = if lost { PersistedState::default() } else { world.disk(3) };
+        let stale_disk = if is_lost { PersistedState::default() } else { world.disk(3) };
+
+        // Rebuttals advance the epoch after the disk has been copied.
         for ring in [0, 1, 2] {
             let attacker = world.along(ring, 3, -1);
             world.accuse_to_all(attacker, 3, ring);
             world.run_for(s(3));
         }
         let before = world.sees(5, 3).unwrap().epoch;
+
         world.crash(3);
         world.run_for(s(10));
-        world.restart_with_disk(3, old);
+        world.restart_with_disk(3, stale_disk);
         world.converge_within(s(30));
-        assert!(world.sees(5, 3).unwrap().epoch > before, "disk lost: {lost}");
+
+        assert!(world.sees(5, 3).unwrap().epoch > before, "disk lost: {is_lost}");
     }
 }
 
@@ -56,11 +64,13 @@ fn r15_clock_rollback_does_not_reuse_epochs() {
     let mut world = converged(10, 7, 4);
     world.run_for(s(5));
     let before = world.sees(5, 3).unwrap().epoch;
+
     world.crash(3);
     world.skew(3, -300_000);
     world.run_for(s(10));
     world.restart_with_disk(3, PersistedState::default());
     world.converge_within(s(60));
+
     assert!(world.sees(5, 3).unwrap().epoch > before);
 }
 
@@ -78,10 +88,12 @@ fn r15_member_with_exhausted_epochs_does_not_start() {
 fn equivocate(world: &mut World, attacker: usize) -> Note {
     world.mark_byzantine(attacker);
     let notes = [b"a", b"b"].map(|tags| world.note(attacker, 1, |note| note.tags = tags.to_vec()));
+
     let id = world.id(attacker);
-    for (n, to) in world.linked(attacker).into_iter().enumerate() {
-        world.send_records(attacker, to, &[Bundle::of(id).note(&notes[n % 2])]);
+    for (index, to) in world.linked(attacker).into_iter().enumerate() {
+        world.send_records(attacker, to, &[Bundle::of(id).note(&notes[index % 2])]);
     }
+
     notes.into_iter().min_by_key(|note| *note.hash()).unwrap()
 }
 
@@ -92,33 +104,38 @@ fn r12_equivocation_resolves_to_lower_hash() {
         let mut world = converged(12, 7, seed);
         // The member sends no further notes, so only the tie-break can make the views converge.
         world.corrupt(3, Box::new(NeverRebuts));
+
         let since = world.now();
         let lower = equivocate(&mut world, 3);
-        let keeps = |world: &World, node: usize| {
+        let has_lower = |world: &World, node: usize| {
             world.sees(node, 3).is_some_and(|view| view.tags == lower.tags())
         };
-        let agree = |world: &World| world.correct().iter().all(|node| keeps(world, *node));
+        let agree = |world: &World| world.correct().iter().all(|node| has_lower(world, *node));
         assert!(world.run_until_condition(s(20), agree).is_some(), "seed {seed}");
-        let equivocation =
+
+        let is_equivocation =
             |seen: &Observation| matches!(seen.notice, Notification::Equivocation { .. });
-        reports += usize::from(world.observations_since(since).iter().any(equivocation));
+        reports += usize::from(world.observations_since(since).iter().any(is_equivocation));
         assert_eq!(
             world.removals(Mono(0)),
             [],
             "seed {seed}: equivocation should not cause a removal"
         );
     }
+
     assert!(reports > 0, "equivocation should be reported at least once");
 }
 
 /// Asserts that member 3 advances past `epoch` and reports the conflict after receiving a note with
 /// its id that it did not sign.
 fn assert_supersedes(world: &mut World, epoch: u64) {
-    let jumped = |world: &World| {
-        let above = |node: &usize| world.sees(*node, 3).is_some_and(|view| view.epoch > epoch);
-        world.correct().iter().all(above) && world.sees(3, 3).is_some_and(|view| view.epoch > epoch)
+    let has_advanced = |world: &World| {
+        let sees_higher =
+            |node: &usize| world.sees(*node, 3).is_some_and(|view| view.epoch > epoch);
+        world.correct().iter().all(sees_higher) && sees_higher(&3)
     };
-    assert!(world.run_until_condition(s(20), jumped).is_some(), "{}", world.explain());
+    assert!(world.run_until_condition(s(20), has_advanced).is_some(), "{}", world.explain());
+
     let is_reported = |seen: &Observation| {
         seen.observer == 3 && matches!(seen.notice, Notification::IdentityInUse { .. })
     };
@@ -150,6 +167,7 @@ fn r9_clock_jump_is_detected_and_causes_no_expiry() {
     let mut world = converged(10, 7, 1);
     world.run_for(s(5));
     let before = world.sees(3, 3).unwrap().epoch;
+
     world.skew(3, 48 * 3600 * 1000);
     world.run_for(s(10));
     assert_eq!(clock_warnings(&world), [3], "neighbours should outvote the wrong clock");
@@ -159,12 +177,11 @@ fn r9_clock_jump_is_detected_and_causes_no_expiry() {
         "no note should be timestamped with the wrong clock"
     );
     assert!(world.has_converged(), "nothing should have expired:\n{}", world.explain());
+
     world.skew(3, 0);
-    let renewed = |world: &World| world.sees(3, 3).unwrap().epoch > before;
-    assert!(
-        world.run_until_condition(s(10), renewed).is_some(),
-        "note should be renewed once the clock is correct"
-    );
+    let is_renewed = |world: &World| world.sees(3, 3).unwrap().epoch > before;
+    let took = world.run_until_condition(s(10), is_renewed);
+    assert!(took.is_some(), "note should be renewed once the clock is correct");
     world.converge_within(s(10));
     assert_eq!(world.removals(Mono(0)), []);
 }
@@ -179,17 +196,22 @@ fn clock_warnings(world: &World) -> Vec<usize> {
 fn r9_majority_decides_which_clock_is_wrong() {
     for hours in [-20, -2, 2, 30 * 24] {
         let mut world = World::new(Setup::new(8, 5).rings(7));
+
         // A member cannot start before its certificate is valid, so instead of setting one clock
         // back, set all other clocks ahead.
-        let [own, others] = [hours.max(0), (-hours).max(0)].map(|hours| hours * 3600 * 1000);
+        let offset_ms: i64 = hours * 3600 * 1000;
+        let own = offset_ms.max(0);
+        let others = (-offset_ms).max(0);
         for node in 0..8 {
             world.skew(node, if node == 3 { own } else { others });
         }
+
         for node in 0..8 {
             world.start(node);
         }
         world.run_for(s(30));
         assert_eq!(clock_warnings(&world), [3], "{hours} h");
+
         world.skew(3, others);
         world.converge_within(s(30));
     }
@@ -201,12 +223,14 @@ fn graceful_leave_is_not_reported_as_crash() {
     let since = world.now();
     world.leave(4);
     assert!(world.all_see(4, State::Left), "{}", world.explain());
+
     world.run_for(s(20));
     assert!(world.has_converged(), "{}", world.explain());
     let accused = world.observations_since(since).iter().any(|seen| {
         matches!(seen.notice, Notification::Accused { .. } | Notification::Down { .. })
     });
     assert!(!accused, "a member that has left should not be accused");
+
     world.restart(4);
     world.converge_within(s(30));
 }
@@ -221,27 +245,34 @@ fn short_lease(members: usize, seed: u64) -> Setup {
 fn r9_leases_are_renewed() {
     let mut world = World::converged(short_lease(10, 1));
     world.run_for(s(400));
+
     assert!(world.has_converged(), "{}", world.explain());
-    let ended =
+    let has_expired =
         world.observations().iter().any(|seen| matches!(seen.notice, Notification::Expired { .. }));
-    assert!(!ended && world.removals(Mono(0)).is_empty());
+    assert!(!has_expired && world.removals(Mono(0)).is_empty());
+}
+
+/// Returns `true` if all `observers` have the current certificate of `owner`.
+fn have_certificate(
+    world: &World,
+    observers: impl IntoIterator<Item = usize>,
+    owner: usize,
+) -> bool {
+    let current = Some(world.certificate(owner));
+    observers
+        .into_iter()
+        .all(|node| world.member(node).view().certificate(&world.id(owner)) == current)
 }
 
 #[test]
 fn r14_renewed_certificate_propagates_and_expires_everywhere() {
     let mut world = converged(10, 7, 1);
     world.renew_certificate(3, s(60));
-    let all_have = |world: &World| {
-        let has_certificate = |node| {
-            world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3))
-        };
-        world.correct().into_iter().all(has_certificate)
-    };
-    assert!(
-        world.run_until_condition(s(10), all_have).is_some(),
-        "certificate should be gossiped to existing members"
-    );
+    let took =
+        world.run_until_condition(s(10), |world| have_certificate(world, world.correct(), 3));
+    assert!(took.is_some(), "certificate should be gossiped to existing members");
     world.converge_within(s(10));
+
     world.run_for(s(60) + world.params().max_clock_skew + s(10));
     let others = world.correct().into_iter().filter(|node| *node != 3);
     assert_eq!(others.filter(|node| world.sees_live(*node, 3)).count(), 0, "{}", world.explain());
@@ -255,11 +286,14 @@ fn r9_newcomer_ignores_expired_note_of_departed_member() {
         world.start(node);
     }
     world.converge_within(s(30));
+
     let ghost = world.note(4, 0, |_| {});
     let bundle = Bundle::of(world.id(4)).certificate(world.certificate(4)).note(&ghost);
     world.crash(4);
     world.run_for(s(200));
     assert!(world.sees(5, 4).is_none(), "member should be evicted after its lease expires");
+
+    // An attacker replays the expired note, to the newcomer and to its other peers.
     world.mark_byzantine(7);
     world.start(11);
     for _ in 0..200 {
@@ -279,15 +313,18 @@ fn r9_leave_note_wins_over_replayed_older_notes() {
         world.start(node);
     }
     world.converge_within(s(30));
+
     let old = world.note(4, 0, |_| {});
     let bundle = Bundle::of(world.id(4)).certificate(world.certificate(4)).note(&old);
     world.leave(4);
+
     world.mark_byzantine(0); // the newcomer's only seed
     world.start(11);
     for _ in 0..100 {
         world.send_records(0, 11, std::slice::from_ref(&bundle));
         world.run_for(s(1) / 10);
     }
+
     world.converge_within(s(30));
     assert!(!world.sees_live(11, 4));
 }
@@ -297,13 +334,9 @@ fn r14_replayed_older_certificate_is_ignored() {
     let mut world = converged(10, 7, 5);
     let old = Bundle::of(world.id(3)).certificate(world.certificate(3));
     world.renew_certificate(3, s(30 * 24 * 3600));
-    let all_have = |world: &World| {
-        let has_certificate = |node| {
-            world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3))
-        };
-        (0..10).all(has_certificate)
-    };
+    let all_have = |world: &World| have_certificate(world, 0..10, 3);
     assert!(world.run_until_condition(s(10), all_have).is_some());
+
     world.mark_byzantine(5);
     for _ in 0..20 {
         world.send_records_to_all(5, std::slice::from_ref(&old));
@@ -315,18 +348,22 @@ fn r14_replayed_older_certificate_is_ignored() {
     }
 }
 
+/// The observer's clock jumps past the end of the victim's certificate.
 #[test]
 fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
     let mut world = converged(10, 7, 1);
-    let (accuser, victim) = (world.along(0, 2, -1), 2);
+    let victim = 2;
+    let accuser = world.along(0, victim, -1);
     let observer = world.along(0, victim, 1);
     world.renew_certificate(victim, s(3000));
     world.run_for(s(20));
+
     world.skew(observer, 3_600_000);
     world.accuse_to_all(accuser, victim, 0);
     world.run_for(s(20));
+
     assert!(world.own_mask(victim).is_some_and(|mask| !mask.enabled(0)));
-    let is_expiry = |it: &&Observation| matches!(it.notice, Notification::Expired { .. });
+    let is_expiry = |seen: &&Observation| matches!(seen.notice, Notification::Expired { .. });
     assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
 }
 
@@ -335,13 +372,15 @@ fn r9_rebuttal_does_not_expire_a_member_on_a_clock_that_has_jumped() {
 fn r9_clock_that_was_ahead_at_startup_expires_nobody_later() {
     let mut world = World::converged(short_lease(5, 1));
     let lease = world.params().lease;
+
     world.crash(0);
     world.skew(0, (lease * 3 / 5).as_millis() as i64);
     world.start(0);
     world.run_for(s(5));
     assert!((1..5).all(|member| world.sees(0, member).is_some()));
+
     world.skew(0, 0);
     world.run_for(lease);
-    let is_expiry = |it: &&Observation| matches!(it.notice, Notification::Expired { .. });
+    let is_expiry = |seen: &&Observation| matches!(seen.notice, Notification::Expired { .. });
     assert_eq!(world.observations_since(Mono(0)).iter().filter(is_expiry).count(), 0);
 }

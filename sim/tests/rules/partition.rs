@@ -1,9 +1,9 @@
 //! Partitions heal without help from the application.
 
 use super::{converged, s};
-use ifrit_core::MemberId;
+use ifrit_core::{Command, MemberId};
 use ifrit_sim::{
-    World,
+    Setup, World,
     wire::read_records,
     world::{AdversaryCtx, Interceptor, Message},
 };
@@ -12,12 +12,14 @@ use std::time::Duration;
 /// Maximum time to converge after a partition heals.
 const HEAL: Duration = Duration::from_secs(10);
 
+/// Partitions the world for `span`, within which each group must converge on its own.
 fn partition_and_heal(world: &mut World, groups: &[Vec<usize>], span: Duration) {
     world.partition(groups, false);
-    let apart =
+    let took =
         world.run_until_condition(span, |world| groups.iter().all(|group| world.agree(group)));
-    assert!(apart.is_some(), "groups did not converge separately:\n{}", world.explain());
-    world.run_for(span.saturating_sub(apart.unwrap()));
+    assert!(took.is_some(), "groups did not converge separately:\n{}", world.explain());
+
+    world.run_for(span.saturating_sub(took.unwrap()));
     world.heal();
 }
 
@@ -37,8 +39,9 @@ fn assert_even_split_heals(sizes: &[usize]) {
         for seed in 1..=4 {
             let rings = if seed % 2 == 0 { 3 } else { 23 };
             let mut world = converged(members, rings, seed);
-            let (one, other) = ((0..members / 2).collect(), (members / 2..members).collect());
-            partition_and_heal(&mut world, &[one, other], s(30));
+            let halves = [(0..members / 2).collect(), (members / 2..members).collect()];
+            partition_and_heal(&mut world, &halves, s(30));
+
             let took = world.run_until_condition(HEAL, World::has_converged);
             assert!(
                 took.is_some(),
@@ -63,17 +66,18 @@ fn two_minute_even_split_heals() {
 #[ignore = "slow; run by .ci/run"]
 fn short_partition_heals_within_5_s() {
     for (members, rings) in [(2, 3), (4, 5), (12, 7), (40, 23)] {
-        for cut in [6, 15] {
-            for side in [1, members / 2] {
-                let mut world = converged(members, rings, cut);
-                world.partition(&[(0..side).collect()], false);
-                world.run_for(s(cut));
+        for seconds in [6, 15] {
+            for isolated in [1, members / 2] {
+                let mut world = converged(members, rings, seconds);
+                world.partition(&[(0..isolated).collect()], false);
+                world.run_for(s(seconds));
                 world.heal();
+
                 let took = world.run_until_condition(s(30), World::has_converged);
-                println!("{side} of {members}, {cut} s: {took:?}");
+                println!("{isolated} of {members}, {seconds} s: {took:?}");
                 assert!(
                     took.is_some_and(|took| took <= s(5)),
-                    "{side} of {members}, {cut} s: {took:?}"
+                    "{isolated} of {members}, {seconds} s: {took:?}"
                 );
             }
         }
@@ -88,6 +92,7 @@ fn r6_isolated_member_recovers_quickly_in_any_message_order() {
         let mut world = converged(40, 23, seed);
         world.partition(&[vec![0]], false);
         world.run_for(s(15));
+
         world.heal();
         world.converge_within(s(5));
     }
@@ -121,11 +126,13 @@ fn r6_isolated_member_readmits_many_peers_quickly() {
 fn r7_partitioned_rack_sends_little_traffic() {
     let mut world = converged(100, 23, 1);
     let before: Vec<u64> = (0..5).map(|node| world.sent(node)).collect();
+
     world.partition(&[(0..5).collect()], false);
     world.run_for(s(15));
     world.heal();
     world.run_for(s(15));
-    let sent = before.iter().zip(0..).map(|(before, node)| world.sent(node) - before).max();
+
+    let sent = (0..5).map(|node| world.sent(node) - before[node]).max();
     println!("maximum bytes sent: {sent:?}");
     assert!(sent.unwrap() < 4_000_000, "{sent:?}");
     assert!(world.has_converged(), "{}", world.explain());
@@ -168,8 +175,10 @@ fn r3_accusations_are_sent_to_accused_once_per_link() {
     world.corrupt(5, Box::new(DropRecords));
     partition_and_heal(&mut world, &[vec![5], (0..12).filter(|node| *node != 5).collect()], s(40));
     world.run_for(s(20));
+
     let view = world.member(5).view();
     assert_eq!((0..12).filter(|node| view.is_skippable(&world.id(*node))).count(), 11);
+
     let before = world.sent(5);
     world.run_for(s(60));
     let rate = (world.sent(5) - before) / 60;
@@ -178,7 +187,7 @@ fn r3_accusations_are_sent_to_accused_once_per_link() {
 
 #[test]
 fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
-    let mut world = World::converged(ifrit_sim::Setup::new(4, 1));
+    let mut world = World::converged(Setup::new(4, 1));
     world.partition(&[vec![3], vec![0, 1, 2]], false);
     world.run_for(s(90));
     world.crash(3);
@@ -192,15 +201,16 @@ fn r16_member_that_was_cut_off_finds_the_others_from_a_new_address() {
 
 #[test]
 fn r16_sides_that_stopped_during_a_partition_merge_without_seeds() {
-    let mut world = World::converged(ifrit_sim::Setup::new(5, 1));
+    let mut world = World::converged(Setup::new(5, 1));
     world.partition(&[vec![0, 1], vec![2, 3, 4]], false);
     world.run_for(s(90));
 
     // New records make all members save their views.
     for member in 0..5 {
-        world.command(member, ifrit_core::Command::SetTags(vec![1])).unwrap();
+        world.command(member, Command::SetTags(vec![1])).unwrap();
     }
     world.run_for(s(90));
+
     for member in 0..5 {
         world.crash(member);
     }

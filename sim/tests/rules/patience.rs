@@ -7,7 +7,7 @@ use super::{
 };
 use ifrit_core::{
     Command, Mono, Notification,
-    params::{Params, Preset},
+    params::{Params, ParamsChange, Preset},
 };
 use ifrit_sim::{Setup, World, world::Observation};
 use std::time::Duration;
@@ -23,8 +23,10 @@ fn world_with_patience(members: usize, patience: Duration, seed: u64) -> World {
 /// Returns the number of removals when an attacker accuses a member just as it pauses. This is the
 /// worst case, since correct monitors would accuse it only later.
 fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
-    let (mut world, victim) = (world_with_patience(30, patience, seed), 3);
+    let mut world = world_with_patience(30, patience, seed);
+    let victim = 3;
     let attacker = world.along(0, victim, -1);
+
     world.accuse_to_all(attacker, victim, 0);
     world.pause(victim, pause);
     world.run_for(pause + world.params().rebuttal_timeout);
@@ -33,11 +35,17 @@ fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
 
 #[test]
 fn r4_pause_within_patience_causes_no_removal() {
-    for (seed, patience) in [500, 1_000, 2_000, 10_000].into_iter().enumerate() {
-        let (seed, patience) = (seed as u64, MS * patience);
+    for (seed, patience_ms) in (0..).zip([500, 1_000, 2_000, 10_000]) {
+        let patience = MS * patience_ms;
         assert_eq!(removals(patience, patience, seed), 0, "{patience:?}");
         assert!(removals(patience, patience * 2, seed) > 0, "{patience:?}");
     }
+}
+
+/// Returns the number of `Down` notifications at or after `since`, on all members.
+fn count_downs(world: &World, since: Mono) -> usize {
+    let is_down = |seen: &&Observation| matches!(seen.notice, Notification::Down { .. });
+    world.observations_since(since).iter().filter(is_down).count()
 }
 
 /// Crashes `member` and returns the number of members that report it down within `span`.
@@ -45,21 +53,18 @@ fn crash_and_count_reports(world: &mut World, member: usize, span: Duration) -> 
     let crashed = world.now();
     world.crash(member);
     world.run_for(span);
-    let down = |seen: &&Observation| matches!(seen.notice, Notification::Down { .. });
-    world.observations_since(crashed).iter().filter(down).count()
+    count_downs(world, crashed)
 }
 
 #[test]
 fn r4_crash_is_detected_soon_after_patience() {
-    for (patience, later) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
+    for (patience, margin) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
-        let volley = world.params().volley_duration(); // R28
-        assert_eq!(
-            crash_and_count_reports(&mut world, 7, MS * (patience + later) + volley),
-            59,
-            "{patience} ms"
-        );
+
+        // A test ends with a second volley, which follows the first by the patience (R28).
+        let bound = MS * (patience + margin) + world.params().volley_duration();
+        assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");
     }
 }
 
@@ -72,33 +77,37 @@ fn r14_patience_change_propagates_quickly_without_removals() {
         world.run_for(s(12));
         world.crash(9);
         world.run_for(s(10));
+
         let start = world.now();
         let until = world.clocks(0).wall + s(6000);
         let next = world.pki().succeed_with_patience(MS * after, until);
-        let (victim, attacker) = (3, world.along(0, 3, -1));
+        let victim = 3;
+        let attacker = world.along(0, victim, -1);
         let informed = (0..9).find(|node| ![victim, attacker].contains(node)).unwrap();
+
         submit(&mut world, informed, &succession_list(&next, 5)).unwrap();
         world.accuse_to_all(attacker, victim, 0);
         world.pause(victim, MS * before.min(after));
+
         let knows = |world: &World, node| world.member(node).view().params().patience == MS * after;
-        let others =
+        let others_know =
             |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
-        let took = world.run_until_condition(s(5), others).unwrap();
+        let took = world.run_until_condition(s(5), others_know).unwrap();
         assert!(took <= world.params().delta, "{took:?}");
+
         world.start(9); // Member 9 knows only the previous root.
         world.run_for(s(30));
         world.restart(11); // Member 11 loads the new root from disk.
         assert!(knows(&world, 11) && (0..30).all(|node| knows(&world, node)));
         world.run_for(s(30));
         assert_eq!(world.removals(start), [], "{before} to {after} ms");
-        assert_eq!(
-            crash_and_count_reports(&mut world, 7, MS * (after * 9 / 10)),
-            0,
-            "crash was reported too early"
-        );
+
+        // A crash is now detected according to the new patience.
+        let early_reports = crash_and_count_reports(&mut world, 7, MS * (after * 9 / 10));
+        assert_eq!(early_reports, 0, "crash was reported too early");
         world.run_for(MS * (after / 10 + 900) + world.params().volley_duration());
-        let down = |node: usize| node == 7 || !world.sees_live(node, 7);
-        assert!((0..30).all(down), "{before} to {after} ms");
+        let has_noticed = |node: usize| node == 7 || !world.sees_live(node, 7);
+        assert!((0..30).all(has_noticed), "{before} to {after} ms");
     }
 }
 
@@ -106,31 +115,29 @@ fn r14_patience_change_propagates_quickly_without_removals() {
 fn r5_maximum_backoff_delays_detection_by_one_patience() {
     let mut world = world_with_patience(30, s(2), 1);
     world.run_for(s(12));
+
+    // Rebutted accusations are a sign of overload, so monitors delay their own (R5).
     for victim in 10..16 {
         world.accuse_to_all(world.along(0, victim, -1), victim, 0);
         world.run_for(s(1));
     }
+
     let crashed = world.now();
     assert_eq!(crash_and_count_reports(&mut world, 7, s(4)), 0, "backoff should be at its cap");
     world.run_for(MS * 900);
-    assert_eq!(
-        world
-            .observations_since(crashed)
-            .iter()
-            .filter(|seen| matches!(seen.notice, Notification::Down { .. }))
-            .count(),
-        29
-    );
+    assert_eq!(count_downs(&world, crashed), 29);
 }
 
 #[test]
 fn r5_mass_pause_causes_few_accusations() {
     let mut world = world_with_patience(60, s(2), 1);
     world.run_for(s(12));
+
     for member in 0..30 {
         world.pause(member, s(1));
     }
     world.run_for(s(5));
+
     let rebuttals: u64 = (0..60).map(|member| world.member(member).counters().rebuttals).sum();
     assert!(rebuttals <= 6, "{rebuttals} of 30 paused members had to rebut");
 }
@@ -144,6 +151,7 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
         world.run_for(s(2));
     }
     world.run_for(s(90));
+
     assert!(world.has_converged(), "{}", world.explain());
     for member in 0..7 {
         let is_slow = |seen: &&Observation| {
@@ -158,13 +166,14 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
 fn r14_preset_can_change_back_and_forth_without_a_removal() {
     let mut world = World::converged(Setup::new(12, 1).rings(7));
     let lan = *world.pki().params();
-    let to_wan =
-        ifrit_core::params::ParamsChange { preset: Some(Preset::Wan), ..Default::default() };
+    let to_wan = ParamsChange { preset: Some(Preset::Wan), ..Default::default() };
     let wan = lan.with(to_wan).unwrap();
-    let lists =
-        [(1, wan), (2, lan), (3, wan)].map(|(n, params)| (world.pki().reissue(n, &params), params));
+    let lists = [(1, wan), (2, lan), (3, wan)]
+        .map(|(sequence, params)| (world.pki().reissue(sequence, &params), params));
+
     world.crash(5);
     world.run_for(s(10));
+
     let since = world.now();
     for (list, params) in &lists {
         world.command(0, Command::SetRevocations(list.signed().bytes().to_vec())).unwrap();
@@ -173,10 +182,13 @@ fn r14_preset_can_change_back_and_forth_without_a_removal() {
             assert_eq!(*world.member(node).view().params(), Params::derive(params), "{node}");
         }
     }
+
     // A replayed list changes nothing, and a member that was offline throughout catches up.
-    world.command(0, Command::SetRevocations(lists[1].0.signed().bytes().to_vec())).unwrap();
+    let (replayed, _) = &lists[1];
+    world.command(0, Command::SetRevocations(replayed.signed().bytes().to_vec())).unwrap();
     world.start(5);
     world.converge_within(s(30));
+
     assert!((0..12).all(|node| world.member(node).view().root().params == wan));
     assert_eq!(world.removals(since), []);
 }

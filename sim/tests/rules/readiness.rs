@@ -15,6 +15,7 @@ fn readiness(world: &World, node: usize) -> Readiness {
 fn short_lease(members: usize, seed: u64) -> World {
     let mut setup = Setup::new(members, seed).rings(7);
     setup.spec.lease = Some(s(160));
+
     let mut world = World::new(setup);
     for node in 0..members {
         world.start(node);
@@ -27,8 +28,10 @@ fn short_lease(members: usize, seed: u64) -> World {
 fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
     let mut world = short_lease(8, 1);
     world.renew_certificate(3, s(40));
+    // The certificate has ended, but by less than the max clock skew.
     world.run_for(s(49));
     assert_eq!(readiness(&world, 3), Readiness::Ready);
+
     world.run_for(s(31));
     assert_eq!(readiness(&world, 3), Readiness::Expired);
     assert_eq!(world.sees(3, 3).unwrap().state, State::Expired);
@@ -38,6 +41,7 @@ fn r14_expired_member_is_not_ready_until_it_has_rejoined() {
     world.renew_certificate(3, s(3600));
     world.run_for(s(1));
     assert_eq!(readiness(&world, 3), Readiness::Joining, "a certificate alone is no evidence");
+
     world.heal();
     world.converge_within(s(60));
     world.run_until_condition(s(15), |world| readiness(world, 3) == Readiness::Ready).unwrap();
@@ -48,10 +52,13 @@ fn r14_certificate_renewed_while_offline_reaches_all_members() {
     let mut world = converged(8, 7, 1);
     world.crash(3);
     world.run_for(s(1));
+
     world.renew_certificate(3, s(400 * 86_400));
     world.restart(3);
     world.run_for(s(30));
-    let (id, renewed) = (world.id(3), world.certificate(3));
+
+    let id = world.id(3);
+    let renewed = world.certificate(3);
     for node in 0..8 {
         assert_eq!(world.member(node).view().certificate(&id), Some(renewed), "{node}");
     }
@@ -61,6 +68,7 @@ fn r14_certificate_renewed_while_offline_reaches_all_members() {
 fn r14_revoked_member_is_not_ready() {
     let mut world = converged(5, 7, 1);
     let list = world.pki().revoke(1, &[world.id(2)]);
+
     // The revoked member receives the list first, and must still pass it on.
     world.command(2, Command::SetRevocations(list.signed().bytes().to_vec())).unwrap();
     assert_eq!(readiness(&world, 2), Readiness::Revoked);
@@ -83,6 +91,7 @@ fn r14_last_survivor_is_ready_again_once_its_clock_is_corrected() {
     let mut world = converged(2, 7, 1);
     world.crash(1);
     world.run_for(s(60));
+
     for (ahead, expected) in [(s(50 * 365 * 86_400), Readiness::Expired), (s(0), Readiness::Ready)]
     {
         world.skew(0, ahead.as_millis() as i64);
@@ -98,8 +107,10 @@ fn r16_last_member_to_leave_does_not_restart_as_the_first() {
         world.leave(node);
         world.run_for(s(2));
     }
+
     let member = start_again(&world, 3, world.disk(3)).unwrap();
     assert_eq!(member.view().readiness(), Readiness::Joining);
+
     // The same holds after another restart.
     let mut disk = world.disk(3);
     disk.records.clear();
@@ -110,28 +121,37 @@ fn r16_last_member_to_leave_does_not_restart_as_the_first() {
 /// Returns the number of correct members that are reported down while certificates of the shortest
 /// lifetime expire. Half of the clocks are ahead by the max clock skew.
 fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed: u64) -> usize {
-    let (mut world, victim) = (short_lease(10, seed), 0);
+    let mut world = short_lease(10, seed);
+    let victim = 0;
     let [nearest, next] = [-1, -2].map(|steps| world.along(0, victim, steps));
+
     let params = *world.pki().params();
     let skew = params.max_clock_skew();
-    for node in (0..10).filter(|node| node % 2 == usize::from(!is_victim_ahead)) {
+    let is_ahead = |node: &usize| (node % 2 == victim % 2) == is_victim_ahead;
+    for node in (0..10).filter(is_ahead) {
         world.skew(node, skew.as_millis() as i64);
     }
+
     // Either the accuser itself expires, or the member that its accusation skips.
     let accuser = if is_accuser_expiring { nearest } else { next };
     world.mark_byzantine(nearest);
     world.mark_byzantine(accuser);
+
     // The CA backdates certificates by the max clock skew.
-    let (now, lifetime) = (world.wall(), params.certificate_lifetime_min());
-    let (scalar, id) = (world.scalar(nearest), world.id(nearest));
-    let der = world.pki().renew(&scalar, id, Wall(now.0 - skew.as_millis() as u64), now + lifetime);
+    let now = world.wall();
+    let backdated = Wall(now.0 - skew.as_millis() as u64);
+    let lifetime = params.certificate_lifetime_min();
+    let id = world.id(nearest);
+    let der = world.pki().renew(&world.scalar(nearest), id, backdated, now + lifetime);
     world.command(nearest, Command::SetCertificate(der)).unwrap();
+
     // Accuse only once the members whose clock is ahead have removed the expiring member.
     world.run_for(lifetime + s(1) / 2);
     for _ in 0..30 {
         world.accuse_to_all(accuser, victim, 0);
         world.run_for(s(1) / 2);
     }
+
     let expired = Notification::Expired { member: id };
     assert!(world.observations().iter().filter(|seen| seen.notice == expired).count() >= 9);
     world.removals(Mono(0)).len()
@@ -140,6 +160,10 @@ fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed
 #[test]
 fn r9_expiry_at_max_clock_skew_removes_no_correct_member() {
     for seed in 0..8 {
-        assert_eq!(removals_around_expiry(seed & 1 == 0, seed & 2 == 0, seed), 0, "seed {seed}");
+        // The two lowest bits of the seed cover all four cases.
+        let is_accuser_expiring = (seed & 1) == 0;
+        let is_victim_ahead = (seed & 2) == 0;
+        let removals = removals_around_expiry(is_accuser_expiring, is_victim_ahead, seed);
+        assert_eq!(removals, 0, "seed {seed}");
     }
 }

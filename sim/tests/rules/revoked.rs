@@ -12,7 +12,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, holds, revocations},
-    world::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message, Observation},
 };
 use std::sync::{
     Arc,
@@ -48,6 +48,7 @@ fn r14_revocation_removes_only_its_target_immediately() {
     for members in [3, 40] {
         let mut world = converged(members, 7, 1);
         world.mark_byzantine(2);
+
         let since = world.now();
         let list = list(&world, 5, &[2]);
         submit(&mut world, 0, &list);
@@ -58,30 +59,33 @@ fn r14_revocation_removes_only_its_target_immediately() {
             State::Revoked,
             "member should be notified before being disconnected"
         );
+
         world.run_for(s(30));
         assert!(is_revoked(&world, 2));
-        let is_revocation = |seen: &&ifrit_sim::world::Observation| {
-            seen.notice == Notification::Revoked { member: world.id(2) }
-        };
+        let is_revocation =
+            |seen: &&Observation| seen.notice == Notification::Revoked { member: world.id(2) };
         assert_eq!(
             world.observations_since(since).iter().filter(is_revocation).count(),
             members,
             "each member should be notified once"
         );
         assert_eq!(world.removals(since), []);
-        let views: Vec<_> =
+
+        let digests: Vec<_> =
             world.correct().into_iter().map(|node| world.member(node).view().digest()).collect();
         assert!(
-            views.windows(2).all(|pair| pair[0] == pair[1]),
+            digests.windows(2).all(|pair| pair[0] == pair[1]),
             "identical lists should give identical digests"
         );
         assert!(world.correct().iter().all(|node| world.live_view(*node).len() == members - 1));
-        let since = world.sees(0, 2).unwrap().since;
+
+        // A later list revokes the same member again.
+        let revoked_at = world.sees(0, 2).unwrap().since;
         let later = world.pki().revoke(6, &[world.id(2)]);
         submit(&mut world, 0, &later);
         assert_eq!(
             (list_sequence(&world, 0), world.sees(0, 2).unwrap().since),
-            (6, since),
+            (6, revoked_at),
             "revocation time should be that of the first list"
         );
     }
@@ -94,6 +98,7 @@ fn r14_revocation_survives_restart_of_all_members() {
     let list = list(&world, 5, &[5]);
     submit(&mut world, 0, &list);
     world.run_for(s(2));
+
     for node in (0..12).filter(|node| *node != 5) {
         world.crash(node);
     }
@@ -103,6 +108,7 @@ fn r14_revocation_survives_restart_of_all_members() {
         assert_eq!(list_sequence(&world, node), 5, "{node} should load the list from disk");
     }
     world.run_for(s(20));
+
     assert!(is_revoked(&world, 5));
     assert!(
         world.correct().iter().all(|node| world.live_view(*node).len() == 11),
@@ -117,18 +123,20 @@ pub(crate) fn start_again(
     node: usize,
     stored: PersistedState,
 ) -> Result<Protocol, ConfigError> {
-    let network = world.pki();
+    let pki = world.pki();
     let config = ifrit_core::Config {
         has_packets: true,
-        root: network.root().clone(),
+        root: pki.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),
         seeds: ifrit_core::Seeds::named(0),
-        verifier: network.verifier(),
+        verifier: pki.verifier(),
     };
-    let signer = network.signer(&world.scalar(node));
+
+    let signer = pki.signer(&world.scalar(node));
     let certificate = world.certificate(node).to_vec();
     let identity = ifrit_core::LocalIdentity { certificate, signer };
+
     Protocol::new(config, identity, stored, RngSeed([1; 32]), world.clocks(node))
 }
 
@@ -139,6 +147,7 @@ fn r14_revoked_member_cannot_restart() {
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(2));
+
     let id = world.id(2);
     let stored = world.disk(2);
     assert_eq!(start_again(&world, 2, stored).err(), Some(ConfigError::Revoked(id)));
@@ -156,26 +165,27 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
     world.partition(&[vec![9, 2]], false);
     await_links_closed(&mut world, 7, &[]);
     await_links_closed(&mut world, 9, &[2]);
+
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(10));
     assert!(!is_revoked(&world, 2), "the partitioned member should not have the list yet");
+
     // Reconnect the two members in turn, so that neither gets the list from a member that has only
     // just received it.
     world.start(7);
-    assert!(
-        world.run_until_condition(s(20), |world| list_sequence(world, 7) == 5).is_some(),
-        "{}",
-        world.explain()
-    );
+    let took = world.run_until_condition(s(20), |world| list_sequence(world, 7) == 5);
+    assert!(took.is_some(), "{}", world.explain());
+
     let since = world.now();
     world.record_messages();
     world.heal();
     // The list may reach member 9 through member 2 before any other member greets it.
     let is_back = |world: &World| {
-        list_sequence(world, 9) == 5 && world.sees(0, 9).is_some_and(|it| it.state.is_live())
+        list_sequence(world, 9) == 5 && world.sees(0, 9).is_some_and(|view| view.state.is_live())
     };
     assert!(world.run_until_condition(s(60), is_back).is_some(), "{}", world.explain());
+
     let frames = world
         .journal()
         .messages_since(since)
@@ -189,11 +199,9 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
         Some(FRAME_LIST_VERSIONS),
         "greeting should announce the list before any sync"
     );
-    assert!(
-        world.run_until_condition(s(60), |world| is_revoked(world, 2)).is_some(),
-        "{}",
-        world.explain()
-    );
+
+    let took = world.run_until_condition(s(60), |world| is_revoked(world, 2));
+    assert!(took.is_some(), "{}", world.explain());
 }
 
 /// Runs until only the members in `except` have a link to `to`, so that no later message uses an
@@ -202,15 +210,16 @@ fn await_links_closed(world: &mut World, to: usize, except: &[usize]) {
     let id = world.id(to);
     let others: Vec<usize> =
         (0..world.len()).filter(|node| *node != to && !except.contains(node)).collect();
-    let linked = |world: &World, node: usize| {
+    let is_linked = |world: &World, node: usize| {
         world
             .running_member(node)
             .is_some_and(|member| member.view().links().any(|peer| *peer == id))
     };
+
     // Links to Down members stay open until QUIC times them out.
-    let gone =
-        world.run_until_condition(s(70), |world| !others.iter().any(|node| linked(world, *node)));
-    assert!(gone.is_some(), "{}", world.explain());
+    let took = world
+        .run_until_condition(s(70), |world| !others.iter().any(|node| is_linked(world, *node)));
+    assert!(took.is_some(), "{}", world.explain());
 }
 
 /// Drops all outgoing revocation list frames while the flag is set.
@@ -221,8 +230,8 @@ impl Interceptor for ListFilter {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let is_list_frame =
             |bytes: &[u8]| [FRAME_LIST_VERSIONS, FRAME_REVOCATIONS].contains(&bytes[0]);
-        !(self.0.load(Ordering::Relaxed)
-            && matches!(message, Message::Frame(_, bytes) if is_list_frame(bytes)))
+        let is_filtering = self.0.load(Ordering::Relaxed);
+        !(is_filtering && matches!(message, Message::Frame(_, bytes) if is_list_frame(bytes)))
     }
 }
 
@@ -232,9 +241,12 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
     world.mark_byzantine(2);
     world.partition(&[vec![9]], false);
     await_links_closed(&mut world, 9, &[]);
+
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(10));
+
+    // Member 9 reconnects while nobody mentions the list.
     let filtering = Arc::new(AtomicBool::new(true));
     for node in (0..12).filter(|node| ![2, 9].contains(node)) {
         world.corrupt(node, Box::new(ListFilter(Arc::clone(&filtering))));
@@ -242,6 +254,7 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
     world.heal();
     world.run_for(s(20));
     assert!(world.linked(9).len() > 4 && list_sequence(&world, 9) == 0, "{}", world.explain());
+
     filtering.store(false, Ordering::Relaxed);
     let dials = |world: &World| {
         (0..12)
@@ -249,11 +262,8 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
             .sum::<u64>()
     };
     let before = dials(&world);
-    assert!(
-        world.run_until_condition(s(120), |world| list_sequence(world, 9) == 5).is_some(),
-        "{}",
-        world.explain()
-    );
+    let took = world.run_until_condition(s(120), |world| list_sequence(world, 9) == 5);
+    assert!(took.is_some(), "{}", world.explain());
     assert!(dials(&world) <= before + 1, "list should arrive over existing links");
 }
 
@@ -263,12 +273,15 @@ fn r14_member_revoked_while_offline_is_notified_on_dial() {
     world.mark_byzantine(2);
     world.partition(&[vec![2]], false);
     await_links_closed(&mut world, 2, &[]);
+
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(10));
+
     world.heal();
-    let itself = |world: &World| world.sees(2, 2).unwrap().state == State::Revoked;
-    assert!(world.run_until_condition(s(60), itself).is_some(), "{}", world.explain());
+    let is_notified = |world: &World| world.sees(2, 2).unwrap().state == State::Revoked;
+    assert!(world.run_until_condition(s(60), is_notified).is_some(), "{}", world.explain());
+
     let dials = |world: &World| (0..12).map(|node| world.journal().dials(2, node)).sum::<u64>();
     let before = dials(&world);
     world.run_for(s(120));
@@ -282,6 +295,7 @@ fn r14_revocation_reaches_newcomer() {
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(2));
+
     world.start(8);
     let joined = world.run_until_condition(s(20), |world| world.member(8).view().joined());
     assert!(joined.is_some() && list_sequence(&world, 8) == 5 && is_revoked(&world, 2));
@@ -291,13 +305,15 @@ fn r14_revocation_reaches_newcomer() {
 fn r14_records_signed_by_revoked_member_are_rejected() {
     let mut world = converged(20, 7, 6);
     world.mark_byzantine(2);
-    let victim =
-        world.ring(0)[(world.ring(0).iter().position(|node| *node == 2).unwrap() + 1) % 20];
+    let victim = world.along(0, 2, 1);
     let sender = world.linked(9).into_iter().find(|peer| ![2, victim].contains(peer)).unwrap();
-    let (note, accusation) = (world.note(2, 1, |_| {}), world.accuse(2, victim, 0));
+    let note = world.note(2, 1, |_| {});
+    let accusation = world.accuse(2, victim, 0);
+
     let list = list(&world, 5, &[2]);
     submit(&mut world, 0, &list);
     world.run_for(s(2));
+
     let before = world.member(9).counters();
     let bundles = [
         Bundle::of(world.id(2)).certificate(world.certificate(2)).note(&note),
@@ -305,6 +321,7 @@ fn r14_records_signed_by_revoked_member_are_rejected() {
     ];
     world.send_records(sender, 9, &bundles);
     world.run_for(s(1));
+
     let after = world.member(9).counters();
     assert_eq!(world.sees(9, 2).unwrap().state, State::Revoked);
     assert!(
@@ -322,6 +339,7 @@ fn r14_forged_list_is_rejected_and_older_list_readmits_nobody() {
     let mut world = converged(12, 7, 7);
     let peer = world.linked(4)[0];
     let newer = list(&world, 5, &[2]);
+
     // A list from another CA with the same name, and a list modified in transit.
     let foreign = World::new(Setup::new(3, 99)).pki().revoke(9, &[world.id(3)]);
     let mut changed = list(&world, 9, &[3]).signed().bytes().to_vec();
@@ -331,19 +349,21 @@ fn r14_forged_list_is_rejected_and_older_list_readmits_nobody() {
         let refused = world.command(0, Command::SetRevocations(bytes.to_vec()));
         assert_eq!(refused, Err(Refused::WrongRevocations));
     }
+
+    // A peer that sends the modified list is blamed.
     let changed = Revocations::parse(&changed, world.pki().params()).unwrap();
     world.mark_byzantine(peer);
     world.inject_frame(peer, 4, Lane::Urgent, &revocations(&changed));
     world.run_for(s(1));
     assert_eq!(list_sequence(&world, 4), 0);
-    let blamed = |notice: &Notification| matches!(notice, Notification::Misbehaviour { peer: bad, .. } if *bad == world.id(peer));
-    assert!(
-        world
-            .observations_since(Mono(0))
-            .iter()
-            .any(|seen| seen.observer == 4 && blamed(&seen.notice))
-    );
+    let blames_peer = |seen: &Observation| match &seen.notice {
+        Notification::Misbehaviour { peer: blamed, .. } => *blamed == world.id(peer),
+        _ => false,
+    };
+    let observed = world.observations_since(Mono(0));
+    assert!(observed.iter().any(|seen| seen.observer == 4 && blames_peer(seen)));
 
+    // A genuine list is followed by an older one, which lacks its entry.
     world.mark_byzantine(2);
     submit(&mut world, 0, &newer);
     world.run_for(s(2));
@@ -353,6 +373,7 @@ fn r14_forged_list_is_rejected_and_older_list_readmits_nobody() {
     let peer = world.linked(4)[0];
     world.inject_frame(peer, 4, Lane::Urgent, &revocations(&older));
     world.run_for(s(2));
+
     assert!(
         list_sequence(&world, 0) == 5 && list_sequence(&world, 4) == 5 && is_revoked(&world, 2)
     );
@@ -366,13 +387,16 @@ fn r14_lists_with_same_sequence_are_both_enforced() {
     for node in [2, 3] {
         world.mark_byzantine(node);
     }
+
     submit(&mut world, 0, &lists[0]);
     submit(&mut world, 6, &lists[1]);
     world.run_for(s(20));
+
     assert!(is_revoked(&world, 2) && is_revoked(&world, 3));
     assert!(world.agree(&world.correct()), "{}", world.explain());
 }
 
+/// The second list lacks the entry of the first, as if the CA had been restored from a backup.
 #[test]
 fn r14_list_from_restored_ca_readmits_nobody() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(10, 5).rings(7) });
@@ -382,11 +406,14 @@ fn r14_list_from_restored_ca_readmits_nobody() {
         submit(&mut world, 0, &list);
         world.run_for(s(5));
     }
+
     world.restart(4);
     assert_eq!(world.member(4).view().revocations().entries().len(), 2, "both lists are on disk");
+
     world.start(10);
     world.run_for(s(10));
     assert!(is_revoked(&world, 2) && is_revoked(&world, 3), "{}", world.explain());
+
     // The CA merges the lists.
     let merged = list(&world, 7, &[2, 3]);
     submit(&mut world, 0, &merged);
@@ -401,14 +428,17 @@ fn r14_thousands_of_revocations_reach_members_and_newcomers() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 5).rings(7) });
     world.mark_byzantine(2);
     for page in 1..=5 {
-        let id = |n: usize| MemberId(hash(b"", &[&[page], &n.to_be_bytes()]));
-        let list = world.pki().revoke(page.into(), &(0..REVOKED_MAX).map(id).collect::<Vec<_>>());
+        let made_up_id = |index: usize| MemberId(hash(b"", &[&[page], &index.to_be_bytes()]));
+        let ids: Vec<_> = (0..REVOKED_MAX).map(made_up_id).collect();
+        let list = world.pki().revoke(page.into(), &ids);
         submit(&mut world, 0, &list);
         world.run_for(s(1));
     }
+
     let stolen = list(&world, 6, &[2]);
     submit(&mut world, 0, &stolen);
     assert!(world.run_until_condition(s(1), |world| is_revoked(world, 2)).is_some());
+
     world.start(8);
     world.run_for(s(10));
     for node in world.correct() {
@@ -424,6 +454,7 @@ fn r14_revoked_member_learns_it_within_two_seconds_of_contact() {
         let setup = Setup::new(6, 3).rings(7);
         let mut world = World::converged(if is_quic { setup.quic() } else { setup });
         world.mark_byzantine(2);
+
         if is_offline {
             world.crash(2);
         }
@@ -433,8 +464,10 @@ fn r14_revoked_member_learns_it_within_two_seconds_of_contact() {
             world.run_for(s(10));
             world.start(2);
         }
+
         let knows = |world: &World| world.sees(2, 2).unwrap().state == State::Revoked;
         assert!(world.run_until_condition(s(2), knows).is_some(), "{is_quic} {is_offline}");
+
         world.run_for(s(5));
         assert!(is_revoked(&world, 2) && world.linked(2).is_empty());
     }
@@ -461,17 +494,22 @@ impl Interceptor for FalseListAdvertiser {
 #[test]
 fn r14_serving_revocation_lists_is_rate_limited() {
     let mut world = converged(12, 7, 9);
-    let all: Vec<MemberId> = (0..1000u32)
-        .map(|n| MemberId(core::array::from_fn(|at| (n >> (at % 4 * 8)) as u8 ^ 0x5a)))
+    let made_up_ids: Vec<MemberId> = (0..1000u32)
+        .map(|number| {
+            MemberId(core::array::from_fn(|index| number.to_le_bytes()[index % 4] ^ 0x5a))
+        })
         .collect();
-    let list = world.pki().revoke(5, &all);
+    let list = world.pki().revoke(5, &made_up_ids);
     submit(&mut world, 4, &list);
     world.run_for(s(2));
+
     let attacker = world.linked(4)[0];
     let id = world.id(4);
     world.corrupt(attacker, Box::new(FalseListAdvertiser(id)));
     let before = world.sent(4);
     world.run_for(s(60));
+
+    // The member may send the list once per Δ, on top of its ordinary traffic.
     let bytes = world.sent(4) - before;
     let list_len = list.signed().bytes().len() as u64;
     let deltas = 60_000 / world.params().delta.as_millis() as u64 + 1;

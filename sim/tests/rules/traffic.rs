@@ -14,8 +14,10 @@ fn r7_additional_accusations_spread_with_few_syncs() {
     let syncs =
         |world: &World| (1..200).map(|node| world.member(node).counters().syncs).sum::<u64>();
     let before = syncs(&world);
+
     world.crash(0);
     world.run_for(s(8));
+
     assert!(world.has_converged());
     assert!(syncs(&world) - before < 100, "{}", syncs(&world) - before);
 }
@@ -27,13 +29,15 @@ fn r7_accusation_push_omits_widely_known_notes() {
         world.accuse_to_all(0, world.along(ring, 0, 1), ring);
         world.run_for(s(1));
     }
+
     let counters = || (0..60).map(|node| world.member(node).counters());
-    let (bytes, new): (u64, u64) =
-        (counters().map(|all| all.sent.records).sum(), counters().map(|all| all.new_records).sum());
-    println!("{} bytes per record", bytes / new);
-    assert!(bytes / new < 1100, "{bytes} bytes for {new} records");
+    let bytes: u64 = counters().map(|counters| counters.sent.records).sum();
+    let records: u64 = counters().map(|counters| counters.new_records).sum();
+    println!("{} bytes per record", bytes / records);
+    assert!(bytes / records < 1100, "{bytes} bytes for {records} records");
 }
 
+/// A member signs a note every second. Its later notes must cost less traffic than the first few.
 #[test]
 fn r7_pushes_of_non_rebuttal_notes_are_limited() {
     let mut world = converged(30, 7, 1);
@@ -41,6 +45,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
     let sender = world.linked(0)[0];
     let sent =
         |world: &World| (1..30).map(|node| world.member(node).counters().sent.records).sum::<u64>();
+
     let mut costs = Vec::new();
     for above in 1..40 {
         let note = world.note(0, above, |note| {
@@ -52,6 +57,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
         world.run_for(s(1));
         costs.push(sent(&world) - before);
     }
+
     assert!(costs[38] < costs[1] / 2, "{costs:?}");
 }
 
@@ -62,10 +68,12 @@ fn r13_wiped_member_joins_despite_exhausted_reserves() {
     }
 }
 
+/// Lets member 99 rejoin with an empty disk, through seeds that member 0 has flooded with requests.
 fn join_without_reserves(seed: u64) {
     let mut world = converged(100, 9, seed);
     world.crash(99);
     world.run_for(s(5));
+
     let is_non_neighbour = |node: &usize| {
         (0..9).all(|ring| [-1, 1].iter().all(|step| world.along(ring, 99, *step) != *node))
     };
@@ -76,16 +84,19 @@ fn join_without_reserves(seed: u64) {
         .take(world.params().contacts)
         .collect();
     assert_eq!(seeds.len(), world.params().contacts);
-    let all = want(&(0..100).map(|node| world.id(node)).collect::<Vec<_>>());
+
+    let want_everything = want(&(0..100).map(|node| world.id(node)).collect::<Vec<_>>());
     for to in world.linked(0) {
         for _ in 0..40 {
-            world.inject_frame(0, to, Lane::Records, &all);
+            world.inject_frame(0, to, Lane::Records, &want_everything);
         }
     }
     world.run_for(s(1));
+
     let start = world.now();
     world.set_seeds(99, seeds);
     world.restart_with_disk(99, PersistedState::default());
+
     let is_confirmed = |world: &World| {
         world
             .observations_since(start)

@@ -13,16 +13,17 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{self, read_values, read_values_wanted},
-    world::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message, Observation},
 };
 use std::{collections::BTreeMap, time::Duration};
 
 /// Runs until all correct members have the values of `owner`, and returns the elapsed time.
 fn spread(world: &mut World, owner: usize, limit: Duration) -> Duration {
     let took = world.run_until_condition(limit, |world| world.all_have_values_of(owner));
-    let has = |node: &usize| world.values(*node, owner) == world.values(owner, owner);
+    let has_values = |node: &usize| world.values(*node, owner) == world.values(owner, owner);
     took.unwrap_or_else(|| {
-        let missing: Vec<_> = world.correct().into_iter().filter(|node| !has(node)).collect();
+        let missing: Vec<_> =
+            world.correct().into_iter().filter(|node| !has_values(node)).collect();
         panic!("{missing:?} are missing the values of {owner} after {limit:?}")
     })
 }
@@ -40,19 +41,22 @@ fn r20_change_reaches_all_members_as_delta() {
     }
     spread(&mut world, 7, s(3));
     world.run_for(s(20));
+
     let before: Vec<u64> = (0..60).map(|node| received(&world, node)).collect();
     world.publish(7, "small", Some(b"ready"));
     world.publish(7, "large/3", None);
     let took = spread(&mut world, 7, s(2));
     world.run_for(s(2));
+
     let bytes = (0..60).map(|node| received(&world, node) - before[node]).sum::<u64>() / 60;
     println!("two small changes reached all 60 members after {took:?}, {bytes} bytes per member");
     assert!(bytes < 1_500, "{bytes} bytes per member for two small changes to a 10 kB set");
-    let is_change = |seen: &&ifrit_sim::world::Observation| {
-        seen.observer == 3
-            && matches!(seen.notice, Notification::ValuesChanged { member } if member == world.id(7))
+
+    let is_change = |seen: &Observation| match seen.notice {
+        Notification::ValuesChanged { member } => seen.observer == 3 && member == world.id(7),
+        _ => false,
     };
-    assert!(world.observations().iter().any(|seen| is_change(&seen)));
+    assert!(world.observations().iter().any(is_change));
 }
 
 #[test]
@@ -65,15 +69,20 @@ fn r22_newcomer_receives_all_values() {
     for node in 0..40 {
         _ = spread(&mut world, node, s(10));
     }
+
     world.start(40);
-    let all = |world: &World| (0..40).all(|node| !world.values(40, node).is_empty());
-    let took = world.run_until_condition(s(10), all).expect("newcomer should receive all values");
+    let has_all = |world: &World| (0..40).all(|node| !world.values(40, node).is_empty());
+    let took =
+        world.run_until_condition(s(10), has_all).expect("newcomer should receive all values");
     println!("newcomer received the values of 40 members after {took:?}");
-    let knows = |world: &World| world.member(40).view().has_all_values();
+
+    let is_complete = |world: &World| world.member(40).view().has_all_values();
+    let completed = world.run_until_condition(s(30), is_complete);
     assert!(
-        world.run_until_condition(s(30), knows).is_some() && all(&world),
+        completed.is_some() && has_all(&world),
         "newcomer should report that it has all values"
     );
+
     world.publish(40, "name", Some(b"new"));
     spread(&mut world, 40, s(3));
 }
@@ -87,6 +96,8 @@ fn r20_removed_keys_do_not_reappear_after_partition() {
             world.publish(node, "kept", Some(b"1"));
             spread(&mut world, node, s(3));
         }
+
+        // One owner on each side replaces a key.
         world.partition(&[(0..10).collect()], false);
         world.run_for(s(30));
         for node in [2, 15] {
@@ -94,11 +105,13 @@ fn r20_removed_keys_do_not_reappear_after_partition() {
             world.publish(node, "new", Some(b"1"));
         }
         world.run_for(s(5));
+
         world.heal();
         for node in [2, 15] {
             spread(&mut world, node, s(40));
             assert!(world.values(9, node).keys().eq(["kept", "new"]), "seed {seed}");
         }
+
         world.run_for(s(30));
         assert!([2, 15].into_iter().all(|node| world.all_have_values_of(node)));
     }
@@ -107,29 +120,31 @@ fn r20_removed_keys_do_not_reappear_after_partition() {
 #[test]
 fn r23_restart_discards_values_of_previous_run() {
     for (seed, value) in [(1, None), (2, Some(&b"new"[..]))] {
-        for lost in [false, true] {
+        for is_lost in [false, true] {
             let mut world = converged(12, 7, seed);
-            let disk = if lost { PersistedState::default() } else { world.disk(3) };
+            let disk = if is_lost { PersistedState::default() } else { world.disk(3) };
             world.publish(3, "old", Some(b"1"));
             spread(&mut world, 3, s(3));
+
             world.crash(3);
             // Set the clock back. If the disk is also lost, the epoch goes back too.
             world.skew(3, -60_000);
             world.run_for(s(5));
             assert_eq!(world.values(5, 3).len(), 1, "values of a down member should be kept");
+
             world.restart_with_disk(3, disk);
             if value.is_some() {
                 world.publish(3, "new", value);
             }
-            let is_right = |world: &World| {
-                let own: Vec<String> = value.iter().map(|_| "new".into()).collect();
-                world
-                    .correct()
-                    .into_iter()
-                    .all(|node| world.values(node, 3).into_keys().eq(own.clone()))
+
+            let expected: &[&str] = if value.is_some() { &["new"] } else { &[] };
+            let all_have_expected = |world: &World| {
+                let has_expected =
+                    |node: usize| world.values(node, 3).into_keys().eq(expected.iter().copied());
+                world.correct().into_iter().all(has_expected)
             };
-            let took = world.run_until_condition(s(60), is_right);
-            assert!(took.is_some(), "lost: {lost}, {value:?}: {:?}", world.values(5, 3));
+            let took = world.run_until_condition(s(60), all_have_expected);
+            assert!(took.is_some(), "lost: {is_lost}, {value:?}: {:?}", world.values(5, 3));
         }
     }
 }
@@ -139,11 +154,20 @@ fn r24_values_are_evicted_with_their_owner() {
     let mut world = converged(8, 7, 1);
     world.publish(3, "a", Some(b"1"));
     spread(&mut world, 3, s(3));
+
     let list = world.pki().revoke(1, &[world.id(3)]);
-    let command = ifrit_core::Command::SetRevocations(list.signed().bytes().to_vec());
+    let command = Command::SetRevocations(list.signed().bytes().to_vec());
     world.command(0, command).unwrap();
     world.run_for(s(5));
+
     assert!((0..8).filter(|node| *node != 3).all(|node| world.values(node, 3).is_empty()));
+}
+
+/// A signed set of values, as the two frames that spread it.
+#[derive(Debug)]
+struct SetFrames {
+    announcement: Vec<u8>,
+    set: Vec<u8>,
 }
 
 /// Signs a stream of value sets, two per sequence number if `equivocates` is set. Announces them to
@@ -154,7 +178,7 @@ struct Publisher {
     size: usize,
     equivocates: bool,
     number: u64,
-    sets: Vec<[Vec<u8>; 2]>,
+    sets: Vec<SetFrames>,
 }
 
 impl Publisher {
@@ -163,7 +187,7 @@ impl Publisher {
     }
 
     /// Returns the announcement and the set to send to `peer`.
-    fn frames_for(&self, peer: &MemberId) -> &[Vec<u8>; 2] {
+    fn frames_for(&self, peer: &MemberId) -> &SetFrames {
         &self.sets[usize::from(peer.0[0]) % self.sets.len()]
     }
 }
@@ -179,23 +203,28 @@ impl Interceptor for Publisher {
         let is_requested = read_values_wanted(frame)
             .is_some_and(|ids| ids.iter().any(|id| ctx.id.0.starts_with(id)));
         if is_requested && !self.sets.is_empty() {
-            ctx.send_frame(from, Lane::Sync, self.frames_for(&from)[1].clone());
+            ctx.send_frame(from, Lane::Sync, self.frames_for(&from).set.clone());
         }
+
+        // The core sees no value frames, so it relays no values.
         !(FRAME_VALUES_ANNOUNCE..=FRAME_VALUES_WALK_RESPONSE).contains(&frame[0])
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
+
         self.number = (self.number + 1).max(ctx.now.wall.0);
-        let (id, number, network) = (ctx.id, self.number, ctx.params);
-        let texts: &[u8] = if self.equivocates { &[1, 2] } else { &[1] };
-        let sign = |text: &u8| {
-            let value = vec![*text; self.size];
-            wire::values(network, id, number, &[("a", &value[..])], ctx.signer)
+        let fillers: &[u8] = if self.equivocates { &[1, 2] } else { &[1] };
+        let sign = |filler: &u8| {
+            let value = vec![*filler; self.size];
+            let [announcement, set] =
+                wire::values(ctx.params, ctx.id, self.number, &[("a", &value[..])], ctx.signer);
+            SetFrames { announcement, set }
         };
-        self.sets = texts.iter().map(sign).collect();
+        self.sets = fillers.iter().map(sign).collect();
+
         for peer in ctx.peers {
-            ctx.send_frame(*peer, Lane::Sync, self.frames_for(peer)[0].clone());
+            ctx.send_frame(*peer, Lane::Sync, self.frames_for(peer).announcement.clone());
         }
     }
 }
@@ -204,25 +233,30 @@ impl Interceptor for Publisher {
 fn r19_values_equivocation_resolves_to_same_set() {
     let mut world = converged(30, 9, 3);
     world.corrupt(4, Publisher::new(s(3600), 10, true));
+
     let agree = |world: &World| {
         let first = world.values(0, 4);
         !first.is_empty() && world.correct().into_iter().all(|node| world.values(node, 4) == first)
     };
-    assert!(
-        world.run_until_condition(s(60), agree).is_some(),
-        "members disagree on the attacker's values"
-    );
-    let (attacker, mut observed) = (world.id(4), world.observations().iter());
-    let is_equivocation = |notice: &Notification| matches!(notice, Notification::ValuesEquivocation { member, .. } if *member == attacker);
-    assert!(observed.any(|seen| is_equivocation(&seen.notice)), "equivocation should be reported");
+    let took = world.run_until_condition(s(60), agree);
+    assert!(took.is_some(), "members disagree on the attacker's values");
+
+    let attacker = world.id(4);
+    let is_equivocation = |seen: &Observation| match seen.notice {
+        Notification::ValuesEquivocation { member, .. } => member == attacker,
+        _ => false,
+    };
+    assert!(world.observations().iter().any(is_equivocation), "equivocation should be reported");
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 /// Health checks flap, while the application changes a large value as fast as it can.
 #[test]
 fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
-    let (mut world, owner) = (converged(30, 7, 1), 7);
-    let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|n| format!("{n:0>128}")).collect();
+    let mut world = converged(30, 7, 1);
+    let owner = 7;
+    let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|index| format!("{index:0>128}")).collect();
+
     let claim = |world: &mut World, key: &str, is_healthy: bool| {
         let value = is_healthy.then(|| vec![1]);
         let change = SetValue { key: key.into(), value, lifetime: None, is_withdrawable: true };
@@ -235,12 +269,15 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
         };
         (0..30).filter(|node| *node != owner).filter(has_key).count()
     };
+
     for round in 0..4 {
         world.publish(owner, "large", Some(&[round; 12_000]));
         for key in &keys {
             claim(&mut world, key, true);
         }
         spread(&mut world, owner, s(120));
+
+        // These changes have to wait for the owner's budget, but the withdrawals must not.
         world.publish(owner, "large", Some(&[round + 100; 12_000]));
         let pending = format!("pending/{round}");
         world.publish(owner, &pending, Some(b"1"));
@@ -252,26 +289,33 @@ fn r21_withdrawals_are_never_delayed_and_carry_no_other_changes() {
         }
         assert_eq!(seen_by(&world, &pending), 0, "other changes should wait for the budget");
     }
+
     spread(&mut world, owner, s(120));
 }
 
 #[test]
 fn r24_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
-    let (mut world, owner) = (converged(30, 7, 1), 7);
+    let mut world = converged(30, 7, 1);
+    let owner = 7;
     let claim =
         |value| SetValue { key: "healthy".into(), value, lifetime: None, is_withdrawable: true };
     world.command(owner, Command::SetValues(vec![claim(Some(vec![1]))])).expect("change is valid");
     world.publish(owner, "large", Some(&[1; 16_000]));
     spread(&mut world, owner, s(60));
+
+    // A new note names a set that is still waiting for the owner's budget.
     world.publish(owner, "large", Some(&[2; 16_000]));
     world.command(owner, Command::SetTags(b"new note".to_vec())).expect("tags are small");
     world.run_for(s(1));
     let view = world.member(3).view();
     let note = view.note(&world.id(owner)).expect("owner is known");
     let named = Note::parse(note, &view.root().params).expect("note is valid").values();
+
+    // The withdrawal overtakes that set, and so must have a lower number.
     world.command(owner, Command::SetValues(vec![claim(None)])).expect("change is valid");
     world.run_for(s(1));
     assert!(world.member(3).view().values_number(&world.id(owner)) < named);
+
     spread(&mut world, owner, s(120));
     assert!(world.member(3).view().values_number(&world.id(owner)) >= named);
 }
@@ -280,26 +324,32 @@ fn r24_withdrawal_does_not_pass_for_the_set_that_a_note_names() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r21_traffic_from_value_churn_stays_within_bound() {
-    let (members, attackers, span) = (50, [4, 11, 25, 38, 43], 300);
+    let members = 50;
+    let attackers = [4, 11, 25, 38, 43];
+    let seconds = 300;
     let mut world = World::converged(Setup::new(members, 1).rings(9));
     for attacker in &attackers {
         world.corrupt(*attacker, Publisher::new(s(1) / 5, VALUES_MAX - 100, false));
     }
+
     world.publish(7, "a", Some(b"1"));
     spread(&mut world, 7, s(5));
-    world.run_for(s(span));
-    let count = attackers.len() as u64;
-    let sets = u64::from(VALUES_RATE) * span
-        + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
-    let syncs = VALUES_WALK_RATE * span + VALUES_BURST + VALUES_WALK_BURST * members as u64;
+    world.run_for(s(seconds));
+
+    let attacker_count = attackers.len() as u64;
+    let sets = u64::from(VALUES_RATE) * seconds
+        + attacker_count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
+    let syncs = VALUES_WALK_RATE * seconds + VALUES_BURST + VALUES_WALK_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.
-    let announced = count * span * 5 * 36;
+    let announced = attacker_count * seconds * 5 * 36;
+
     let max_received =
         world.correct().into_iter().map(|node| received(&world, node)).max().unwrap();
     println!(
         "each member received up to {max_received} bytes; the bound is {sets} + {syncs} + {announced}"
     );
     assert!(max_received < sets + syncs + announced);
+
     world.publish(7, "a", Some(b"2"));
     spread(&mut world, 7, s(15));
 }
@@ -315,12 +365,15 @@ fn r22_value_flood_delays_neither_detection_nor_rebuttal() {
         world.publish(node, "a", Some(&[1; 10_000]));
     }
     world.run_for(s(2));
-    let (victim, since) = (20, world.now());
+
+    let victim = 20;
+    let since = world.now();
     for ring in 0..3 {
         let attacker = world.along(ring, victim, -1);
         world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(1));
     }
+
     world.crash(9);
     let took =
         world.run_until_condition(world.params().detection, |world| world.all_see(9, State::Down));
@@ -334,7 +387,7 @@ fn r22_value_flood_delays_neither_detection_nor_rebuttal() {
 struct Replayer {
     newcomer: MemberId,
     /// Each set and its announcement, keyed by owner and sequence number.
-    sets: BTreeMap<[u8; 8], BTreeMap<u64, [Vec<u8>; 2]>>,
+    sets: BTreeMap<[u8; 8], BTreeMap<u64, SetFrames>>,
     /// Sequence number of the last set replayed, for each owner.
     replayed: BTreeMap<[u8; 8], u64>,
 }
@@ -342,6 +395,15 @@ struct Replayer {
 impl Replayer {
     fn new(newcomer: MemberId) -> Box<Self> {
         Box::new(Self { newcomer, sets: BTreeMap::new(), replayed: BTreeMap::new() })
+    }
+
+    /// Returns the next set of `owner` to replay, with its number. That is never the latest set.
+    fn next_stale(&self, owner: &[u8; 8]) -> Option<(u64, &SetFrames)> {
+        let sets = self.sets.get(owner)?;
+        let replayed = self.replayed.get(owner).copied().unwrap_or(0);
+        let (number, frames) = sets.range(replayed + 1..).next()?;
+        let is_latest = sets.keys().last() == Some(number);
+        (!is_latest).then_some((*number, frames))
     }
 }
 
@@ -354,21 +416,19 @@ impl Interceptor for Replayer {
     ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         if let Some((owner, number, announcement)) = read_values(frame) {
-            self.sets.entry(owner).or_default().insert(number, [frame.to_vec(), announcement]);
+            let frames = SetFrames { announcement, set: frame.to_vec() };
+            self.sets.entry(owner).or_default().insert(number, frames);
         }
+
         let Some(wanted) = read_values_wanted(frame) else { return true };
         if from != self.newcomer {
             return true;
         }
+
         for owner in wanted {
-            let replayed = self.replayed.get(&owner).copied().unwrap_or(0);
-            let Some(sets) = self.sets.get(&owner) else { continue };
-            let last = sets.keys().last().copied();
-            if let Some((number, [set, _])) =
-                sets.range(replayed + 1..).next().filter(|(n, _)| Some(**n) != last)
-            {
-                ctx.send_frame(from, Lane::Sync, set.clone());
-                self.replayed.insert(owner, *number);
+            if let Some((number, frames)) = self.next_stale(&owner) {
+                ctx.send_frame(from, Lane::Sync, frames.set.clone());
+                self.replayed.insert(owner, number);
             }
         }
         false
@@ -385,13 +445,10 @@ impl Interceptor for Replayer {
         if !ctx.peers.contains(&self.newcomer) {
             return;
         }
-        for (owner, sets) in &self.sets {
-            let replayed = self.replayed.get(owner).copied().unwrap_or(0);
-            let last = sets.keys().last().copied();
-            if let Some((_, [_, announcement])) =
-                sets.range(replayed + 1..).next().filter(|(n, _)| Some(**n) != last)
-            {
-                ctx.send_frame(self.newcomer, Lane::Sync, announcement.clone());
+
+        for owner in self.sets.keys() {
+            if let Some((_, frames)) = self.next_stale(owner) {
+                ctx.send_frame(self.newcomer, Lane::Sync, frames.announcement.clone());
             }
         }
     }
@@ -408,6 +465,8 @@ fn r22_newcomer_receives_latest_values_despite_replay() {
         for attacker in [4, 11, 25, 33] {
             world.corrupt(attacker, Replayer::new(newcomer));
         }
+
+        // The attackers collect a long history of sets.
         let owners = [0, 7, 20];
         for round in 0..40 {
             for owner in owners {
@@ -418,14 +477,16 @@ fn r22_newcomer_receives_latest_values_despite_replay() {
         for owner in owners {
             _ = spread(&mut world, owner, s(60));
         }
+
         world.start(40);
-        let has_new = |world: &World| {
+        let has_latest = |world: &World| {
             owners.iter().all(|owner| world.values(40, *owner) == world.values(*owner, *owner))
         };
-        let took = world.run_until_condition(s(600), has_new);
+        let took = world.run_until_condition(s(600), has_latest);
         println!("seed {seed}: newcomer received the latest values after {took:?}");
         slowest = slowest.max(took.expect("newcomer should receive the latest values"));
     }
+
     assert!(slowest <= s(10), "{slowest:?}");
 }
 
@@ -459,6 +520,7 @@ fn r20_relays_cannot_withhold_or_modify_values() {
         for attacker in [18, 25] {
             world.corrupt(attacker, Box::new(Relay::Tampers));
         }
+
         for round in 0..5 {
             world.publish(7, "a", Some(&[round; 50]));
             world.publish(8, &format!("{round}"), Some(&[round; 50]));
@@ -467,13 +529,14 @@ fn r20_relays_cannot_withhold_or_modify_values() {
         for owner in [7, 8] {
             spread(&mut world, owner, s(30));
         }
+
         let is_attacker = |id: &MemberId| [18, 25].contains(&world.index(id));
         for seen in world.observations() {
             if let Notification::Misbehaviour { peer, .. } = &seen.notice {
-                let by = seen.observer;
+                let observer = seen.observer;
                 assert!(
                     is_attacker(peer),
-                    "seed {seed}: {by} blames {}: {:?}",
+                    "seed {seed}: {observer} blames {}: {:?}",
                     world.index(peer),
                     seen.notice
                 );
@@ -481,6 +544,7 @@ fn r20_relays_cannot_withhold_or_modify_values() {
             }
         }
     }
+
     assert!(reports > 0, "tampering relay should be reported");
 }
 
@@ -502,6 +566,7 @@ fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
     for attacker in attackers.clone() {
         world.corrupt(attacker, Box::new(Shuns(world.id(reader))));
     }
+
     for second in 1..=200 {
         for attacker in attackers.clone() {
             world.publish(attacker, "key", Some(&[second; 8000]));
@@ -516,32 +581,40 @@ fn r33_changes_of_other_owners_do_not_use_up_a_readers_budget() {
     }
 }
 
+/// A relay sends a note and a set in the owner's name, signed with the owner's key or with its own.
 #[test]
 fn r18_only_the_owner_can_write_its_tags_and_values() {
     for is_owner in [true, false] {
         let start = || {
             let world = converged(8, 3, 1);
-            let (relay, owner) = (world.along(0, 0, 1), world.along(0, 0, 2));
+            let relay = world.along(0, 0, 1);
+            let owner = world.along(0, 0, 2);
             let key = world.scalar(if is_owner { owner } else { relay });
             (world, relay, owner, key)
         };
+
+        // Tags.
         let (mut world, relay, owner, key) = start();
         let mut forged = None;
         world.note(owner, 1, |fields| {
             forged = Some(NoteFields { tags: b"new".to_vec(), ..fields.clone() })
         });
+
         world.crash(owner);
         let note = world.pki().note(&key, forged.unwrap());
         world.send_records(relay, 0, &[wire::Bundle::of(world.id(owner)).note(&note)]);
         world.run_for(s(1));
         assert_eq!(world.sees(0, owner).unwrap().tags == b"new", is_owner);
 
+        // Values.
         let (mut world, relay, owner, key) = start();
         world.crash(owner);
-        let (network, number) = (*world.pki().params(), world.wall().0);
+        let network = *world.pki().params();
+        let number = world.wall().0;
         let mut signer = world.pki().signer(&key);
         let [announcement, set] =
             wire::values(&network, world.id(owner), number, &[("a", b"new")], &mut *signer);
+
         world.inject_frame(relay, 0, Lane::Sync, &announcement);
         world.inject_frame(relay, 0, Lane::Sync, &set);
         world.run_for(s(1));

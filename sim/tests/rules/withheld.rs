@@ -1,7 +1,7 @@
 //! R3, R4, R7: Byzantine members withhold records from selected members.
 
-use super::{converged, s};
-use ifrit_core::{Lane, MemberId, Mono, internals::DATAGRAM_PONG, records::Accusation};
+use super::{converged, liars::NeverRebuts, s};
+use ifrit_core::{Lane, MemberId, internals::DATAGRAM_PONG, records::Accusation};
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, read_records, read_wanted, redirect},
@@ -32,8 +32,10 @@ impl Interceptor for Withholder {
 
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let has_subject =
-            || read_records(frame).is_some_and(|all| all.iter().any(|one| one.id == self.about));
+        let has_subject = || {
+            read_records(frame)
+                .is_some_and(|bundles| bundles.iter().any(|bundle| bundle.id == self.about))
+        };
         !(self.victims.contains(&to) && has_subject())
     }
 
@@ -53,34 +55,34 @@ impl Interceptor for Withholder {
 fn r7_restart_propagates_despite_withholding_announcers() {
     let (members, attackers, restarted) = (100, 92..100, 50);
     let mut world = World::converged(Setup::new(members, 1));
-    let rings = world.params().rings;
-    let near = |step| (0..rings).map(move |ring| (ring, step));
-    let near: BTreeSet<usize> = [-2, -1, 1, 2]
-        .into_iter()
-        .flat_map(near)
-        .map(|(ring, step)| world.along(ring, restarted, step))
-        .collect();
+
     // The restarted member's neighbours receive the update directly, so exclude them.
+    let near: BTreeSet<usize> = (0..world.params().rings)
+        .flat_map(|ring| [-2, -1, 1, 2].map(|steps| world.along(ring, restarted, steps)))
+        .collect();
     let victims: Vec<usize> = (1..attackers.start)
         .filter(|node| *node != restarted && !near.contains(node))
         .take(6)
         .collect();
+
     world.crash(restarted);
     world.run_for(s(20));
-    let (ids, about) =
-        (victims.iter().map(|node| world.id(*node)).collect::<Vec<_>>(), world.id(restarted));
+    let ids: Vec<_> = victims.iter().map(|node| world.id(*node)).collect();
+    let about = world.id(restarted);
     for attacker in attackers {
         world.corrupt(attacker, Box::new(Withholder { victims: ids.clone(), about }));
     }
     world.run_for(s(2));
+
     world.start(restarted);
-    let all = |world: &World| victims.iter().all(|node| world.sees_live(*node, restarted));
-    assert!(world.run_until_condition(s(5), all).is_some(), "{}", world.explain());
+    let all_see_it_live =
+        |world: &World| victims.iter().all(|node| world.sees_live(*node, restarted));
+    assert!(world.run_until_condition(s(5), all_see_it_live).is_some(), "{}", world.explain());
 }
 
 /// Drops all messages in both directions, but keeps its links open.
 #[derive(Debug)]
-struct Silent;
+pub(super) struct Silent;
 
 impl Interceptor for Silent {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, _: Message<'_>) -> bool {
@@ -92,66 +94,74 @@ impl Interceptor for Silent {
     }
 }
 
-#[derive(Debug)]
-struct NeverRebuts;
-
-impl Interceptor for NeverRebuts {
-    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        let Message::Frame(_, frame) = message else { return true };
-        let own = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
-        !read_records(frame).is_some_and(|bundles| bundles.iter().any(own))
-    }
+/// One accusation of a [`Chain`].
+struct Link {
+    ring: u8,
+    accuser: usize,
+    accused: usize,
 }
 
 /// A chain of accusations among three Byzantine members and a victim, each of which skips the
 /// previously accused member. The victim's timers lag behind those of all other members.
 struct Chain {
-    /// The accusations, as (ring, accuser, accused).
-    links: [(u8, usize, usize); 3],
+    links: [Link; 3],
     silent: usize,
 }
 
 impl Chain {
+    /// Finds a chain among the members below `running`, without member 0.
     fn find(world: &World, running: usize) -> Option<Self> {
         let rings = world.params().rings;
         let before = |ring, node| {
-            let back = (1..world.len() as isize).map(|step| world.along(ring, node, -step));
-            back.into_iter().find(|other| *other < running).unwrap()
+            let mut predecessors =
+                (1..world.len() as isize).map(|step| world.along(ring, node, -step));
+            predecessors.find(|other| *other < running).unwrap()
         };
         let pairs = || (0..rings).flat_map(move |ring| (1..running).map(move |node| (ring, node)));
-        pairs().find_map(|(q, first)| {
-            let silent = before(q, first);
-            let second = before(q, silent);
-            let s =
-                (0..rings).find(|s| before(*s, second) == first && before(*s, first) == silent)?;
-            let (r, victim, accuser) = pairs().find_map(|(r, victim)| {
-                let accuser = before(r, second);
+
+        pairs().find_map(|(first_ring, first)| {
+            // On the first ring, the order is `second`, `silent`, `first`.
+            let silent = before(first_ring, first);
+            let second = before(first_ring, silent);
+
+            // On the second, it is `silent`, `first`, `second`.
+            let second_ring = (0..rings)
+                .find(|ring| before(*ring, second) == first && before(*ring, first) == silent)?;
+
+            // On the third, it is `first` or `silent`, then `second`, then the victim.
+            let last_link = pairs().find_map(|(ring, victim)| {
+                let accuser = before(ring, second);
                 let is_new = ![0, first, second, silent].contains(&victim)
                     && ![first, second, silent].contains(&0);
                 let fits =
-                    is_new && before(r, victim) == second && [first, silent].contains(&accuser);
-                (fits && world.linked(victim).contains(&silent)).then_some((r, victim, accuser))
+                    is_new && before(ring, victim) == second && [first, silent].contains(&accuser);
+                let link = Link { ring, accuser, accused: victim };
+                (fits && world.linked(victim).contains(&silent)).then_some(link)
             })?;
-            Some(Self {
-                links: [(q, second, first), (s, silent, second), (r, accuser, victim)],
-                silent,
-            })
+
+            let links = [
+                Link { ring: first_ring, accuser: second, accused: first },
+                Link { ring: second_ring, accuser: silent, accused: second },
+                last_link,
+            ];
+            Some(Self { links, silent })
         })
     }
 
     /// Sends accusation number `link` from the attackers to the given members.
     fn send_link(&self, world: &mut World, link: usize, to: &[usize]) {
-        let (ring, accuser, accused) = self.links[link];
+        let Link { ring, accuser, accused } = self.links[link];
         let accusation = world.accuse(accuser, accused, ring);
         self.send_accusation(world, accusation, to);
     }
 
+    /// Sends an accusation to the given members, from both attackers that are not silent.
     fn send_accusation(&self, world: &mut World, accusation: Accusation, to: &[usize]) {
         let bundle = Bundle::of(accusation.accused).accusation(&accusation);
-        for (from, to) in
-            to.iter().flat_map(|to| [self.links[0].1, self.links[0].2].map(|from| (from, *to)))
-        {
-            world.send_records(from, to, std::slice::from_ref(&bundle));
+        for recipient in to {
+            for sender in [self.links[0].accuser, self.links[0].accused] {
+                world.send_records(sender, *recipient, std::slice::from_ref(&bundle));
+            }
         }
     }
 }
@@ -163,7 +173,9 @@ fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let delta = world.params().delta;
     let chain =
         Chain::find(&world, members - crashed).expect("a suitable chain of attackers exists");
-    let [(q, second, first), _, (_, _, victim)] = chain.links;
+    let Link { ring, accuser: second, accused: first } = chain.links[0];
+    let victim = chain.links[2].accused;
+
     // Crash so many members that no single member has to accuse them all (R6).
     for node in members - crashed..members {
         world.crash(node);
@@ -173,27 +185,34 @@ fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
         world.corrupt(attacker, Box::new(NeverRebuts));
     }
     world.run_for(s(25));
-    let others: Vec<usize> = world.correct().into_iter().collect();
-    let of_silent = world.accuse(second, chain.silent, q);
-    chain.send_accusation(&mut world, of_silent, &others);
+
+    // The silent attacker becomes skippable, so that the first link of the chain is valid.
+    let correct = world.correct();
+    let of_silent = world.accuse(second, chain.silent, ring);
+    chain.send_accusation(&mut world, of_silent, &correct);
     world.run_for(delta * 8);
-    let (since, rest): (Mono, Vec<usize>) =
-        (world.now(), others.iter().copied().filter(|node| *node != victim).collect());
-    chain.send_link(&mut world, 0, &others);
+
+    let since = world.now();
+    let bystanders: Vec<usize> = correct.iter().copied().filter(|node| *node != victim).collect();
+    chain.send_link(&mut world, 0, &correct);
     world.run_for(delta * 9 / 5);
+
     // A pong from a Down member stops the victim's timers, and an accusation from a closer accuser
     // restarts them.
     let pong: Vec<u8> = [DATAGRAM_PONG].into_iter().chain([0; 25]).collect();
     world.inject_datagram(chain.silent, victim, &pong);
     world.run_for(Duration::from_millis(10));
-    let closer = world.accuse(chain.silent, first, q);
+    let closer = world.accuse(chain.silent, first, ring);
     chain.send_accusation(&mut world, closer, &[victim]);
+
+    // The attackers send the rest of the chain to everybody but the victim.
     for _ in 0..12 {
-        chain.send_link(&mut world, 1, &rest);
-        chain.send_link(&mut world, 2, &rest);
+        chain.send_link(&mut world, 1, &bystanders);
+        chain.send_link(&mut world, 2, &bystanders);
         world.run_for(delta / 2);
     }
-    let is_skippable = world.member(rest[1]).view().is_skippable(&world.id(second));
+
+    let is_skippable = world.member(bystanders[1]).view().is_skippable(&world.id(second));
     assert!(is_skippable, "victim's predecessor should be skippable");
     assert_eq!(world.removals(since), []);
 }
