@@ -69,7 +69,8 @@ pub use self::{
         event::{DownReason, Event, Evidence},
         member::Member,
         name::{Name, NameTooLong},
-        problem::{OpenProblem, Problem, Problems},
+        problem::Problem,
+        problems::{OpenProblem, Problems},
         service::{
             Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, SERVICES_MAX,
             ServiceDefinition, ServiceReader,

@@ -4,7 +4,7 @@
 //! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
 //! hashes. Records are encoded as JSON so that fields can be added later.
 
-use super::{DATABASE_FILE, ephemeral::StepGuard, error::CaError, rows, storage::Storage};
+use super::{DATABASE_FILE, error::CaError, rows, step_guard::StepGuard, storage::Storage};
 use ifrit_client::store::{self, ROOT_FILE, check_trusted};
 use ifrit_core::{
     NetworkId, Now, Wall,

@@ -4,9 +4,8 @@ use super::{
     database::{AUDIT, BY_KEY, ISSUED},
     error::CaError,
 };
-use ifrit_core::{Mono, Now, Wall, crypto::PublicKey};
+use ifrit_core::{Wall, crypto::PublicKey};
 use redb::{ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
-use std::time::Duration;
 
 /// Number of audit log entries kept for ephemeral members, which must not displace the others.
 const AUDIT_ENTRIES_MAX: u64 = 1_000;
@@ -15,28 +14,6 @@ const AUDIT_ENTRIES_MAX: u64 = 1_000;
 const ENDS: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("ephemeral");
 /// Numbers of the audit log entries for ephemeral members.
 const ENTRIES: TableDefinition<'_, u64, ()> = TableDefinition::new("ephemeral_audit");
-
-/// Suspends forgetting after the wall clock has jumped forward. If the jump is an error, the members that seem to
-/// have ended are still running, and a revocation of their rule or invite must find them.
-#[derive(Debug, Default)]
-pub(super) struct StepGuard {
-    last: Option<Now>,
-    suspended_until: Mono,
-}
-
-impl StepGuard {
-    /// Notes both clocks. Forgetting resumes once the certificates from before a jump have really ended.
-    pub(super) fn on_request(&mut self, now: Now, max_clock_skew: Duration, lifetime: Duration) {
-        let Some(last) = self.last.replace(now) else { return };
-        if now.wall.since(last.wall) > now.mono.since(last.mono) + max_clock_skew {
-            self.suspended_until = now.mono + lifetime + max_clock_skew;
-        }
-    }
-
-    pub(super) fn is_suspended(&self) -> bool {
-        self.last.is_some_and(|last| last.mono < self.suspended_until)
-    }
-}
 
 /// Schedules the removal of a certificate.
 pub(super) fn forget_at(

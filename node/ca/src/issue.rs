@@ -1,6 +1,7 @@
 //! Enrolment, renewal and check-ins: the requests for which the CA checks or issues a certificate.
 
 use super::{
+    bindings::bind,
     caller::{Applicant, Caller, latest_record},
     check_ins::{last_check_in, record_check_in},
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
@@ -8,8 +9,7 @@ use super::{
     error::{CaError, Refusal},
     invites::{consume_invite, id_from_hash},
     revoke::{is_revoked, records, remove_withdrawn},
-    rows::{CertificateRecord, Row},
-    workloads::bind,
+    rows::{CertificateRecord, Row, UNKNOWN_INVITE},
 };
 use ifrit_core::{
     MemberId, Wall,
@@ -29,9 +29,6 @@ const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// certificates. Correct members renew less often. An earlier request returns the latest
 /// certificate again, so that a member cannot fill up the database and the audit log.
 const RENEWALS_PER_LIFETIME: u32 = 8;
-
-/// Recorded as the invite of a member that was recovered from its certificate.
-pub(super) const UNKNOWN_INVITE: &str = "unknown";
 
 /// The result of a successful enrolment or renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]

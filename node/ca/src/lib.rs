@@ -23,6 +23,7 @@
 #![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
 
 mod api;
+mod bindings;
 mod caller;
 mod check_ins;
 mod database;
@@ -32,6 +33,7 @@ mod http;
 mod invites;
 mod issue;
 mod lists;
+mod names;
 mod policy;
 mod presence;
 mod reach;
@@ -45,6 +47,7 @@ mod rows;
     reason = "the server reads the clock for socket deadlines and passes the time to the CA"
 )]
 mod server;
+mod step_guard;
 mod storage;
 #[cfg(feature = "driver")]
 pub mod testing;

@@ -1,11 +1,10 @@
 //! Revocation records, and the signed revocation lists that are distributed to members (R14).
 
 use super::{
+    bindings::rule_of,
     database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
     error::CaError,
-    issue::UNKNOWN_INVITE,
-    rows::{CertificateRecord, RevocationRecord, Row},
-    workloads::rule_of,
+    rows::{CertificateRecord, RevocationRecord, Row, UNKNOWN_INVITE},
 };
 use data_encoding::BASE64;
 use ifrit_core::{

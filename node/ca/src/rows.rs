@@ -11,6 +11,9 @@ use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
 
+/// Recorded as the invite of a member that was recovered from its certificate.
+pub(super) const UNKNOWN_INVITE: &str = "unknown";
+
 pub(super) trait Row: Serialize + DeserializeOwned {
     const NAME: &'static str;
 

@@ -273,7 +273,7 @@ impl Server {
     }
 
     /// Returns the number of requests so far, by path and status.
-    pub fn requests(&self) -> crate::RequestCounts {
+    pub fn requests(&self) -> super::api::RequestCounts {
         self.shared.service.requests()
     }
 

@@ -1,6 +1,6 @@
 //! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
 
-use super::policy::{ANY, Names, name_owners};
+use super::names::{ANY, Names, name_owners};
 use ifrit_client::enrol::protocol::workload_digest as digest;
 use ifrit_core::{
     Wall,

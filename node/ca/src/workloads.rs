@@ -1,6 +1,7 @@
 //! Admits workloads: loads their history, applies the [`policy`], and stores the outcome.
 
 use super::{
+    bindings::{bind, binding, record_rule, tag},
     caller::Holder,
     check_ins::record_check_in,
     database::Ca,
@@ -11,28 +12,10 @@ use super::{
     rows::CertificateRecord,
     tokens::{Withheld, Workload},
 };
-use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
+use ifrit_core::{MemberId, Wall, certificate::Grant};
 use ifrit_node::{Contact, internals::FIRST_CHECK_IN_DELAY_MAX, pki::random};
-use redb::{ReadableTable, TableDefinition, WriteTransaction};
+use redb::{ReadableTable, WriteTransaction};
 use std::collections::BTreeSet;
-
-/// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates, or a workload
-/// could wait for other ring positions.
-const WORKLOADS: TableDefinition<'_, &[u8], StoredBinding> = TableDefinition::new("workloads");
-
-/// Scope → the rule that has it. A certificate shows only its scope, and may outlive its record.
-const RULES: TableDefinition<'_, u64, &str> = TableDefinition::new("rules");
-
-/// The fields of a [`Binding`], in order.
-type StoredBinding = ([u8; 32], [u8; 65], u64);
-
-/// The identity to which a workload is bound.
-struct Binding {
-    id: MemberId,
-    key: PublicKey,
-    /// Issue time of the workload's latest token.
-    issued: Wall,
-}
 
 impl Ca {
     /// Enrols a workload, or renews its certificate.
@@ -196,50 +179,6 @@ fn load_issued(row: &CertificateRecord, workload: &Workload) -> Result<Issued, C
     Ok(Issued { id, grant, not_after, rule: row.invite.clone() })
 }
 
-/// Records a workload's identity and token. Returns `false` if it has another identity.
-pub(super) fn bind(
-    write: &WriteTransaction,
-    id: &MemberId,
-    key: &PublicKey,
-    issued: Wall,
-) -> Result<bool, CaError> {
-    let latest = match binding(write, tag(id))? {
-        Some(bound) if bound.id != *id || bound.key != *key => return Ok(false),
-        Some(bound) => bound.issued.max(issued),
-        None => issued,
-    };
-
-    write.open_table(WORKLOADS)?.insert(tag(id), (id.0, key.0, latest.0))?;
-    Ok(true)
-}
-
-fn record_rule(write: &WriteTransaction, workload: &Workload) -> Result<(), CaError> {
-    if let Some(scope) = workload.grant.scope {
-        write.open_table(RULES)?.insert(scope, &*workload.rule)?;
-    }
-    Ok(())
-}
-
-/// Returns the rule that has issued a grant, if any workload of its scope is known to have enrolled.
-pub(super) fn rule_of(write: &WriteTransaction, grant: &Grant) -> Result<Option<String>, CaError> {
-    let Some(scope) = grant.scope else { return Ok(None) };
-    Ok(write.open_table(RULES)?.get(scope)?.map(|rule| rule.value().into()))
-}
-
-fn binding(write: &WriteTransaction, tag: &[u8]) -> Result<Option<Binding>, CaError> {
-    let stored = write.open_table(WORKLOADS)?.get(tag)?.map(|row| row.value());
-    Ok(stored.map(|(id, key, issued_ms)| Binding {
-        id: MemberId(id),
-        key: PublicKey(key),
-        issued: Wall(issued_ms),
-    }))
-}
-
 fn is_tag_revoked(write: &WriteTransaction, tag: &[u8]) -> Result<bool, CaError> {
     Ok(write.open_table(REVOKED_TAGS)?.get(tag)?.is_some())
-}
-
-/// Returns the second half of an ID, which for a workload is its [tag](Workload::tag).
-fn tag(id: &MemberId) -> &[u8] {
-    &id.0[16..]
 }

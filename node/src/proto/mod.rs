@@ -52,7 +52,7 @@ use self::{
 use crate::{
     limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
     pki::verifier::RingVerifier,
-    types::{name::Name, problem::Problems},
+    types::{name::Name, problems::Problems},
 };
 use bytes::Bytes;
 use ifrit_core::{

@@ -5,6 +5,7 @@ pub(crate) mod event;
 pub(crate) mod member;
 pub(crate) mod name;
 pub(crate) mod problem;
+pub(crate) mod problems;
 pub(crate) mod service;
 pub(crate) mod summary;
 pub(crate) mod tags;

@@ -2,7 +2,7 @@
 
 use super::{
     event::MTU_ADVICE,
-    problem::{is_blocked, is_lossy},
+    problems::{is_blocked, is_lossy},
     text::{format_duration, some_of},
 };
 use ifrit_core::{

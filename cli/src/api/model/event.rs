@@ -1,6 +1,6 @@
 //! Events and their signed evidence.
 
-use super::{service::InstanceRow, text::node};
+use super::{ids::node, service::InstanceRow};
 use crate::output::{format_ms, timestamp};
 use ifrit_core::Mono;
 use ifrit_tokio::{

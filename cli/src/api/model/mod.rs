@@ -2,6 +2,7 @@
 
 mod agent;
 mod event;
+mod ids;
 mod member;
 mod service;
 pub(crate) mod text;

@@ -1,5 +1,7 @@
 //! Text formatting of members and events.
 
+pub(crate) use super::ids::{node, short};
+
 use super::{agent::AboutRow, event::EventRow, member::MemberRow};
 use crate::output::{BAD, DIM, GOOD, WARN, format_ms, paint, sanitise};
 use anstyle::Style;
@@ -8,19 +10,6 @@ use std::{
     collections::BTreeMap,
     time::{Duration, UNIX_EPOCH},
 };
-
-/// Length of a short id: `m-` plus 40 bits, as in [`MemberId::short`](ifrit_core::MemberId::short).
-const SHORT: usize = 10;
-
-/// Returns the short form of a member id, which all commands accept.
-pub(crate) fn short(id: &str) -> &str {
-    id.get(..SHORT).unwrap_or(id)
-}
-
-/// Returns the node of a service instance: an attested name, or a short id.
-pub(crate) fn node(node: &str) -> &str {
-    if node.starts_with("m-") { short(node) } else { node }
-}
 
 pub(crate) fn tags(row: &MemberRow) -> String {
     // Quote raw tags in a foreign format, so that they cannot be mistaken for decoded tags.

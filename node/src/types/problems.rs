@@ -1,0 +1,206 @@
+//! The faults that a member has diagnosed, from their start to their end.
+//!
+//! ```text
+//!  the core's notifications ─┐
+//!  the CA schedule, drivers ─┼─► Problems ─► an event at the start, and Event::Resolved at the end
+//!  a review of the view ─────┘       └─────► the list of open problems, for tools and metrics
+//! ```
+
+use super::{event::Event, member::Member, problem::Problem};
+use ifrit_core::{
+    MemberId, Mono,
+    view::{Reachability, RecentPings, State, View},
+};
+use std::collections::BTreeMap;
+
+/// Missed pings among the last 20 that make a member lossy. At 2 % loss in each direction, that
+/// happens in one of 10,000 windows.
+const LOSSY_MISSES: u32 = 6;
+/// Failed dials that show that connections are blocked. A single one may have raced with a restart.
+const BLOCKED_DIALS: u32 = 2;
+
+/// A problem that has not ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OpenProblem {
+    /// The kind of problem.
+    pub problem: Problem,
+    /// Time at which it was first reported.
+    pub since: Mono,
+    /// The latest report.
+    pub event: Event,
+}
+
+/// The open problems of one member. There is at most one of each kind per known member.
+///
+/// A [`Node`](crate::Node) maintains [its own](crate::Node::problems). An event loop around the bare core
+/// can pass each event to [`Problems::record`], and call [`Problems::review`] about once a second.
+#[derive(Clone, Debug, Default)]
+pub struct Problems {
+    open: BTreeMap<(Problem, Option<MemberId>), OpenProblem>,
+}
+
+impl Problems {
+    /// Returns the open problems. Those of the local machine come first, since they may cause the others.
+    pub fn iter(&self) -> impl Iterator<Item = &OpenProblem> {
+        self.open.values()
+    }
+
+    /// Records the problem that an event reports, if any. Returns `true` if that problem is new.
+    pub fn record(&mut self, event: &Event, now: Mono) -> bool {
+        let Some(problem) = event.problem() else { return false };
+        let key = (problem, event.member().map(|member| member.id));
+
+        let since = self.open.get(&key).map_or(now, |open| open.since);
+        let previous = self.open.insert(key, OpenProblem { problem, since, event: event.clone() });
+        previous.is_none()
+    }
+
+    /// Ends a problem that concerns no member. Returns the event that says so, if the problem was open.
+    pub fn resolve(&mut self, problem: Problem) -> Option<Event> {
+        self.open.remove(&(problem, None))?;
+        Some(Event::Resolved { problem, member: None })
+    }
+
+    /// Finds the problems that the view shows to have begun or ended, and returns their events. Takes time
+    /// in proportion to the monitored members and the open problems.
+    pub fn review(&mut self, view: &View<'_>, now: Mono) -> Vec<Event> {
+        let mut events = Vec::new();
+
+        self.open.retain(|(problem, id), open| {
+            // A problem with another member ends without an event once that member is not live.
+            let is_gone = |id| id != view.me() && !view.state_of(&id).is_some_and(State::is_live);
+            if id.is_some_and(is_gone) {
+                return false;
+            }
+
+            let has_ended = has_ended(open, id.unwrap_or_else(|| view.me()), view);
+            if has_ended {
+                let member = id.map(|id| Member::in_view(id, view, State::Live));
+                events.push(Event::Resolved { problem: *problem, member });
+            }
+            !has_ended
+        });
+
+        for event in self.find_lossy(view).into_iter().chain(find_blocked(view)) {
+            let is_new = self.record(&event, now);
+            if is_new {
+                events.push(event);
+            }
+        }
+        events
+    }
+
+    /// Returns the monitored members that miss many pings, or the local member if most of them do.
+    fn find_lossy(&self, view: &View<'_>) -> Vec<Event> {
+        let pings = pings_of_live_members(view);
+        let lossy = pings.iter().filter(|(_, pings)| is_lossy(pings));
+        let event = |id: MemberId, pings: &RecentPings| Event::Lossy {
+            member: Member::in_view(id, view, State::Live),
+            loss_percent: pings.loss_percent().unwrap_or_default(),
+            is_local: id == view.me(),
+        };
+
+        // All peers are pinged equally often. If the loss is local, the others have therefore
+        // missed about half as many pings by the time the first one counts as lossy.
+        let losing = pings.iter().filter(|(_, pings)| pings.missed() >= LOSSY_MISSES / 2).count();
+        let is_local = (losing >= 2 && 2 * losing > pings.len())
+            || self.open.contains_key(&(Problem::Lossy, Some(view.me())));
+
+        if is_local {
+            lossy.take(1).map(|(_, pings)| event(view.me(), pings)).collect()
+        } else {
+            lossy.map(|(id, pings)| event(*id, pings)).collect()
+        }
+    }
+}
+
+fn pings_of_live_members(view: &View<'_>) -> Vec<(MemberId, RecentPings)> {
+    let is_live = |id: &MemberId| view.state_of(id).is_some_and(State::is_live);
+    view.monitored().filter(|peer| is_live(&peer.id)).map(|peer| (peer.id, peer.recent)).collect()
+}
+
+/// Returns the live members to which connections fail. Those that stay accused are no longer monitored.
+fn find_blocked(view: &View<'_>) -> Vec<Event> {
+    let blocked = view.blocked().filter(|id| is_blocked(&view.reachability(id)));
+    let members = blocked.map(|id| Member::in_view(id, view, State::Expired));
+    members.filter(|member| member.state.is_live()).map(|member| Event::NoLink { member }).collect()
+}
+
+pub(super) fn is_lossy(pings: &RecentPings) -> bool {
+    pings.missed() >= LOSSY_MISSES
+}
+
+/// Returns `true` if the pings show that the loss has ended. Half a window suffices, because the
+/// pings are forgotten whenever a member is not monitored.
+fn is_clear(pings: &RecentPings) -> bool {
+    pings.missed() <= 1 && pings.sent() >= RecentPings::LEN / 2
+}
+
+pub(super) fn is_blocked(reachability: &Reachability) -> bool {
+    reachability.blocked_dials >= BLOCKED_DIALS
+}
+
+/// Returns `true` if the view shows that a problem with `member` has ended.
+fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
+    let reachability = view.reachability(&member);
+    match open.problem {
+        Problem::ClockWrong => !view.is_clock_wrong(),
+        Problem::Overloaded => view.params().slowdown == 1,
+        Problem::Lossy if member == view.me() => {
+            let pings = pings_of_live_members(view);
+            let clear = pings.iter().filter(|(_, pings)| is_clear(pings)).count();
+            clear > 0 && 2 * clear >= pings.len()
+        }
+        Problem::Lossy => {
+            // Others have taken over as its monitors, so there will be no more pings.
+            let is_handed_over = view.state_of(&member) == Some(State::Live)
+                && !view.monitored().any(|peer| peer.id == member);
+            is_clear(&reachability.pings) || is_handed_over
+        }
+        Problem::NoLink => !is_blocked(&reachability),
+        // During an upgrade from 0.2.0, the member is listed without any answer.
+        Problem::Unreachable => {
+            let is_upgrading = !view.root().params.audits;
+            reachability.relay.is_none() && (!is_upgrading || reachability.heard > Some(open.since))
+        }
+        Problem::ValuesMissing => !view.has_overdue_values(&member),
+        Problem::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),
+        Problem::NoContacts => view.live() > 1,
+        // Whoever has reported these also resolves them.
+        Problem::SendFailed
+        | Problem::SaveFailed
+        | Problem::CaUnreachable
+        | Problem::CaRefused
+        | Problem::RenewalFailed
+        | Problem::AddressUnreachable => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_problem_has_an_event_of_the_same_name() {
+        for problem in Problem::ALL {
+            assert!(Event::KINDS.contains(&problem.as_str()), "{problem:?}");
+        }
+    }
+
+    #[test]
+    fn problem_begins_and_ends_once_and_can_recur() {
+        let mut problems = Problems::default();
+        let failure = |reason: &str| Event::SaveFailed { reason: reason.into() };
+
+        for start in [Mono(1), Mono(5)] {
+            assert!(problems.record(&failure("full"), start));
+            assert!(!problems.record(&failure("read-only"), Mono(start.0 + 1)));
+            let open: Vec<_> = problems.iter().map(|open| (open.since, &open.event)).collect();
+            assert_eq!(open, [(start, &failure("read-only"))]);
+
+            assert!(problems.resolve(Problem::SaveFailed).is_some());
+            assert!(problems.resolve(Problem::SaveFailed).is_none());
+        }
+    }
+}
