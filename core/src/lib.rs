@@ -90,7 +90,7 @@
 //!   ifrit-node (QUIC links, requests), the simulator, or your own event loop
 //!        │ Input: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
-//! │ protocol       handle(now, event)                              poll_action()    │  connects the components
+//! │ protocol       handle(now, input)                              poll_action()    │  connects the components
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
 //! │ membership     stored records, whom to suspect  │ detector      ping scheduling │
 //! │ rebuttal       local note and rebuttals         │ liveness      probes, verdicts│

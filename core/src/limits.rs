@@ -78,14 +78,14 @@ pub const LANE_QUEUE_MAX: usize = 256 * 1024;
 pub(crate) const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
 /// Maximum number of signature verifications per input. The rest are deferred to the next wake,
 /// which is due immediately.
-pub const VERIFIES_PER_EVENT: u32 = 64;
+pub const VERIFIES_PER_INPUT: u32 = 64;
 /// Number of valid accusations that keep a member skippable (R6), if it has enough rings, so that two
 /// can be invalidated at the same time. One accusation per ring would account for most of the
 /// records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
 /// Maximum number of signatures created per input; the rest are deferred. One is reserved for the
 /// local note, so a rebuttal is never delayed.
-pub const SIGNS_PER_EVENT: u32 = 16;
+pub const SIGNS_PER_INPUT: u32 = 16;
 /// Maximum number of records per link awaiting signature verification. Above this limit, the link's
 /// frames are rejected.
 pub(crate) const QUEUE_PER_LINK: usize = 1024;
@@ -167,19 +167,19 @@ pub(crate) const AUDIT_PING_PERIODS: u32 = 23;
 pub(crate) const AUDIT_DIAL_FACTOR: u32 = 10;
 /// Maximum number of checks that alarms cause per audit period, once each member has had one (R36).
 /// Naming everybody in false alarms then costs an observer 25 probes per second on a LAN.
-pub const ALARM_CHECKS_PER_PERIOD: u32 = 250;
+pub(crate) const ALARM_CHECKS_PER_PERIOD: u32 = 250;
 /// Maximum number of members in one alarm frame (R36).
 pub const ALARM_MAX: usize = 256;
 
 /// Maximum number of relays in a search (R37): eight in each round of a volley.
-pub const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
+pub(crate) const SEARCH_RELAYS_MAX: usize = 8 * VOLLEY;
 /// Maximum number of searches that an observer runs at a time (R37). Together they send up to 190 kB/s.
-pub const SEARCHES_MAX: usize = 8;
+pub(crate) const SEARCHES_MAX: usize = 8;
 /// Number of probes that a relay forwards for one observer in a burst, and whose answers it awaits (R37):
 /// a volley of all that observer's searches.
 pub const RELAYED_BURST: usize = VOLLEY * SEARCHES_MAX + 16;
 /// Number of probes per second that a relay forwards for one observer (R37): about twice what its searches send.
-pub const RELAYED_PER_SECOND: u64 = 100;
+pub(crate) const RELAYED_PER_SECOND: u64 = 100;
 
 /// Time after a member's return during which going down again is reported as flapping (R31).
 pub(crate) const FLAP_MEMORY: Duration = Duration::from_secs(600);

@@ -33,11 +33,11 @@ fn spawn_spin_detector(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
 }
 
 impl StateMachine for SpinDetector {
-    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         self.now = now.mono;
-        self.woken = event == Input::Wake && self.until.is_some_and(|until| until <= now.mono);
+        self.woken = input == Input::Wake && self.until.is_some_and(|until| until <= now.mono);
         self.acted = false;
-        self.member.handle(now, event)
+        self.member.handle(now, input)
     }
 
     fn poll_action(&mut self) -> Action {
@@ -78,7 +78,7 @@ fn lone_member_does_not_spin() {
 }
 
 /// R6: a sole survivor accuses on all 51 rings at once, which exceeds the signing budget of one
-/// event. The remaining accusations stay pending only until three are valid.
+/// input. The remaining accusations stay pending only until three are valid.
 #[test]
 fn r6_exceeding_signing_budget_does_not_cause_spinning() {
     let mut world = World::converged(spin_checked(3, 2, 51));

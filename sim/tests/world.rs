@@ -15,7 +15,7 @@ use std::{any::Any, collections::VecDeque, net::SocketAddr, time::Duration};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Executes commands encoded in [`Command::SetTags`], responds to pings, and logs every event.
+/// Executes commands encoded in [`Command::SetTags`], responds to pings, and logs every input.
 #[derive(Debug)]
 struct Toy {
     stored: u64,
@@ -85,8 +85,8 @@ impl Toy {
 }
 
 impl StateMachine for Toy {
-    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
-        let entry = match event {
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        let entry = match input {
             Input::Command(Command::SetTags(command)) => {
                 self.execute(now, &command);
                 return Ok(());

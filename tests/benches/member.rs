@@ -82,8 +82,8 @@ fn join(count: usize) {
 }
 
 fn deliver(joiner: &mut Protocol, now: Now, contact: &Credentials, frame: &[u8]) {
-    let event = Input::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
-    joiner.handle(now, event).expect("frame fits in the inbox");
+    let input = Input::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
+    joiner.handle(now, input).expect("frame fits in the inbox");
     drain(joiner, now);
 }
 

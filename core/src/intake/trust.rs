@@ -5,7 +5,7 @@ use crate::{
     certificate::{Certificate, Root},
     codes::HASH_FAILED,
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
-    limits::{FAILED_MEMORY, VERIFIES_PER_EVENT},
+    limits::{FAILED_MEMORY, VERIFIES_PER_INPUT},
     membership::shared::RecordInterner,
     params::NetworkParams,
     records::{accusation::Accusation, note::Note, revocation::Revocations},
@@ -46,7 +46,7 @@ impl Trust {
             verifier,
             store,
             bad: BadSignatures::default(),
-            budget: VERIFIES_PER_EVENT,
+            budget: VERIFIES_PER_INPUT,
             checked: 0,
             failed: 0,
         }
@@ -159,9 +159,9 @@ impl Trust {
         is_valid
     }
 
-    /// Resets the budget of [`VERIFIES_PER_EVENT`] signatures for the next input.
+    /// Resets the budget of [`VERIFIES_PER_INPUT`] signatures for the next input.
     pub(crate) fn refill(&mut self) {
-        self.budget = VERIFIES_PER_EVENT;
+        self.budget = VERIFIES_PER_INPUT;
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {

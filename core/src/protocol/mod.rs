@@ -41,7 +41,7 @@ use crate::{
         clock_check::ClockCheck, persistence::Persistence, slowdown::Slowdown, unreported::Outcomes,
     },
     intake::{Inboxes, NoteFloods, NoteLimiter, trust::Trust},
-    limits::{CHECK_WORK, SIGNS_PER_EVENT, STALL_REPORT_MIN},
+    limits::{CHECK_WORK, SIGNS_PER_INPUT, STALL_REPORT_MIN},
     links::{Dialer, LinkTable, MessageBudget, Outbox, Tally, WorkBudget},
     liveness::{Forwarder, LinkChecks, Liveness, Path, Responder, packet::Packet},
     membership::{
@@ -274,7 +274,7 @@ impl Protocol {
             slowdown: Slowdown::default(),
             persistence: Persistence::new(mono),
             counters: Counters { signed: 1, ..Counters::default() },
-            signs_left: SIGNS_PER_EVENT - 1,
+            signs_left: SIGNS_PER_INPUT - 1,
             next_sweep: mono,
             leave_deadline: None,
             now,
@@ -330,7 +330,7 @@ impl Protocol {
         self.on_time(delay, now);
         self.outcomes.on_input(&input);
 
-        self.signs_left = SIGNS_PER_EVENT - 1; // one is reserved for the local note
+        self.signs_left = SIGNS_PER_INPUT - 1; // one is reserved for the local note
 
         // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
         // part of it.

@@ -312,7 +312,7 @@ pub(crate) const PINGS_BURST: u32 = 128;
 /// Refill rate for [`PINGS_BURST`].
 pub(crate) const PINGS_PER_SECOND: u32 = 64;
 /// Time by which quinn delays an acknowledgement: the default from RFC 9000, section 18.2.
-pub const ACK_DELAY: Duration = Duration::from_millis(25);
+pub(crate) const ACK_DELAY: Duration = Duration::from_millis(25);
 /// Maximum number of UDP datagrams queued for sending. Beyond this, unknown peers get no response.
 pub(crate) const PACKETS_WAITING_MAX: usize = 1024;
 /// Maximum number of UDP datagram batches sent on one link before the next link is serviced.

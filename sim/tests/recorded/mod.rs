@@ -27,8 +27,8 @@ pub(crate) fn recorded<const WAITING_MAX: usize>(
 }
 
 impl<const WAITING_MAX: usize> StateMachine for Recorded<WAITING_MAX> {
-    fn handle(&mut self, now: Now, event: Input<'_>) -> Result<(), Refused> {
-        self.recorder.handle(&mut self.member, now, event)
+    fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        self.recorder.handle(&mut self.member, now, input)
     }
 
     fn poll_action(&mut self) -> Action {

@@ -9,7 +9,7 @@ use ifrit_core::{
     Action, Command, Config, FRAME_MAX, Input, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
     PersistedState, Protocol, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
-    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
+    internals::{BODY_ANSWER, BODY_PROBE, BODY_VERSION, SIGNS_PER_INPUT, VERIFIES_PER_INPUT},
     recorder::{Recorder, replay},
     records::{self, Accusation, Mask, Note},
 };
@@ -24,7 +24,7 @@ use std::{
 
 /// The source of all packets.
 const SOURCE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 7000);
-/// Maximum number of actions per event; more is treated as an infinite loop.
+/// Maximum number of actions per input; more is treated as an infinite loop.
 const ACTIONS_MAX: usize = 100_000;
 /// Maximum number of wake-ups at a single instant. Draining a full inbox takes 16.
 const WAKES_MAX: usize = 3000;
@@ -144,17 +144,17 @@ impl Run {
         Now { mono: self.now, wall: Wall(wall.0.saturating_add_signed(self.skew)) }
     }
 
-    fn handle(&mut self, event: Input<'_>) {
+    fn handle(&mut self, input: Input<'_>) {
         let (now, before) = (self.at(), self.member.counters());
         // The checks below also apply to rejected events.
         let _ = match &mut self.recorder {
-            Some(recorder) => recorder.handle(&mut self.member, now, event),
-            None => self.member.handle(now, event),
+            Some(recorder) => recorder.handle(&mut self.member, now, input),
+            None => self.member.handle(now, input),
         };
         self.drain();
         let after = self.member.counters();
-        assert!(after.verified - before.verified <= u64::from(VERIFIES_PER_EVENT), "{after:?}");
-        assert!(after.signed - before.signed <= u64::from(SIGNS_PER_EVENT), "{after:?}");
+        assert!(after.verified - before.verified <= u64::from(VERIFIES_PER_INPUT), "{after:?}");
+        assert!(after.signed - before.signed <= u64::from(SIGNS_PER_INPUT), "{after:?}");
         for (name, used, max) in self.member.view().load().each() {
             assert!(used <= max, "{name}: {used} exceeds the limit of {max}");
         }

@@ -112,7 +112,7 @@ impl Victim {
         self.link(&other);
         let bundle = Bundle::of(other.id).certificate(&other.certificate).note(&note);
         self.frame(&other, &records(&[bundle])).expect("victim has capacity");
-        self.handle(Input::LinkDown { member: other.id }).expect("event is never rejected");
+        self.handle(Input::LinkDown { member: other.id }).expect("input is never rejected");
         self.sent.clear();
     }
 
@@ -120,8 +120,8 @@ impl Victim {
         Now { mono: self.now, wall: START + self.now.since(Mono(0)) }
     }
 
-    pub(crate) fn handle(&mut self, event: Input<'_>) -> Result<(), Refused> {
-        let result = self.member.handle(self.at(), event);
+    pub(crate) fn handle(&mut self, input: Input<'_>) -> Result<(), Refused> {
+        let result = self.member.handle(self.at(), input);
         self.drain();
         result
     }
@@ -149,19 +149,19 @@ impl Victim {
             if self.dials != DialOutcome::Queued {
                 self.member
                     .handle(self.at(), Input::Dialing { member })
-                    .expect("event is never rejected");
+                    .expect("input is never rejected");
             }
             if self.dials == DialOutcome::Fail {
                 self.member
                     .handle(self.at(), Input::LinkDown { member })
-                    .expect("event is never rejected");
+                    .expect("input is never rejected");
             }
         }
     }
 
     pub(crate) fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
-        self.handle(Input::Wake).expect("event is never rejected");
+        self.handle(Input::Wake).expect("input is never rejected");
     }
 
     pub(crate) fn peer(&self, n: u32) -> TestPeer {
@@ -212,7 +212,7 @@ impl Victim {
         for (lane, bytes) in self.sent.remove(&member).unwrap_or_default() {
             *self.bytes_read.entry(member).or_default() += bytes.len();
             let bytes = bytes.len() as u32;
-            self.handle(Input::Written { member, lane, bytes }).expect("event is never rejected");
+            self.handle(Input::Written { member, lane, bytes }).expect("input is never rejected");
         }
     }
 
