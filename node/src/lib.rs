@@ -20,7 +20,7 @@
 //! This crate depends on no file, socket or HTTP crate. `ifrit-client` has the files, enrolment and the
 //! async API, and `ifrit-ca` the certificate authority.
 //!
-//! The feature `testing` adds hooks that violate the protocol. `rustls-ring` (the default) or `rustls-aws-lc-rs`
+//! The features `testing` and `raw-frames` add hooks that violate the protocol. `rustls-ring` (the default) or `rustls-aws-lc-rs`
 //! selects the provider of rustls: choose the one that the application uses.
 //!
 //! # Delivery guarantees

@@ -606,6 +606,7 @@ impl Node {
     ///
     /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and
     /// an attacker with this member's key could do the same anyway.
+    #[cfg(any(test, feature = "raw-frames"))]
     #[doc(hidden)]
     pub fn send_raw(
         &mut self,

@@ -396,6 +396,7 @@ impl Client {
     /// # Cancel safety
     /// This method is not cancel safe: if it is cancelled, the data may still be sent, but never in
     /// part.
+    #[cfg(feature = "raw-frames")]
     #[doc(hidden)]
     pub async fn send_raw(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
         self.apply(move |node, now| node.send_raw(now, to, ifrit_core::Lane::Urgent, &frame)).await
