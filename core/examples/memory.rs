@@ -1,77 +1,269 @@
-//! Three members in memory and in virtual time: a message, a crash, and its detection.
-//! Requires `cargo add --path CHECKOUT/core --features testing`. Member `n` has the id `[n; 32]`.
+//! The bare protocol core: three members in memory and in virtual time. One sends a message, one
+//! crashes, and the others detect that.
+//!
+//! ```sh
+//! cargo run --example memory
+//! ```
+//!
+//! Every event loop around the core does the same three things:
+//!
+//! 1. Feed it an input ([`Network::deliver`]).
+//! 2. Drain its actions, and perform each one ([`Network::perform`]).
+//! 3. Sleep until its deadline, unless another input arrives first ([`Network::run_for`]).
+//!
+//! In your own project, the test identities need `cargo add --path CHECKOUT/core --features testing`.
+//! The example `tls` replaces this in-memory network with a real transport.
 
-use ifrit_core::*;
-use std::collections::{BTreeSet, VecDeque};
+use ifrit_core::{
+    Action, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState, Protocol,
+    RngSeed, Seeds, TestNetwork, Wall, params::NetworkSpec,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    error::Error,
+    net::SocketAddr,
+    time::Duration,
+};
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (network, id) = (TestNetwork::new(&Default::default())?, TestNetwork::id);
-    let addr = |n: u8| ([10, 0, 0, 1], 1 + n as u16).into();
-    let clock = |ms| Now { mono: Mono(ms * 1_000_000), wall: Wall(ms) };
-    let (mut members, mut queue, mut links) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-    for n in 0..3 {
-        let seeds = Seeds::named((n > 0).into()); // member 0 is the seed of the others
-        let config = Config { addrs: vec![addr(n)], seeds, ..Config::new(network.root()) };
-        let (me, stored) = (network.identity(n), PersistedState::default());
-        members.push(Protocol::new(config, me, stored, RngSeed([n; 32]), clock(0))?);
+fn main() -> Result<(), Box<dyn Error>> {
+    let ca = TestNetwork::new(&NetworkSpec::default())?;
+    let mut network = Network::default();
+
+    let alice = network.start(&ca, 1, "alice")?;
+    let bob = network.start(&ca, 2, "bob")?;
+    let carol = network.start(&ca, 3, "carol")?;
+    network.run_for(Duration::from_secs(3))?;
+
+    // The token is any value. It comes back in the notification that reports the outcome.
+    network.post(alice, Input::Send { to: bob, token: 7, bytes: b"hello" });
+    network.run_for(Duration::from_secs(2))?;
+    assert_eq!(network.hosts[&bob].inbox, ["hello"]);
+
+    network.crash(carol);
+    network.run_for(Duration::from_secs(10))?;
+    for survivor in [alice, bob] {
+        assert_eq!(network.hosts[&survivor].protocol.view().live(), 2);
     }
-    let mut inbox = Vec::new();
-    for ms in 0..15_000 {
-        queue.extend((0..3).map(|n| (n, Input::Wake.into_owned())));
-        if ms == 3_000 {
-            members[0].handle(clock(ms), Input::Send { to: id(1), token: 7, bytes: b"hello" })?;
-        }
-        members.truncate(if ms < 5_000 { 3 } else { 2 }); // member 2 crashes
-        while let Some((n, event)) = queue.pop_front() {
-            let (from, running, mut dials) = (id(n), members.len() as u8, Vec::new());
-            let Some(me) = members.get_mut(n as usize) else { continue };
-            me.handle(clock(ms), event.as_input())?; // a real loop retries after `Backpressure`
-            let mut post = |to, event: Input<'_>| queue.push_back((to, event.into_owned()));
-            loop {
-                match me.poll_action() {
-                    Action::Packet { to, ref bytes, .. } => {
-                        let packet = Input::Packet { from: addr(n), local: None, bytes };
-                        post(to.port() as u8 - 1, packet);
-                    }
-                    Action::Datagram { to, ref bytes, .. } => {
-                        post(to.0[0], Input::Datagram { from, bytes });
-                    }
-                    Action::Frame { to: member, lane, ref bytes } => {
-                        post(member.0[0], Input::Frame { from, lane, bytes });
-                        post(n, Input::Written { member, lane, bytes: bytes.len() as u32 });
-                    }
-                    Action::Dial { member, .. } => {
-                        post(n, Input::Dialing { member });
-                        dials.push((member.0[0], None));
-                    }
-                    Action::DialSeed { seed } => dials.push((0, Some(seed))),
-                    Action::Disconnect { member, .. } => {
-                        links.remove(&BTreeSet::from([n, member.0[0]]));
-                        post(member.0[0], Input::LinkDown { member: from });
-                    }
-                    Action::Persist { seq, .. } => post(n, Input::Persisted { seq }),
-                    Action::Notify(Notification::Message { bytes, .. }) => inbox.push((n, bytes)),
-                    Action::Notify(it) => match it.liveness() {
-                        Some((peer, live)) => println!("{ms} ms, {n}: {} live: {live}", peer.0[0]),
-                        None => println!("{ms} ms, {n}: {it:?}"),
-                    },
-                    Action::Wait { .. } => break, // a real loop sleeps until the deadline
-                }
-            }
-            for (peer, seed) in dials {
-                if peer >= running {
-                    post(n, Input::LinkDown { member: id(peer) });
-                } else if links.insert(BTreeSet::from([n, peer])) {
-                    for (to, peer) in [(n, peer), (peer, n)] {
-                        let certificate = &network.identity(peer).certificate;
-                        post(to, Input::LinkUp { member: id(peer), certificate });
-                    }
-                }
-                seed.inspect(|&seed| post(n, Input::SeedUp { seed, member: id(peer) }));
-            }
-        }
-    }
-    assert_eq!(inbox, [(1, b"hello"[..].into())]);
-    assert!(members.iter().all(|member| member.view().live() == 2));
+
     Ok(())
+}
+
+/// A machine that runs one member.
+struct Host {
+    name: &'static str,
+    addr: SocketAddr,
+    certificate: Vec<u8>,
+    protocol: Protocol,
+    /// The time at which the member wants to be woken.
+    deadline: Option<Mono>,
+    inbox: Vec<String>,
+    has_crashed: bool,
+}
+
+/// The hosts, and a transport between them that has neither latency nor loss.
+#[derive(Default)]
+struct Network {
+    hosts: BTreeMap<MemberId, Host>,
+    /// The member that all others contact in order to join.
+    seed: Option<MemberId>,
+    links: BTreeSet<Link>,
+    /// The inputs that have not been delivered yet, each with its recipient.
+    queue: VecDeque<(MemberId, OwnedInput)>,
+    elapsed: Duration,
+}
+
+/// A connection between two members. It is the same link, whichever of them has dialled.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Link(MemberId, MemberId);
+
+impl Link {
+    fn between(a: MemberId, b: MemberId) -> Self {
+        Self(a.min(b), a.max(b))
+    }
+}
+
+impl Network {
+    /// Starts member number `n`. The first member becomes the seed of all later ones.
+    fn start(
+        &mut self,
+        ca: &TestNetwork,
+        n: u8,
+        name: &'static str,
+    ) -> Result<MemberId, Box<dyn Error>> {
+        let addr = SocketAddr::from(([10, 0, 0, n], 8301));
+        let identity = ca.identity(n);
+        let certificate = identity.certificate.clone();
+
+        // The core knows only how many seeds there are. Their addresses are the transport's business.
+        let seeds = Seeds::named(if self.seed.is_some() { 1 } else { 0 });
+        let config = Config { addrs: vec![addr], seeds, ..Config::new(ca.root()) };
+
+        // A real member loads its state from disk, and needs a secret, random seed for each run.
+        let stored = PersistedState::default();
+        let protocol = Protocol::new(config, identity, stored, RngSeed([n; 32]), self.now())?;
+
+        let id = protocol.view().me();
+        let host = Host {
+            name,
+            addr,
+            certificate,
+            protocol,
+            deadline: Some(self.now().mono),
+            inbox: Vec::new(),
+            has_crashed: false,
+        };
+        self.hosts.insert(id, host);
+        self.seed.get_or_insert(id);
+        Ok(id)
+    }
+
+    /// Stops a host without telling anybody, as a power failure does.
+    fn crash(&mut self, id: MemberId) {
+        self.log(id, "crashes");
+
+        let host = self.host(id);
+        host.has_crashed = true;
+        host.deadline = None;
+    }
+
+    /// Runs all members. Where a real event loop would sleep, this one advances the clock.
+    fn run_for(&mut self, duration: Duration) -> Result<(), Box<dyn Error>> {
+        let end = self.now().mono + duration;
+        loop {
+            while let Some((to, input)) = self.queue.pop_front() {
+                self.deliver(to, input.as_input())?;
+            }
+
+            let deadlines = self.hosts.iter().filter_map(|(id, host)| Some((host.deadline?, *id)));
+            let Some((deadline, id)) = deadlines.min().filter(|(deadline, _)| *deadline <= end)
+            else {
+                self.sleep_until(end);
+                return Ok(());
+            };
+
+            self.sleep_until(deadline);
+            self.post(id, Input::Wake);
+        }
+    }
+
+    /// Feeds one input to a member, and performs all actions that follow from it.
+    fn deliver(&mut self, me: MemberId, input: Input<'_>) -> Result<(), Box<dyn Error>> {
+        if self.host(me).has_crashed {
+            return Ok(());
+        }
+
+        // Under load, this returns `Refused::Backpressure`, and a real transport retries later.
+        let now = self.now();
+        self.host(me).protocol.handle(now, input)?;
+
+        loop {
+            let action = self.host(me).protocol.poll_action();
+            let is_last = matches!(action, Action::Wait { .. });
+            self.perform(me, action);
+
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Performs one action of the member `me`, and reports its outcome where the core expects one.
+    fn perform(&mut self, me: MemberId, action: Action) {
+        match action {
+            // Packets need no link. They are plain UDP, and the core authenticates them itself.
+            Action::Packet { to, bytes, .. } => {
+                let from = self.host(me).addr;
+                if let Some(peer) = self.member_at(to) {
+                    self.post(peer, Input::Packet { from, local: None, bytes: &bytes });
+                }
+            }
+
+            // Datagrams and frames travel over a link, whose peer the transport has authenticated.
+            Action::Datagram { to, bytes, .. } => {
+                self.post(to, Input::Datagram { from: me, bytes: &bytes });
+            }
+            Action::Frame { to, lane, bytes } => {
+                self.post(to, Input::Frame { from: me, lane, bytes: &bytes });
+                self.post(me, Input::Written { member: to, lane, bytes: bytes.len() as u32 });
+            }
+
+            Action::Dial { member, .. } => {
+                self.post(me, Input::Dialing { member });
+                if !self.connect(me, member) {
+                    self.post(me, Input::LinkDown { member });
+                }
+            }
+            Action::DialSeed { seed } => {
+                let member = self.seed.expect("the first member has started");
+                if self.connect(me, member) {
+                    self.post(me, Input::SeedUp { seed, member });
+                } else {
+                    self.post(me, Input::SeedDown { seed });
+                }
+            }
+            Action::Disconnect { member, .. } => {
+                self.links.remove(&Link::between(me, member));
+                self.post(member, Input::LinkDown { member: me });
+            }
+
+            // A real member writes the state to disk first.
+            Action::Persist { seq, .. } => self.post(me, Input::Persisted { seq }),
+            Action::Notify(notification) => self.notify(me, notification),
+            Action::Wait { until, .. } => self.host(me).deadline = until,
+        }
+    }
+
+    /// Opens a link, unless there is one already. Returns `false` if the peer does not respond.
+    fn connect(&mut self, me: MemberId, peer: MemberId) -> bool {
+        if self.host(peer).has_crashed {
+            return false;
+        }
+
+        if self.links.insert(Link::between(me, peer)) {
+            for (to, member) in [(me, peer), (peer, me)] {
+                let certificate = self.host(member).certificate.clone();
+                self.post(to, Input::LinkUp { member, certificate: &certificate });
+            }
+        }
+        true
+    }
+
+    /// The application of the member `me`.
+    fn notify(&mut self, me: MemberId, notification: Notification) {
+        if let Some((peer, is_live)) = notification.liveness() {
+            let state = if is_live { "up" } else { "down" };
+            self.log(me, &format!("sees that {} is {state}", self.hosts[&peer].name));
+        }
+
+        if let Notification::Message { from, bytes } = notification {
+            let text = String::from_utf8_lossy(&bytes).into_owned();
+            self.log(me, &format!("receives {text:?} from {}", self.hosts[&from].name));
+            self.host(me).inbox.push(text);
+        }
+    }
+
+    fn post(&mut self, to: MemberId, input: Input<'_>) {
+        self.queue.push_back((to, input.into_owned()));
+    }
+
+    fn host(&mut self, id: MemberId) -> &mut Host {
+        self.hosts.get_mut(&id).expect("hosts are never removed")
+    }
+
+    fn member_at(&self, addr: SocketAddr) -> Option<MemberId> {
+        self.hosts.iter().find(|(_, host)| host.addr == addr).map(|(id, _)| *id)
+    }
+
+    /// Returns both clocks. A real event loop uses `Now::from_std`.
+    fn now(&self) -> Now {
+        Now { mono: Mono(0) + self.elapsed, wall: Wall(0) + self.elapsed }
+    }
+
+    fn sleep_until(&mut self, deadline: Mono) {
+        self.elapsed += deadline.since(self.now().mono);
+    }
+
+    fn log(&self, id: MemberId, text: &str) {
+        println!("{:6.3} s  {} {text}", self.elapsed.as_secs_f64(), self.hosts[&id].name);
+    }
 }

@@ -1,6 +1,17 @@
-// File transfer over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends a file and
-// verifies that it arrived intact.
-use ifrit_tokio::{Handlers, MemberId, MessageStream, builder};
+//! File transfer over a stream, with a check that the file has arrived intact.
+//!
+//! ```sh
+//! cargo run --example file -- DIR              # receives files, and prints its id
+//! cargo run --example file -- DIR MEMBER FILE  # sends FILE to the member with that id
+//! ```
+//!
+//! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
+//! member's identity is in DIR.
+//!
+//! The sender's first message is the file's name, and the others are its contents. The receiver
+//! replies with their hash.
+
+use ifrit_tokio::{Client, Handlers, MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -14,94 +25,136 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// Size of each message in bytes.
 const CHUNK: usize = 64 * 1024;
 
+/// A file to send.
+struct Transfer {
+    to: MemberId,
+    path: PathBuf,
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let (dir, transfer) = match &args[..] {
         [dir] => (dir, None),
-        [dir, member, file] => (dir, Some((member.parse::<MemberId>()?, PathBuf::from(file)))),
+        [dir, member, file] => (dir, Some(Transfer { to: member.parse()?, path: file.into() })),
         _ => return Err("usage: file DIR [MEMBER FILE]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
+
     let inbox = Path::new(dir).join("received");
-    let target_dir = inbox.clone();
-    let handler = move |_, stream: MessageStream| {
-        let target_dir = target_dir.clone();
-        async move {
-            let from = stream.peer();
-            match receive(stream, &target_dir).await {
-                Ok(path) => println!("{path:?} from {from}"), // `Debug` escapes the untrusted name
-                Err(error) => println!("failed to receive a file from {from}: {error}"),
-            }
-        }
-    };
-    let me = builder()
-        .data_dir(dir)
-        .invite(invite)
-        .handlers(Handlers::new().on_stream(handler))
-        .start()
-        .await?;
+    let me = builder().data_dir(dir).invite(invite).handlers(handlers(&inbox)).start().await?;
     me.joined().await?;
-    let Some((to, file)) = transfer else {
-        tokio::fs::create_dir_all(&inbox).await?;
-        println!("files for {} are saved in {}", me.id(), inbox.display());
-        return Ok(tokio::signal::ctrl_c().await?);
-    };
+
+    match transfer {
+        Some(transfer) => run_sender(&me, transfer).await,
+        None => run_receiver(&me, &inbox).await,
+    }
+}
+
+/// Sends one file as soon as its recipient is live, and leaves.
+async fn run_sender(me: &Client, transfer: Transfer) -> Result<(), Error> {
+    let Transfer { to, path } = transfer;
     me.wait_for(move |view| view.member(&to).is_some_and(|member| member.state.is_live())).await?;
-    send(me.open_stream(to).await?, &file).await?;
+
+    let stream = me.open_stream(to).await?;
+    send(stream, &path).await?;
     Ok(me.leave().await?)
 }
 
 async fn send(mut stream: MessageStream, path: &Path) -> Result<(), Error> {
     let mut file = File::open(path).await?;
     let name = path.file_name().ok_or("path has no file name")?.to_string_lossy();
-    let bar = ProgressBar::new(file.metadata().await?.len());
-    bar.set_style(ProgressStyle::with_template(
-        "{wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}",
-    )?);
+    let bar = progress_bar(file.metadata().await?.len())?;
+
     stream.send(name.to_string()).await?;
-    let mut hash = Sha256::new();
-    loop {
-        let mut chunk = Vec::with_capacity(CHUNK);
-        if file.read_buf(&mut chunk).await? == 0 {
-            break;
-        }
-        hash.update(&chunk);
-        bar.inc(chunk.len() as u64);
-        stream.send(chunk).await?; // applies backpressure if the receiver is slow
-    }
+    let local_hash = send_chunks(&mut file, &mut stream, &bar).await?;
     stream.finish().await?;
     bar.finish();
-    // The receiver replies with the hash of the data that it received.
+
     let remote_hash = stream.recv().await?.ok_or("the receiver did not send a checksum")?;
-    if remote_hash[..] != hash.finalize()[..] {
+    if remote_hash[..] != local_hash[..] {
         return Err("checksum mismatch".into());
     }
-    stream.recv().await?; // wait for the receiver to finish its side
+
+    // Wait for the receiver to finish its side.
+    stream.recv().await?;
     println!("{name} was delivered intact");
     Ok(())
 }
 
+/// Sends the contents of `file`, and returns their hash.
+async fn send_chunks(
+    file: &mut File,
+    stream: &mut MessageStream,
+    bar: &ProgressBar,
+) -> Result<Vec<u8>, Error> {
+    let mut hash = Sha256::new();
+    loop {
+        let mut chunk = Vec::with_capacity(CHUNK);
+        let len = file.read_buf(&mut chunk).await?;
+        if len == 0 {
+            return Ok(hash.finalize().to_vec());
+        }
+
+        hash.update(&chunk);
+        bar.inc(len as u64);
+        stream.send(chunk).await?; // applies back-pressure if the receiver is slow
+    }
+}
+
+fn progress_bar(total_bytes: u64) -> Result<ProgressBar, Error> {
+    let template = "{wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
+    let bar = ProgressBar::new(total_bytes);
+    bar.set_style(ProgressStyle::with_template(template)?);
+    Ok(bar)
+}
+
+/// Waits for Ctrl-C, while the handlers receive files.
+async fn run_receiver(me: &Client, inbox: &Path) -> Result<(), Error> {
+    tokio::fs::create_dir_all(inbox).await?;
+    println!("files for {} are saved in {}", me.id(), inbox.display());
+    Ok(tokio::signal::ctrl_c().await?)
+}
+
+/// Returns handlers that save each incoming file in the directory `inbox`.
+fn handlers(inbox: &Path) -> Handlers {
+    let inbox = inbox.to_owned();
+    Handlers::new().on_stream(move |_context, stream| on_stream(stream, inbox.clone()))
+}
+
+async fn on_stream(stream: MessageStream, inbox: PathBuf) {
+    let from = stream.peer();
+    match receive(stream, &inbox).await {
+        Ok(path) => println!("{path:?} from {from}"), // `Debug` escapes the untrusted name
+        Err(error) => println!("failed to receive a file from {from}: {error}"),
+    }
+}
+
 /// Receives a file. The name is untrusted, so only its last component is used and existing files
 /// are never overwritten.
-async fn receive(mut stream: MessageStream, target_dir: &Path) -> Result<PathBuf, Error> {
-    let name = String::from_utf8(stream.recv().await?.ok_or("missing file name")?.into())?;
-    let path = target_dir.join(Path::new(&name).file_name().ok_or("invalid file name")?);
+async fn receive(mut stream: MessageStream, inbox: &Path) -> Result<PathBuf, Error> {
+    let name = stream.recv().await?.ok_or("missing file name")?;
+    let name = String::from_utf8(name.into())?;
+    let path = inbox.join(Path::new(&name).file_name().ok_or("invalid file name")?);
+
     let file = File::create_new(&path).await?;
     if let Err(error) = write_chunks(file, &mut stream).await {
         tokio::fs::remove_file(&path).await?;
         return Err(error);
     }
+
     stream.finish().await?;
     Ok(path)
 }
 
+/// Writes the rest of the stream to `file`, and replies with its hash once it is on disk.
 async fn write_chunks(mut file: File, stream: &mut MessageStream) -> Result<(), Error> {
     let mut hash = Sha256::new();
     while let Some(chunk) = stream.recv().await? {
         hash.update(&chunk);
         file.write_all(&chunk).await?;
     }
+
     file.sync_all().await?;
     Ok(stream.send(hash.finalize().to_vec()).await?)
 }

@@ -3,16 +3,21 @@ use ifrit_tokio::{Event, Handlers, builder};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::args().nth(1).ok_or("usage: first DIR")?;
-    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // only needed on first start
+    // The invite is needed only on the first start. After that, the identity is in DIR.
+    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
+
     let handlers = Handlers::new()
         .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) });
     let started = builder().data_dir(dir).invite(invite).handlers(handlers).start().await;
-    let me = started.map_err(|error| error.to_string())?; // the error message suggests a fix
+    let me = started.map_err(|error| error.to_string())?; // the message suggests a fix
+
     let mut events = me.events();
     println!("waiting for peers");
     me.joined().await?;
+
     while let Some(event) = events.next().await {
         println!("{event}");
+
         if let Event::Up { member } = event {
             match me.request(member.id, "hello").await {
                 Ok(reply) => println!("{} says {reply:?}", member.id),

@@ -1,6 +1,14 @@
-// HTTP between members. `hyper DIR` runs a server; `hyper DIR MEMBER` sends a request to that
-// member. hyper treats a stream like any other connection, but both ends are authenticated by
-// certificate, so no login is needed.
+//! HTTP between members. hyper treats a stream like any other connection, but both ends are
+//! authenticated by certificate, so no login is needed.
+//!
+//! ```sh
+//! cargo run --example hyper -- DIR         # runs a server, and prints its id
+//! cargo run --example hyper -- DIR MEMBER  # sends a request to the member with that id
+//! ```
+//!
+//! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
+//! member's identity is in DIR.
+
 use http_body_util::{BodyExt, Empty};
 use hyper::{
     Request, Response,
@@ -14,15 +22,6 @@ use std::convert::Infallible;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// An ordinary hyper service that reads the caller's id from the request extensions.
-async fn greet(request: Request<Incoming>) -> Result<Response<String>, Infallible> {
-    let caller = request
-        .extensions()
-        .get::<MemberId>()
-        .map_or_else(|| "unknown peer".into(), MemberId::to_string);
-    Ok(Response::new(format!("Hello {caller}, this is {}", request.uri())))
-}
-
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -32,27 +31,30 @@ async fn main() -> Result<(), Error> {
         _ => return Err("usage: hyper DIR [MEMBER]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
-    let me = builder()
-        .data_dir(dir)
-        .invite(invite)
-        .handlers(Handlers::new().on_stream(serve))
-        .start()
-        .await?;
+
+    let handlers = Handlers::new().on_stream(serve);
+    let me = builder().data_dir(dir).invite(invite).handlers(handlers).start().await?;
     me.joined().await?;
+
     let Some(to) = member else {
         println!("{} is serving", me.id());
         return Ok(tokio::signal::ctrl_c().await?);
     };
-    println!("{}", get(me.open_stream(to).await?, "/greeting").await?);
+
+    let stream = me.open_stream(to).await?;
+    let greeting = get(stream, "/greeting").await?;
+    println!("{greeting}");
     Ok(me.leave().await?)
 }
 
+/// Serves HTTP on an incoming stream, and adds the caller's id to each request.
 async fn serve(context: Context, stream: MessageStream) {
     let caller = context.from;
     let service = service_fn(move |mut request| {
         request.extensions_mut().insert(caller);
         greet(request)
     });
+
     let connection =
         server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
     if let Err(error) = connection.await {
@@ -60,11 +62,24 @@ async fn serve(context: Context, stream: MessageStream) {
     }
 }
 
+/// An ordinary hyper service that reads the caller's id from the request extensions.
+async fn greet(request: Request<Incoming>) -> Result<Response<String>, Infallible> {
+    let caller = match request.extensions().get::<MemberId>() {
+        Some(id) => id.to_string(),
+        None => "unknown peer".to_owned(),
+    };
+    Ok(Response::new(format!("Hello {caller}, this is {}", request.uri())))
+}
+
+/// Sends one GET request over `stream`, and returns the body of the response.
 async fn get(stream: MessageStream, path: &str) -> Result<String, Error> {
     let (mut sender, connection) = client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let connection = tokio::spawn(connection);
-    let response = sender.send_request(Request::get(path).body(Empty::<Bytes>::new())?).await?;
+
+    let request = Request::get(path).body(Empty::<Bytes>::new())?;
+    let response = sender.send_request(request).await?;
     let body = response.into_body().collect().await?.to_bytes();
+
     drop(sender); // closes the connection
     connection.await??;
     Ok(String::from_utf8(body.into())?)

@@ -1,97 +1,171 @@
-// A crash-tolerant work queue. `jobs DIR` starts a worker. `jobs DIR FILE...` distributes the files
-// to the workers for hashing, one job per worker at a time. If a worker goes down, its job is
-// reassigned.
-use ifrit_tokio::{Bytes, Change, Client, Context, Handlers, MemberId, RequestError, builder};
+//! A crash-tolerant work queue. A boss distributes files to the workers for hashing, one job per
+//! worker at a time. If a worker goes down, its job is reassigned.
+//!
+//! ```sh
+//! cargo run --example jobs -- DIR          # starts a worker
+//! cargo run --example jobs -- DIR FILE...  # starts a boss
+//! ```
+//!
+//! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
+//! member's identity is in DIR.
+
+use ifrit_tokio::{
+    Bytes, Change, Client, Context, Failure, Handlers, Live, Member, MemberId, RequestError,
+    builder,
+};
 use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     path::PathBuf,
+    time::Duration,
 };
 use tokio::task::{AbortHandle, JoinSet};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Delay before a worker whose request failed is given another job.
-const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [dir, files @ ..] = &args[..] else { return Err("usage: jobs DIR [FILE...]".into()) };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
-    let work = |context: Context, body: Bytes| async move {
-        println!("{} bytes for {}", body.len(), context.from);
-        Ok(Sha256::digest(&body).to_vec())
-    };
-    let role = if files.is_empty() { "worker" } else { "boss" };
+
+    let is_worker = files.is_empty();
     let me = builder()
         .data_dir(dir)
         .invite(invite)
-        .tag("role", role)
+        .tag("role", if is_worker { "worker" } else { "boss" })
         .handlers(Handlers::new().on_request(work))
         .start()
         .await?;
     me.joined().await?;
-    if files.is_empty() {
+
+    if is_worker {
         println!("{} is waiting for jobs", me.id());
         return Ok(tokio::signal::ctrl_c().await?);
     }
-    run(&me, files.iter().map(PathBuf::from).collect()).await?;
+
+    Scheduler::new(files).run(&me).await?;
     Ok(me.leave().await?)
 }
 
-async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
-    let (mut watch, mut free) = (me.watch().await?, BTreeSet::<MemberId>::new());
-    // The current job of each busy worker, with a handle for cancelling it.
-    let mut busy = BTreeMap::<MemberId, (PathBuf, AbortHandle)>::new();
-    let mut running = JoinSet::new();
-    while !(jobs.is_empty() && busy.is_empty()) {
-        while !free.is_empty() && !jobs.is_empty() {
-            let (Some(worker), Some(job)) = (free.pop_first(), jobs.pop_front()) else { break };
-            let (me, body) = (me.clone(), tokio::fs::read(&job).await?);
-            let task = running.spawn(async move {
-                let result = me.request(worker, body).await;
-                if result.is_err() {
-                    tokio::time::sleep(RETRY_DELAY).await; // back off before reusing this worker
-                }
-                (worker, result)
-            });
-            busy.insert(worker, (job, task));
-        }
-        tokio::select! {
-            biased; // a random order would make simulated runs irreproducible
-            live = watch.next() => for change in live.ok_or("the member has stopped")?.changes {
-                match change {
-                    Change::Added(member) if member.tag("role") == Some("worker") => _ = free.insert(member.id),
-                    Change::Removed(member) => {
-                        free.remove(&member.id);
-                        // The worker will not reply, so requeue its job without waiting for the
-                        // request to time out.
-                        if let Some((job, task)) = busy.remove(&member.id) {
-                            println!("requeueing {}: {} is {}", job.display(), member.id, member.state);
-                            task.abort();
-                            jobs.push_front(job);
-                        }
-                    }
-                    Change::Added(_) | Change::Updated(_) | Change::Restarted(_) => {}
-                }
-            },
-            Some(finished) = running.join_next() => {
-                let Ok((worker, result)) = finished else { continue }; // the task was cancelled
-                let Some((job, _)) = busy.remove(&worker) else { continue };
-                free.insert(worker);
-                match result {
-                    Ok(digest) => println!("{}  {} by {worker}", hex(&digest), job.display()),
-                    Err(error @ RequestError::TooLarge { .. }) => println!("{}: {error}", job.display()),
-                    Err(error) => {
-                        println!("requeueing {}: request to {worker} failed: {error}", job.display());
-                        jobs.push_back(job);
+/// Performs a job on a worker.
+async fn work(context: Context, body: Bytes) -> Result<Vec<u8>, Failure> {
+    println!("{} bytes for {}", body.len(), context.from);
+    Ok(Sha256::digest(&body).to_vec())
+}
+
+/// The state of the boss.
+#[derive(Default)]
+struct Scheduler {
+    /// The jobs that are waiting for a worker.
+    queue: VecDeque<PathBuf>,
+    idle: BTreeSet<MemberId>,
+    busy: BTreeMap<MemberId, Assignment>,
+    requests: JoinSet<Outcome>,
+}
+
+/// The current job of a busy worker.
+struct Assignment {
+    job: PathBuf,
+    request: AbortHandle,
+}
+
+/// The result of a request to a worker.
+struct Outcome {
+    worker: MemberId,
+    result: Result<Bytes, RequestError>,
+}
+
+impl Scheduler {
+    fn new(files: &[String]) -> Self {
+        Self { queue: files.iter().map(PathBuf::from).collect(), ..Self::default() }
+    }
+
+    /// Runs until all jobs are done.
+    async fn run(mut self, me: &Client) -> Result<(), Error> {
+        // The first snapshot reports every live member as added.
+        let mut watch = me.watch().await?;
+
+        while !self.queue.is_empty() || !self.busy.is_empty() {
+            self.assign_jobs(me).await?;
+
+            tokio::select! {
+                biased; // a random order would make simulated runs irreproducible
+                live = watch.next() => self.on_changes(live.ok_or("the member has stopped")?),
+                Some(joined) = self.requests.join_next() => {
+                    // An error means that the request was cancelled.
+                    if let Ok(outcome) = joined {
+                        self.on_outcome(outcome);
                     }
                 }
             }
         }
+        Ok(())
     }
-    Ok(())
+
+    /// Gives a job to each idle worker, as long as there are jobs.
+    async fn assign_jobs(&mut self, me: &Client) -> Result<(), Error> {
+        while let Some(&worker) = self.idle.first() {
+            let Some(job) = self.queue.pop_front() else { break };
+            let body = tokio::fs::read(&job).await?;
+            let request = self.requests.spawn(send_job(me.clone(), worker, body));
+
+            self.idle.remove(&worker);
+            self.busy.insert(worker, Assignment { job, request });
+        }
+        Ok(())
+    }
+
+    fn on_changes(&mut self, live: Live) {
+        for change in live.changes {
+            match change {
+                Change::Added(member) if member.tag("role") == Some("worker") => {
+                    self.idle.insert(member.id);
+                }
+                Change::Removed(member) => self.on_removed(&member),
+                Change::Added(_) | Change::Updated(_) | Change::Restarted(_) => {}
+            }
+        }
+    }
+
+    fn on_removed(&mut self, member: &Member) {
+        self.idle.remove(&member.id);
+        let Some(Assignment { job, request }) = self.busy.remove(&member.id) else { return };
+
+        // The worker will not reply, so do not wait for the request to time out.
+        println!("requeueing {}: {} is {}", job.display(), member.id, member.state);
+        request.abort();
+        self.queue.push_front(job);
+    }
+
+    fn on_outcome(&mut self, outcome: Outcome) {
+        let Outcome { worker, result } = outcome;
+        let Some(Assignment { job, .. }) = self.busy.remove(&worker) else { return };
+        self.idle.insert(worker);
+
+        match result {
+            Ok(digest) => println!("{}  {} by {worker}", hex(&digest), job.display()),
+            // Retrying would fail in the same way.
+            Err(error @ RequestError::TooLarge { .. }) => println!("{}: {error}", job.display()),
+            Err(error) => {
+                println!("requeueing {}: request to {worker} failed: {error}", job.display());
+                self.queue.push_back(job);
+            }
+        }
+    }
+}
+
+/// Sends a job to `worker`, and waits for the result.
+async fn send_job(me: Client, worker: MemberId, body: Vec<u8>) -> Outcome {
+    let result = me.request(worker, body).await;
+    if result.is_err() {
+        // The worker counts as busy until this returns.
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    Outcome { worker, result }
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -1,6 +1,15 @@
-// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request by
-// forwarding it to the member that owns the visitor's counter.
-//   curl http://127.0.0.1:8080/visit/alice    curl http://127.0.0.1:8080/members
+//! A web service built on axum that counts visits. Any instance can serve a request, by forwarding
+//! it to the member that owns the visitor's counter.
+//!
+//! ```sh
+//! cargo run --example web -- DIR 127.0.0.1:8080
+//! curl http://127.0.0.1:8080/visit/alice
+//! curl http://127.0.0.1:8080/members
+//! ```
+//!
+//! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
+//! member's identity is in DIR.
+
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -10,8 +19,10 @@ use axum::{
 use ifrit_tokio::{Bytes, Client, Handlers, Member, builder};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    future,
+    sync::{Mutex, PoisonError},
 };
+use tokio::net::TcpListener;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type HttpError = (StatusCode, String);
@@ -19,58 +30,80 @@ type HttpError = (StatusCode, String);
 /// Maximum number of counters. A limit is needed because visitors choose their own names.
 const VISITORS_MAX: usize = 100_000;
 
-fn unavailable(error: impl ToString) -> HttpError {
-    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+#[tokio::main]
+async fn main() -> Result<(), Error> {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [dir, addr] = &args[..] else { return Err("usage: web DIR ADDR:PORT".into()) };
+    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
+
+    let me = builder()
+        .data_dir(dir)
+        .invite(invite)
+        .tag("http", addr)
+        .handlers(Visits::default().into_handlers())
+        .start()
+        .await?;
+    me.joined().await?;
+
+    serve_http(&me, addr).await?;
+    Ok(me.leave().await?)
 }
 
+/// Serves HTTP on `addr` until Ctrl-C.
+async fn serve_http(me: &Client, addr: &str) -> Result<(), Error> {
+    let app = Router::new()
+        .route("/visit/{name}", get(visit))
+        .route("/members", get(members))
+        .with_state(me.clone());
+
+    let listener = TcpListener::bind(addr).await?;
+    println!("{} is serving http://{}", me.id(), listener.local_addr()?);
+
+    let stopped = async { _ = tokio::signal::ctrl_c().await };
+    axum::serve(listener, app).with_graceful_shutdown(stopped).await?;
+    Ok(())
+}
+
+/// Counts a visit on the member that owns `name`, which may be the local member.
 async fn visit(State(me): State<Client>, Path(name): Path<String>) -> Result<String, HttpError> {
-    let owner = me
-        .owner(&name)
-        .await
-        .map_err(unavailable)?
-        .ok_or_else(|| unavailable("no live members"))?;
-    let count = me.request(owner.id, name.clone()).await.map_err(unavailable)?;
-    Ok(format!(
-        "{name} was here {} times, according to {}\n",
-        String::from_utf8_lossy(&count),
-        owner.id.short()
-    ))
+    let Some(owner) = me.owner(&name).await.map_err(unavailable)? else {
+        return Err(unavailable("no live members"));
+    };
+
+    let reply = me.request(owner.id, name.clone()).await.map_err(unavailable)?;
+    let count = String::from_utf8_lossy(&reply);
+    Ok(format!("{name} was here {count} times, according to {}\n", owner.id.short()))
 }
 
 async fn members(State(me): State<Client>) -> Result<Json<Vec<Member>>, HttpError> {
     me.members().await.map(Json).map_err(unavailable)
 }
 
-#[tokio::main]
-async fn main() -> Result<(), Error> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [dir, addr] = &args[..] else { return Err("usage: web DIR ADDR:PORT".into()) };
-    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
-    let visits = Arc::new(Mutex::new(BTreeMap::<Bytes, u64>::new()));
-    let count = move |_, name: Bytes| {
-        let mut visits = visits.lock().unwrap_or_else(PoisonError::into_inner);
-        if visits.len() >= VISITORS_MAX {
-            visits.pop_first();
+fn unavailable(error: impl ToString) -> HttpError {
+    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}
+
+/// The counters that this member stores, by visitor.
+#[derive(Default)]
+struct Visits(Mutex<BTreeMap<Bytes, u64>>);
+
+impl Visits {
+    /// Returns handlers that take a visitor's name, and reply with the new count.
+    fn into_handlers(self) -> Handlers {
+        Handlers::new().on_request(move |_context, name| {
+            let count = self.increment(name);
+            future::ready(Ok(count.to_string()))
+        })
+    }
+
+    fn increment(&self, name: Bytes) -> u64 {
+        let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if counters.len() >= VISITORS_MAX {
+            counters.pop_first();
         }
-        let count = visits.entry(name).or_default();
-        *count += 1;
-        std::future::ready(Ok(count.to_string()))
-    };
-    let me = builder()
-        .data_dir(dir)
-        .invite(invite)
-        .tag("http", addr)
-        .handlers(Handlers::new().on_request(count))
-        .start()
-        .await?;
-    me.joined().await?;
-    let app = Router::new()
-        .route("/visit/{name}", get(visit))
-        .route("/members", get(members))
-        .with_state(me.clone());
-    let listener = tokio::net::TcpListener::bind(addr).await?;
-    println!("{} is serving http://{}", me.id(), listener.local_addr()?);
-    let stopped = async { _ = tokio::signal::ctrl_c().await };
-    axum::serve(listener, app).with_graceful_shutdown(stopped).await?;
-    Ok(me.leave().await?)
+
+        let counter = counters.entry(name).or_default();
+        *counter += 1;
+        *counter
+    }
 }

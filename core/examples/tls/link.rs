@@ -22,11 +22,32 @@ const PACKETS_PER_TURN: usize = 64;
 /// Number of unsent bytes above which datagrams are dropped. The core limits the frames itself.
 const BACKLOG_MAX: usize = 1024 * 1024;
 
+/// How a link came about.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
+    /// The peer has dialled.
     Accepted,
+    /// This member has dialled the member with this id.
     Member(MemberId),
+    /// This member has dialled the seed with this index.
     Seed(u16),
+}
+
+/// A frame that has left the send queue.
+pub(crate) struct WrittenFrame {
+    pub(crate) lane: Lane,
+    pub(crate) len: u32,
+}
+
+struct Packet {
+    kind: u8,
+    payload: Vec<u8>,
+}
+
+struct Header {
+    kind: u8,
+    /// Length of the payload.
+    len: usize,
 }
 
 pub(crate) struct Link {
@@ -34,9 +55,11 @@ pub(crate) struct Link {
     opened: Instant,
     tcp: TcpStream,
     tls: Connection,
+    /// Decrypted bytes that have not been delivered yet. They start with a packet's header.
     received: Vec<u8>,
-    /// Packets that TLS has not taken yet, and their total size.
-    queue: VecDeque<(u8, Vec<u8>)>,
+    /// Packets that TLS has not taken yet.
+    queue: VecDeque<Packet>,
+    /// Total size of the payloads in `queue`.
     backlog: usize,
 }
 
@@ -49,16 +72,18 @@ impl Link {
     ) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
         registry.register(&mut tcp, Token(0), Interest::READABLE | Interest::WRITABLE)?;
+
         let mut tls = tls.connection(origin == Origin::Accepted).map_err(io::Error::other)?;
         tls.set_buffer_limit(None);
+
         Ok(Self {
             origin,
             opened: Instant::now(),
             tcp,
             tls,
             received: Vec::new(),
-            backlog: 0,
             queue: VecDeque::new(),
+            backlog: 0,
         })
     }
 
@@ -69,10 +94,18 @@ impl Link {
     /// Advances the handshake. Returns the peer's certificate once the peer has proved that it
     /// holds the key.
     pub(crate) fn handshake(&mut self) -> io::Result<Option<Vec<u8>>> {
-        while self.tls.is_handshaking() && self.read_socket()? {}
+        while self.tls.is_handshaking() {
+            if !self.read_socket()? {
+                break;
+            }
+        }
         self.flush()?;
-        let certificates = self.tls.peer_certificates().filter(|_| !self.tls.is_handshaking());
-        Ok(certificates.and_then(<[_]>::first).map(|der| der.to_vec()))
+
+        if self.tls.is_handshaking() {
+            return Ok(None);
+        }
+        let chain = self.tls.peer_certificates().unwrap_or_default();
+        Ok(chain.first().map(|der| der.to_vec()))
     }
 
     /// Queues a datagram. Returns `false` if it was dropped.
@@ -90,25 +123,39 @@ impl Link {
 
     fn send(&mut self, kind: u8, bytes: &[u8]) {
         self.backlog += bytes.len();
-        self.queue.push_back((kind, bytes.to_vec()));
+        self.queue.push_back(Packet { kind, payload: bytes.to_vec() });
     }
 
     /// Writes as much as the socket accepts. Returns the frames that have left the send queue.
-    pub(crate) fn flush(&mut self) -> io::Result<Vec<(Lane, u32)>> {
+    pub(crate) fn flush(&mut self) -> io::Result<Vec<WrittenFrame>> {
         let mut written = Vec::new();
-        loop {
-            while self.tls.wants_write() {
-                match self.tls.write_tls(&mut self.tcp) {
-                    Err(error) if is_blocked(&error) => return Ok(written),
-                    result => _ = result?,
-                }
+
+        // The TLS buffer has no limit, so it gets the next packet only when it is empty.
+        while self.write_socket()? {
+            let Some(Packet { kind, payload }) = self.queue.pop_front() else { break };
+            self.backlog -= payload.len();
+
+            let len = payload.len() as u32;
+            let encoded = [&[kind][..], &len.to_be_bytes(), &payload].concat();
+            self.tls.writer().write_all(&encoded)?;
+
+            if let Some(lane) = lane_of(kind) {
+                written.push(WrittenFrame { lane, len });
             }
-            let Some((kind, bytes)) = self.queue.pop_front() else { return Ok(written) };
-            let len = bytes.len() as u32;
-            self.backlog -= bytes.len();
-            self.tls.writer().write_all(&[&[kind][..], &len.to_be_bytes(), &bytes].concat())?;
-            written.extend(Lane::ALL.get(usize::from(kind)).map(|lane| (*lane, len)));
         }
+        Ok(written)
+    }
+
+    /// Passes bytes from TLS to the socket. Returns `true` if the socket has taken all of them.
+    fn write_socket(&mut self) -> io::Result<bool> {
+        while self.tls.wants_write() {
+            match self.tls.write_tls(&mut self.tcp) {
+                Ok(_) => {}
+                Err(error) if is_blocked(&error) => return Ok(false),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(true)
     }
 
     /// Passes received packets to `deliver`, and keeps the first one that it rejects. Returns
@@ -119,38 +166,48 @@ impl Link {
         mut deliver: impl FnMut(Input<'_>) -> bool,
     ) -> io::Result<bool> {
         for _ in 0..PACKETS_PER_TURN {
-            let Some((kind, len)) = self.next_packet()? else { return Ok(true) };
+            let Some(Header { kind, len }) = self.next_packet()? else { return Ok(true) };
             let bytes = &self.received[HEADER_LEN..][..len];
-            let is_taken = match Lane::ALL.get(usize::from(kind)) {
-                Some(&lane) => deliver(Input::Frame { from, lane, bytes }),
-                None => kind != DATAGRAM || deliver(Input::Datagram { from, bytes }),
+
+            let is_taken = match lane_of(kind) {
+                Some(lane) => deliver(Input::Frame { from, lane, bytes }),
+                None if kind == DATAGRAM => deliver(Input::Datagram { from, bytes }),
+                None => true, // unknown kinds are skipped
             };
             if !is_taken {
                 break;
             }
+
             self.received.drain(..HEADER_LEN + len);
         }
         Ok(false)
     }
 
-    /// Reads until `received` starts with a complete packet, and returns its kind and length.
-    fn next_packet(&mut self) -> io::Result<Option<(u8, usize)>> {
+    /// Reads until `received` starts with a complete packet, and returns its header.
+    fn next_packet(&mut self) -> io::Result<Option<Header>> {
         loop {
-            if let Some((&[kind, a, b, c, d], payload)) = self.received.split_first_chunk() {
-                match u32::from_be_bytes([a, b, c, d]) as usize {
-                    len if len > FRAME_MAX => return Err(ErrorKind::InvalidData.into()),
-                    len if len <= payload.len() => return Ok(Some((kind, len))),
-                    _ => {}
-                }
+            if let Some(header) = complete_packet(&self.received)? {
+                return Ok(Some(header));
             }
-            let mut buffer = [0; 4096];
-            match self.tls.reader().read(&mut buffer) {
-                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(len) => self.received.extend(&buffer[..len]),
-                Err(error) if !is_blocked(&error) => return Err(error),
-                Err(_) if self.read_socket()? => {}
-                Err(_) => return Ok(None),
+            if !self.read_more()? {
+                return Ok(None);
             }
+        }
+    }
+
+    /// Takes decrypted bytes from TLS, or else feeds TLS from the socket. Returns `false` if
+    /// neither has any bytes.
+    fn read_more(&mut self) -> io::Result<bool> {
+        let mut buffer = [0; 4096];
+        let result = self.tls.reader().read(&mut buffer);
+        match result {
+            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
+            Ok(len) => {
+                self.received.extend(&buffer[..len]);
+                Ok(true)
+            }
+            Err(error) if is_blocked(&error) => self.read_socket(),
+            Err(error) => Err(error),
         }
     }
 
@@ -165,6 +222,25 @@ impl Link {
     }
 }
 
+/// Returns the header of the first packet in `bytes`, if all of that packet has arrived.
+fn complete_packet(bytes: &[u8]) -> io::Result<Option<Header>> {
+    let Some((header, payload)) = bytes.split_first_chunk::<HEADER_LEN>() else { return Ok(None) };
+    let [kind, len @ ..] = *header;
+    let len = u32::from_be_bytes(len) as usize;
+
+    // Without a limit, the peer could make this member buffer gigabytes.
+    if len > FRAME_MAX {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    Ok((len <= payload.len()).then_some(Header { kind, len }))
+}
+
+/// Returns the lane of a packet that is a frame.
+fn lane_of(kind: u8) -> Option<Lane> {
+    Lane::ALL.get(usize::from(kind)).copied()
+}
+
+/// Returns `true` if the socket is not ready yet. That includes a dial that is still in progress.
 fn is_blocked(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected)
 }

@@ -1,9 +1,13 @@
 //! The protocol core over TCP with mutual TLS, using only this crate, rustls and mio.
 //!
-//! `tls DIR IP:PORT [SEED]...` loads the identity that `ifrit ca issue --out DIR` has created, and
-//! greets every member that comes up with a message. Peers must be able to reach IP, so it cannot
-//! be `0.0.0.0`. Its seeds must run this program too: the transport differs from the QUIC of
-//! `ifrit-node`, so the two do not interoperate.
+//! ```sh
+//! cargo run --example tls -- DIR IP:PORT [SEED]...
+//! ```
+//!
+//! The member loads the identity that `ifrit ca issue --out DIR` has created, and greets every
+//! member that comes up with a message. Peers must be able to reach IP, so it cannot be `0.0.0.0`.
+//! The seeds must run this program too: the transport differs from the QUIC of `ifrit-node`, so the
+//! two do not interoperate.
 //!
 //! This file is the event loop, `link.rs` the transport, and `tls.rs` the authentication. The crate
 //! documentation states the contract that they implement.
@@ -16,23 +20,24 @@ mod link;
 mod tls;
 
 use ifrit_core::{
-    Action, Config, Input, MemberId, Notification, Now, Persist, PersistedState, Protocol, Refused,
-    RngSeed, Seeds,
+    Action, Config, Input, MemberId, Mono, Notification, Now, Persist, PersistedState, Protocol,
+    Refused, RngSeed, Seeds,
 };
-use link::{Link, Origin};
+use link::{Link, Origin, WrittenFrame};
 use mio::{
     Events, Interest, Poll, Token,
     net::{TcpListener, TcpStream},
 };
 use std::{
     collections::BTreeMap,
-    error::Error,
     fs,
     io::{self, Write},
     net::SocketAddr,
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
 };
+
+type Error = Box<dyn std::error::Error>;
 
 /// Maximum number of incomplete handshakes. Further incoming connections are dropped.
 const HANDSHAKES_MAX: usize = 64;
@@ -41,147 +46,141 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying input that the core has rejected, and between checks of slow handshakes.
 const RETRY: Duration = Duration::from_millis(5);
 
-struct Member {
-    protocol: Protocol,
-    origin: Instant,
-    dir: PathBuf,
-    seeds: Vec<SocketAddr>,
-    tls: tls::Tls,
-    poll: Poll,
-    handshakes: Vec<Link>,
-    links: BTreeMap<MemberId, Link>,
-}
+/// The files in which the core's state is saved.
+const EPOCH_FILE: &str = "core-epoch";
+const VIEW_FILE: &str = "core-view";
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: tls DIR IP:PORT [SEED]...".into());
     };
-    let (dir, poll) = (PathBuf::from(dir), Poll::new()?);
     let seeds: Vec<SocketAddr> = seeds.iter().map(|seed| seed.parse()).collect::<Result<_, _>>()?;
-    let mut listener = TcpListener::bind(listen.parse()?)?;
-    poll.registry().register(&mut listener, Token(0), Interest::READABLE)?;
 
-    let (tls, root, identity) = tls::load(&dir)?;
-    let addrs = vec![listener.local_addr()?];
-    let config = Config {
-        addrs,
-        // Without UDP, members are probed over links, so a slow handshake can look like a crash.
-        has_packets: false,
-        seeds: Seeds::named(seeds.len().try_into()?),
-        ..Config::new(root)
-    };
-    let ceiling = fs::read(dir.join("core-epoch")).ok().and_then(|bytes| bytes.try_into().ok());
-    let stored = PersistedState {
-        epoch_ceiling: ceiling.map_or(0, u64::from_be_bytes),
-        records: fs::read(dir.join("core-view")).unwrap_or_default(),
-    };
-    let origin = Instant::now();
-    let now = Now::from_std(origin, origin, SystemTime::now());
-    let protocol = Protocol::new(config, identity, stored, RngSeed(tls.random()?), now)?;
-    println!("{} is listening on {}", protocol.view().me(), listener.local_addr()?);
-
-    let (handshakes, links) = (Vec::new(), BTreeMap::new());
-    let mut member = Member { protocol, origin, dir, seeds, tls, poll, handshakes, links };
-    let mut events = Events::with_capacity(64);
-    loop {
-        while let Ok((tcp, _)) = listener.accept() {
-            if member.handshakes.len() < HANDSHAKES_MAX {
-                member.open(Ok(tcp), Origin::Accepted)?;
-            }
-        }
-        member.advance_handshakes()?;
-        // Read before firing timers, so that a pong that has arrived is not counted as missed.
-        let has_backlog = member.receive()?;
-        member.handle(Input::Wake)?;
-        let mut timeout = member.perform_actions()?;
-        if has_backlog || !member.handshakes.is_empty() {
-            timeout = timeout.min(RETRY);
-        }
-        // Waking early, for example after a signal, is harmless.
-        let _ = member.poll.poll(&mut events, Some(timeout));
-    }
+    Host::start(PathBuf::from(dir), listen.parse()?, seeds)?.run()
 }
 
-impl Member {
-    fn now(&self) -> Now {
-        Now::from_std(self.origin, Instant::now(), SystemTime::now())
+/// The core, and everything that it does not own itself: the sockets, the clock and the files.
+struct Host {
+    protocol: Protocol,
+    /// The instant at which the core's monotonic time is zero.
+    started: Instant,
+    dir: PathBuf,
+    seeds: Vec<SocketAddr>,
+    tls: tls::Tls,
+    poll: Poll,
+    listener: TcpListener,
+    /// The links whose peer is not authenticated yet.
+    handshakes: Vec<Link>,
+    links: BTreeMap<MemberId, Link>,
+}
+
+impl Host {
+    fn start(dir: PathBuf, listen: SocketAddr, seeds: Vec<SocketAddr>) -> Result<Self, Error> {
+        // Each turn of the event loop tries all sockets, so they need no distinct tokens.
+        let poll = Poll::new()?;
+        let mut listener = TcpListener::bind(listen)?;
+        poll.registry().register(&mut listener, Token(0), Interest::READABLE)?;
+
+        let (tls, root, identity) = tls::load(&dir)?;
+        let addr = listener.local_addr()?;
+        let config = Config {
+            addrs: vec![addr],
+            // Without UDP, probes use the links, so a slow handshake can look like a crash.
+            has_packets: false,
+            seeds: Seeds::named(seeds.len().try_into()?),
+            ..Config::new(root)
+        };
+        let stored = load_state(&dir)?;
+
+        let started = Instant::now();
+        let now = Now::from_std(started, started, SystemTime::now());
+        let protocol = Protocol::new(config, identity, stored, RngSeed(tls.random()?), now)?;
+        println!("{} is listening on {addr}", protocol.view().me());
+
+        let handshakes = Vec::new();
+        let links = BTreeMap::new();
+        Ok(Self { protocol, started, dir, seeds, tls, poll, listener, handshakes, links })
     }
 
-    fn handle(&mut self, event: Input<'_>) -> Result<(), Refused> {
-        self.protocol.handle(self.now(), event)
+    /// The event loop: feeds the core, performs its actions, and sleeps until there is more to do.
+    fn run(&mut self) -> Result<(), Error> {
+        let mut events = Events::with_capacity(64);
+        loop {
+            self.accept()?;
+            self.advance_handshakes()?;
+
+            // Read before firing timers, so that a pong that has arrived is not counted as missed.
+            let has_backlog = self.receive()?;
+            self.handle(Input::Wake)?;
+
+            let mut timeout = self.perform_actions()?;
+            if has_backlog || !self.handshakes.is_empty() {
+                timeout = timeout.min(RETRY);
+            }
+
+            // Waking early, for example after a signal, is harmless.
+            _ = self.poll.poll(&mut events, Some(timeout));
+        }
     }
 
     /// Performs all pending actions. Returns the time until the next deadline.
-    fn perform_actions(&mut self) -> Result<Duration, Box<dyn Error>> {
+    fn perform_actions(&mut self) -> Result<Duration, Error> {
         loop {
             match self.protocol.poll_action() {
-                Action::Datagram { to, token, bytes } => {
-                    if !self.links.get_mut(&to).is_some_and(|link| link.send_datagram(&bytes)) {
-                        self.handle(Input::SendFailed { token })?;
-                    }
-                }
                 Action::Packet { .. } => unreachable!("`has_packets` is false"),
+                Action::Datagram { to, token, bytes } => self.send_datagram(to, token, &bytes)?,
                 Action::Frame { to, lane, bytes } => {
                     if let Some(link) = self.links.get_mut(&to) {
                         link.send_frame(lane, &bytes);
                     }
                 }
+
                 Action::Dial { member, addr, .. } => {
                     self.handle(Input::Dialing { member })?;
                     self.open(TcpStream::connect(addr), Origin::Member(member))?;
                 }
                 Action::DialSeed { seed } => {
-                    self.open(
-                        TcpStream::connect(self.seeds[usize::from(seed)]),
-                        Origin::Seed(seed),
-                    )?;
+                    let addr = self.seeds[usize::from(seed)];
+                    self.open(TcpStream::connect(addr), Origin::Seed(seed))?;
                 }
-                Action::Disconnect { member, .. } => {
-                    // Earlier frames may say why, for example that the peer is revoked.
-                    let _ = self.links.remove(&member).map(|mut link| link.flush());
-                    self.handshakes.retain(|link| link.origin != Origin::Member(member));
-                }
+                Action::Disconnect { member, .. } => self.disconnect(member),
+
                 Action::Persist { seq, what } => {
-                    let (mut name, mut bytes) = ("core-view", Vec::new());
-                    match what {
-                        Persist::EpochCeiling(ceiling) => {
-                            (name, bytes) = ("core-epoch", ceiling.to_be_bytes().into())
-                        }
-                        Persist::Records => self.protocol.view().snapshot(&mut bytes),
-                    }
-                    save(&self.dir, name, &bytes)?;
+                    self.persist(what)?;
                     self.handle(Input::Persisted { seq })?;
                 }
                 Action::Notify(notification) => self.on_notification(notification),
+
+                // If flushing feeds the core new inputs, there may be new actions too.
                 Action::Wait { until, .. } => {
-                    if !self.flush()? {
-                        return Ok(
-                            until.map_or(Duration::MAX, |until| until.since(self.now().mono))
-                        );
+                    let has_fed_core = self.flush()?;
+                    if !has_fed_core {
+                        return Ok(self.time_until(until));
                     }
                 }
             }
         }
     }
 
-    /// The application.
+    /// The application: greets each member that comes up, and prints what happens.
     fn on_notification(&mut self, notification: Notification) {
         match notification {
             Notification::Up { member, .. } => {
                 println!("{member} is up");
-                if let Err(refused) =
-                    self.handle(Input::Send { to: member, token: 0, bytes: b"hello" })
-                {
+                let greeting = Input::Send { to: member, token: 0, bytes: b"hello" };
+                if let Err(refused) = self.handle(greeting) {
                     println!("failed to greet {member}: {refused}");
                 }
             }
+            Notification::Message { from, bytes } => {
+                println!("{from} says {}", bytes.escape_ascii());
+            }
+
             // Otherwise members with a certificate from the new root could not connect.
             Notification::RootRotated { .. } => self.tls.set_root(self.protocol.view().root()),
-            Notification::Message { from, bytes } => {
-                println!("{from} says {}", bytes.escape_ascii())
-            }
             Notification::Unreported(advice) => println!("bug in this event loop: {advice}"),
+
             other => match other.liveness() {
                 Some((member, _)) => println!("{member} is down"),
                 None => println!("{other:?}"),
@@ -189,10 +188,32 @@ impl Member {
         }
     }
 
+    /// Accepts all waiting connections.
+    fn accept(&mut self) -> Result<(), Refused> {
+        while let Ok((tcp, _)) = self.listener.accept() {
+            if self.handshakes.len() < HANDSHAKES_MAX {
+                self.open(Ok(tcp), Origin::Accepted)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the handshake on a new connection.
     fn open(&mut self, tcp: io::Result<TcpStream>, origin: Origin) -> Result<(), Refused> {
         match tcp.and_then(|tcp| Link::new(tcp, origin, &self.tls, self.poll.registry())) {
             Ok(link) => self.handshakes.push(link),
             Err(_) => self.on_handshake_failed(origin)?,
+        }
+        Ok(())
+    }
+
+    fn advance_handshakes(&mut self) -> Result<(), Error> {
+        for mut link in std::mem::take(&mut self.handshakes) {
+            match link.handshake() {
+                Ok(Some(certificate)) => self.on_authenticated(link, &certificate)?,
+                Ok(None) if link.age() < HANDSHAKE_TIMEOUT => self.handshakes.push(link),
+                Ok(None) | Err(_) => self.on_handshake_failed(link.origin)?,
+            }
         }
         Ok(())
     }
@@ -208,85 +229,161 @@ impl Member {
         }
     }
 
-    fn advance_handshakes(&mut self) -> Result<(), Box<dyn Error>> {
-        for mut link in std::mem::take(&mut self.handshakes) {
-            match link.handshake() {
-                Ok(Some(certificate)) => self.on_authenticated(link, &certificate)?,
-                Ok(None) if link.age() < HANDSHAKE_TIMEOUT => self.handshakes.push(link),
-                Ok(None) | Err(_) => self.on_handshake_failed(link.origin)?,
-            }
-        }
-        Ok(())
-    }
+    fn on_authenticated(&mut self, link: Link, certificate: &[u8]) -> Result<(), Error> {
+        let member = self.tls.id_of(certificate)?;
+        let origin = link.origin;
 
-    fn on_authenticated(&mut self, link: Link, certificate: &[u8]) -> Result<(), Box<dyn Error>> {
-        let (me, member, origin) =
-            (self.protocol.view().me(), self.tls.id_of(certificate)?, link.origin);
-        if member == me || matches!(origin, Origin::Member(dialled) if dialled != member) {
-            return Ok(self.on_handshake_failed(origin)?);
+        // TLS accepts any member of the network, so check who has responded.
+        let is_me = member == self.protocol.view().me();
+        let is_wrong_member = matches!(origin, Origin::Member(dialled) if dialled != member);
+        if is_me || is_wrong_member {
+            self.on_handshake_failed(origin)?;
+            return Ok(());
         }
-        // If both sides dial at once, both keep the link that the lower id has dialled. An older
-        // link is replaced, because the peer would not dial if that link still worked.
-        let is_winner = |link: &Link| (link.origin == Origin::Accepted) == (member < me);
-        if !self
-            .links
-            .get(&member)
-            .is_some_and(|old| is_winner(old) && old.age() < HANDSHAKE_TIMEOUT)
-        {
-            self.perform_actions()?; // they refer to the old link
+
+        if !self.keeps_current_link(member) {
+            // The pending actions refer to the old link.
+            self.perform_actions()?;
             self.links.insert(member, link);
             self.handle(Input::LinkUp { member, certificate })?;
         }
+
         if let Origin::Seed(seed) = origin {
             self.handle(Input::SeedUp { seed, member })?;
         }
         Ok(())
     }
 
-    /// Passes received packets to the core. Returns `true` if some must be retried.
-    fn receive(&mut self) -> Result<bool, Box<dyn Error>> {
-        let mut has_backlog = false;
-        for member in self.links.keys().copied().collect::<Vec<_>>() {
-            let (now, protocol) = (self.now(), &mut self.protocol);
-            let deliver = |event: Input<'_>| protocol.handle(now, event).is_ok();
-            match self.links.get_mut(&member).map(|link| link.receive(member, deliver)) {
-                Some(Ok(is_drained)) => has_backlog |= !is_drained,
-                Some(Err(_)) => self.on_link_lost(member)?,
-                None => {}
-            }
-            self.perform_actions()?;
-        }
-        Ok(has_backlog)
+    /// Returns `true` if the current link to `peer` takes precedence over a new one.
+    ///
+    /// If both sides dial at once, both keep the link that the lower id has dialled. An older link
+    /// is replaced, because the peer would not dial if that link still worked.
+    fn keeps_current_link(&self, peer: MemberId) -> bool {
+        let Some(link) = self.links.get(&peer) else { return false };
+
+        let peer_has_dialled = link.origin == Origin::Accepted;
+        let peer_is_lower = peer < self.protocol.view().me();
+        let is_dialled_by_lower = peer_has_dialled == peer_is_lower;
+        is_dialled_by_lower && link.age() < HANDSHAKE_TIMEOUT
     }
 
-    /// Writes to all sockets. Returns `true` if that has produced events for the core.
-    fn flush(&mut self) -> Result<bool, Refused> {
-        let results: Vec<_> = self.links.iter_mut().map(|(id, link)| (*id, link.flush())).collect();
-        let mut has_events = false;
-        for (member, result) in results {
-            has_events |= !result.as_ref().is_ok_and(Vec::is_empty);
-            let Ok(written) = result else {
-                self.on_link_lost(member)?;
-                continue;
-            };
-            for (lane, bytes) in written {
-                self.handle(Input::Written { member, lane, bytes })?;
-            }
+    /// Closes the link to `member`, and cancels any dial.
+    fn disconnect(&mut self, member: MemberId) {
+        if let Some(mut link) = self.links.remove(&member) {
+            // Earlier frames may say why, for example that the peer is revoked.
+            _ = link.flush();
         }
-        Ok(has_events)
+        self.handshakes.retain(|link| link.origin != Origin::Member(member));
     }
 
     fn on_link_lost(&mut self, member: MemberId) -> Result<(), Refused> {
         self.links.remove(&member);
         self.handle(Input::LinkDown { member })
     }
+
+    /// Passes received packets to the core. Returns `true` if some must be retried.
+    fn receive(&mut self) -> Result<bool, Error> {
+        let members: Vec<MemberId> = self.links.keys().copied().collect();
+
+        let mut has_backlog = false;
+        for member in members {
+            has_backlog |= self.receive_from(member)?;
+            self.perform_actions()?;
+        }
+        Ok(has_backlog)
+    }
+
+    /// Like [`Host::receive`], for one link.
+    fn receive_from(&mut self, member: MemberId) -> Result<bool, Refused> {
+        let now = self.now();
+        // An action may have closed the link in the meantime.
+        let Some(link) = self.links.get_mut(&member) else { return Ok(false) };
+
+        let deliver = |input: Input<'_>| self.protocol.handle(now, input).is_ok();
+        let Ok(is_drained) = link.receive(member, deliver) else {
+            self.on_link_lost(member)?;
+            return Ok(false);
+        };
+        Ok(!is_drained)
+    }
+
+    fn send_datagram(&mut self, to: MemberId, token: u64, bytes: &[u8]) -> Result<(), Refused> {
+        let is_queued = self.links.get_mut(&to).is_some_and(|link| link.send_datagram(bytes));
+        if !is_queued {
+            self.handle(Input::SendFailed { token })?;
+        }
+        Ok(())
+    }
+
+    /// Writes to all sockets. Returns `true` if that has fed the core any input.
+    fn flush(&mut self) -> Result<bool, Refused> {
+        let results: Vec<_> = self.links.iter_mut().map(|(id, link)| (*id, link.flush())).collect();
+
+        let mut has_fed_core = false;
+        for (member, result) in results {
+            let Ok(frames) = result else {
+                self.on_link_lost(member)?;
+                has_fed_core = true;
+                continue;
+            };
+
+            for WrittenFrame { lane, len } in frames {
+                self.handle(Input::Written { member, lane, bytes: len })?;
+                has_fed_core = true;
+            }
+        }
+        Ok(has_fed_core)
+    }
+
+    fn persist(&self, state: Persist) -> io::Result<()> {
+        match state {
+            Persist::EpochCeiling(ceiling) => save(&self.dir, EPOCH_FILE, &ceiling.to_be_bytes()),
+            Persist::Records => {
+                let mut snapshot = Vec::new();
+                self.protocol.view().snapshot(&mut snapshot);
+                save(&self.dir, VIEW_FILE, &snapshot)
+            }
+        }
+    }
+
+    fn handle(&mut self, input: Input<'_>) -> Result<(), Refused> {
+        self.protocol.handle(self.now(), input)
+    }
+
+    fn now(&self) -> Now {
+        Now::from_std(self.started, Instant::now(), SystemTime::now())
+    }
+
+    fn time_until(&self, deadline: Option<Mono>) -> Duration {
+        deadline.map_or(Duration::MAX, |deadline| deadline.since(self.now().mono))
+    }
+}
+
+/// Loads what [`Host::persist`] has saved. On the first start, the files are missing.
+fn load_state(dir: &Path) -> Result<PersistedState, Error> {
+    // A lost epoch must not pass for a first start, or the member could sign an epoch twice.
+    let epoch_ceiling = match fs::read(dir.join(EPOCH_FILE)) {
+        Ok(bytes) => u64::from_be_bytes(bytes.try_into().map_err(|_| "core-epoch is damaged")?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+        Err(error) => return Err(error.into()),
+    };
+
+    // The saved view is only a cache.
+    let records = fs::read(dir.join(VIEW_FILE)).unwrap_or_default();
+    Ok(PersistedState { epoch_ceiling, records })
 }
 
 /// Replaces a file atomically and durably.
 fn save(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let mut file = fs::File::create(dir.join("core-new"))?;
+    let temporary = dir.join("core-new");
+    let mut file = fs::File::create(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(dir.join("core-new"), dir.join(name))?;
-    if cfg!(unix) { fs::File::open(dir)?.sync_all() } else { Ok(()) }
+
+    // On Unix, the new name is durable only once the directory has been synced.
+    fs::rename(&temporary, dir.join(name))?;
+    if cfg!(unix) {
+        fs::File::open(dir)?.sync_all()?;
+    }
+    Ok(())
 }

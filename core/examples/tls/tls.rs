@@ -23,55 +23,85 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
+type BoxError = Box<dyn std::error::Error>;
+
+/// Loads the root, certificate and key from `dir`.
+pub(crate) fn load(dir: &Path) -> Result<(Tls, Root, LocalIdentity), BoxError> {
+    let root = parse_root(&read(dir, "root.pem")?)?;
+    let certificate = CertificateDer::from_pem_slice(&read(dir, "cert.pem")?)?;
+    let key = PrivateKeyDer::from_pem_slice(&read(dir, "key.pem")?)?;
+
+    // The same key signs the core's records and the TLS handshakes.
+    let signer = parse_signer(&key)?;
+    let identity = LocalIdentity { certificate: certificate.to_vec(), signer: Box::new(signer) };
+    let tls = Tls::new(root.clone(), certificate, key)?;
+    Ok((tls, root, identity))
+}
+
+/// Reads a file. An error includes its path.
+fn read(dir: &Path, name: &str) -> Result<Vec<u8>, String> {
+    let path = dir.join(name);
+    std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn parse_root(pem: &[u8]) -> Result<Root, BoxError> {
+    let mut bundle: Vec<u8> = Vec::new();
+    for der in CertificateDer::pem_slice_iter(pem) {
+        bundle.extend_from_slice(&der?);
+    }
+    Ok(Root::from_bundle(&bundle, &P256Verifier)?)
+}
+
+fn parse_signer(key: &PrivateKeyDer<'_>) -> Result<P256Signer, &'static str> {
+    let secret =
+        SecretKey::from_pkcs8_der(key.secret_der()).map_err(|_| "key.pem is not a P-256 key")?;
+    P256Signer::from_scalar(&secret.to_bytes().into()).ok_or("invalid key")
+}
+
+/// The TLS configuration of a member, which both dials and accepts connections.
 pub(crate) struct Tls {
     verifier: Arc<MemberVerifier>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
 }
 
-/// Loads the root, certificate and key from `dir`.
-pub(crate) fn load(dir: &Path) -> Result<(Tls, Root, LocalIdentity), Box<dyn std::error::Error>> {
-    let read = |name| {
-        std::fs::read(dir.join(name))
-            .map_err(|error| format!("{}: {error}", dir.join(name).display()))
-    };
-    let roots = CertificateDer::pem_slice_iter(&read("root.pem")?)
-        .map(|der| Ok(der?.to_vec()))
-        .collect::<Result<Vec<_>, rustls::pki_types::pem::Error>>()?;
-    let root = Root::from_bundle(&roots.concat(), &P256Verifier)?;
-    let certificate = CertificateDer::from_pem_slice(&read("cert.pem")?)?;
-    let key = PrivateKeyDer::from_pem_slice(&read("key.pem")?)?;
-    let secret =
-        SecretKey::from_pkcs8_der(key.secret_der()).map_err(|_| "key.pem is not a P-256 key")?;
-    let signer = P256Signer::from_scalar(&secret.to_bytes().into()).ok_or("invalid key")?;
-    let identity = LocalIdentity { certificate: certificate.to_vec(), signer: Box::new(signer) };
-
-    let provider = Arc::new(ring::default_provider());
-    let verifier =
-        Arc::new(MemberVerifier { root: RwLock::new(root.clone()), provider: provider.clone() });
-    let mut client = ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&[&TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier.clone())
-        .with_client_auth_cert(vec![certificate.clone()], key.clone_key())?;
-    // All peers share one server name, and a resumed session would skip the certificate check.
-    client.resumption = Resumption::disabled();
-    let server = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(verifier.clone())
-        .with_single_cert(vec![certificate], key)?;
-    Ok((Tls { verifier, client: Arc::new(client), server: Arc::new(server) }, root, identity))
-}
-
 impl Tls {
+    fn new(
+        root: Root,
+        certificate: CertificateDer<'static>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<Self, Error> {
+        let provider = Arc::new(ring::default_provider());
+        let verifier =
+            Arc::new(MemberVerifier { root: RwLock::new(root), provider: provider.clone() });
+
+        let mut client = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone())
+            .with_client_auth_cert(vec![certificate.clone()], key.clone_key())?;
+        // All peers share one server name, and a resumed session would skip the certificate check.
+        client.resumption = Resumption::disabled();
+
+        let server = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(verifier.clone())
+            .with_single_cert(vec![certificate], key)?;
+
+        Ok(Self { verifier, client: Arc::new(client), server: Arc::new(server) })
+    }
+
     pub(crate) fn connection(&self, is_server: bool) -> Result<Connection, Error> {
         if is_server {
             return ServerConnection::new(self.server.clone()).map(Into::into);
         }
+
+        // The verifier ignores the name.
         let name = ServerName::try_from("ifrit").expect("valid DNS name");
         ClientConnection::new(self.client.clone(), name).map(Into::into)
     }
 
+    /// Returns the id in a member certificate.
     pub(crate) fn id_of(
         &self,
         der: &[u8],
@@ -84,6 +114,7 @@ impl Tls {
         *self.verifier.root.write().unwrap_or_else(PoisonError::into_inner) = root.clone();
     }
 
+    /// Returns secret random bytes.
     pub(crate) fn random(&self) -> Result<[u8; 32], Error> {
         let mut bytes = [0; 32];
         self.verifier.provider.secure_random.fill(&mut bytes)?;
@@ -108,6 +139,7 @@ impl MemberVerifier {
         let root = self.root();
         let certificate =
             Certificate::parse(der, &root).map_err(|_| CertificateError::BadEncoding)?;
+
         let max_clock_skew = root.params.max_clock_skew();
         if !certificate.is_current(Wall(now.as_secs() * 1000), max_clock_skew) {
             return Err(CertificateError::Expired.into());

@@ -1,6 +1,12 @@
-// A complete member on mio. `embed DIR IP:PORT [SEED]...` listens on IP:PORT, and keeps its state
-// in DIR. On its first start, it enrols with the invite in `IFRIT_JOIN`. It sends a request to each
-// member that comes up, and responds to theirs. It can be killed and restarted at any time.
+//! A complete member on mio, with files, enrolment and renewal. It sends a request to each member
+//! that comes up, and responds to theirs. It can be killed and restarted at any time.
+//!
+//! ```sh
+//! cargo run --example embed -- DIR IP:PORT [SEED]...
+//! ```
+//!
+//! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
+//! to an invite from `ifrit ca invite`. The example `udp` is a simpler form of this event loop.
 #![allow(clippy::disallowed_types, reason = "this program owns the socket")]
 
 use ifrit_client::{
@@ -9,16 +15,24 @@ use ifrit_client::{
     store::Store,
 };
 use ifrit_node::{
-    Input, Node, NodeConfig, NodeEvent, Output, StreamEvent, ifrit_core::Notification,
+    CODE_NO_HANDLER, Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
+    ifrit_core::{Mono, Notification},
 };
 use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 use std::{
-    error::Error,
+    convert::Infallible,
     net::{SocketAddr, ToSocketAddrs},
+    path::Path,
     sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
+
+type Error = Box<dyn std::error::Error>;
+
+const SOCKET: Token = Token(0);
+const WAKER: Token = Token(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() {
     let Err(error) = run();
@@ -26,89 +40,170 @@ fn main() {
     std::process::exit(1);
 }
 
-fn run() -> Result<std::convert::Infallible, Box<dyn Error>> {
+fn run() -> Result<Infallible, Error> {
     let args: Vec<String> = std::env::args().collect();
     let [_, dir, listen, seeds @ ..] = &args[..] else {
         return Err("usage: embed DIR IP:PORT [SEED]...".into());
     };
-    let listen = listen.parse().ok().filter(|addr: &SocketAddr| !addr.ip().is_unspecified());
-    let listen = listen.ok_or("IP:PORT must be an address that peers can reach")?;
-    let (mut poll, mut socket) = (Poll::new()?, UdpSocket::bind(listen)?);
-    poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
-    let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
-    let (clock, addrs) = (Clock::system(), vec![socket.local_addr()?]);
-
-    let mut store = Store::open(dir.as_ref())?;
-    let invite = std::env::var("IFRIT_JOIN").ok();
-    obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall)
-        .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
-    let config =
-        NodeConfig { addrs, seeds: seeds.to_vec(), ..store.node_config(clock.now().wall)? };
-    let (me, mut node) = (config.identity.id(), Node::new(config, clock.origin(), clock.now())?);
-
-    // Anything that can block for long runs on another thread, and sends its result back.
-    let (results, finished) = mpsc::sync_channel(16);
-    let in_background = |work: Box<dyn FnOnce() -> Input<'static> + Send>| {
-        let (results, waker) = (results.clone(), waker.clone());
-        thread::spawn(move || results.send(work()).ok().map(|()| waker.wake()));
+    let listen = match listen.parse::<SocketAddr>() {
+        Ok(addr) if !addr.ip().is_unspecified() => addr,
+        _ => return Err("IP:PORT must be an address that peers can reach".into()),
     };
-    let (mut events, mut buffer) = (Events::with_capacity(2), [0; 65_536]);
-    loop {
-        match node.poll(clock.now()) {
-            Output::Datagram { to, segment, bytes, .. } => {
-                for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                    let _ = socket.send_to(datagram, to); // a failed send is like packet loss
+
+    Host::start(Path::new(dir), listen, seeds)?.run()
+}
+
+/// A node, and everything that it does not own itself: the files, the socket and the clock.
+struct Host {
+    node: Node,
+    store: Store,
+    socket: UdpSocket,
+    clock: Clock,
+    background: Background,
+    poll: Poll,
+    events: Events,
+    /// Receives one datagram at a time.
+    buffer: Vec<u8>,
+}
+
+impl Host {
+    fn start(dir: &Path, listen: SocketAddr, seeds: &[String]) -> Result<Self, Error> {
+        let poll = Poll::new()?;
+        let mut socket = UdpSocket::bind(listen)?;
+        poll.registry().register(&mut socket, SOCKET, Interest::READABLE)?;
+        let background = Background::new(Waker::new(poll.registry(), WAKER)?);
+
+        let clock = Clock::system();
+        let addrs = vec![socket.local_addr()?];
+
+        let mut store = Store::open(dir)?;
+        let invite = std::env::var("IFRIT_JOIN").ok();
+        obtain_identity(invite.as_deref(), &mut store, &addrs, clock.now().wall)
+            .map_err(|error| format!("{error} (this program reads its invite from IFRIT_JOIN)"))?;
+
+        let stored = store.node_config(clock.now().wall)?;
+        let config = NodeConfig { addrs, seeds: seeds.to_vec(), ..stored };
+        let node = Node::new(config, clock.origin(), clock.now())?;
+
+        let events = Events::with_capacity(2);
+        let buffer = vec![0; 65_536];
+        Ok(Self { node, store, socket, clock, background, poll, events, buffer })
+    }
+
+    /// The event loop: performs each output of the node, and waits for input when there is none.
+    fn run(&mut self) -> Result<Infallible, Error> {
+        loop {
+            match self.node.poll(self.clock.now()) {
+                Output::Datagram { to, segment, bytes, .. } => {
+                    for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
+                        // A failed send is like packet loss, which the node repairs.
+                        _ = self.socket.send_to(datagram, to);
+                    }
                 }
-            }
-            Output::Persist { seq, what } => {
-                store.save(&what)?; // use another thread if the disk can stall
-                if let Some(seq) = seq {
-                    node.handle(clock.now(), Input::Persisted { seq })?;
+
+                Output::Resolve { seed, name } => {
+                    let name = name.to_owned();
+                    self.background.spawn(move || Input::Resolved { seed, addrs: resolve(&name) });
                 }
-            }
-            Output::Resolve { seed, name } => {
-                let name = name.to_owned();
-                in_background(Box::new(move || {
-                    let addrs = name.to_socket_addrs().into_iter().flatten().collect();
-                    Input::Resolved { seed, addrs }
-                }));
-            }
-            Output::Ca(request) => in_background(Box::new(|| Input::Ca(enrol::perform(request)))),
-            Output::Notify(NodeEvent::Member(Notification::Up { member, .. })) => {
-                println!("{member} is up");
-                let timeout = Duration::from_secs(10);
-                node.requests(clock.now()).send(member, "who are you?".into(), timeout);
-            }
-            Output::Notify(NodeEvent::Member(Notification::Revoked { member })) if member == me => {
-                return Err("this member is revoked: enrol again in a new directory".into());
-            }
-            Output::Notify(NodeEvent::Request { token, from, body, .. }) => {
-                println!("request from {from}: {}", body.escape_ascii());
-                let response = format!("{me}, running a custom event loop");
-                node.requests(clock.now()).respond(token, Ok(response.into()));
-            }
-            Output::Notify(NodeEvent::Reply { result: Ok(body), .. }) => {
-                println!("reply: {}", body.escape_ascii())
-            }
-            // Unused streams must be closed, or the peer will keep waiting.
-            Output::Notify(NodeEvent::Stream(StreamEvent::Incoming { id, .. })) => {
-                node.stream(clock.now(), id).stop(ifrit_node::CODE_NO_HANDLER);
-                node.stream(clock.now(), id).reset(ifrit_node::CODE_NO_HANDLER);
-            }
-            Output::Notify(NodeEvent::Diagnosis(event)) => eprintln!("{event}"),
-            Output::Notify(event) => println!("{event:?}"),
-            Output::Wait { until, .. } => {
-                let input = if let Ok(result) = finished.try_recv() {
-                    result
-                } else if let Ok((len, from)) = socket.recv_from(&mut buffer) {
-                    Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
-                } else {
-                    // Waking early, for example after a signal, is harmless.
-                    let _ = poll.poll(&mut events, until.map(|until| clock.until(until)));
-                    Input::Wake
-                };
-                node.handle(clock.now(), input)?;
+                Output::Ca(request) => {
+                    self.background.spawn(move || Input::Ca(enrol::perform(request)));
+                }
+
+                // If the disk can stall, write on another thread as well.
+                Output::Persist { seq, what } => {
+                    self.store.save(&what)?;
+                    if let Some(seq) = seq {
+                        self.node.handle(self.clock.now(), Input::Persisted { seq })?;
+                    }
+                }
+
+                Output::Notify(event) => self.on_event(event)?,
+                Output::Wait { until, .. } => self.wait(until)?,
             }
         }
     }
+
+    /// Feeds the node a background result or a datagram. If there is neither, sleeps until one
+    /// arrives or `deadline` passes.
+    fn wait(&mut self, deadline: Option<Mono>) -> Result<(), Error> {
+        let input = if let Some(input) = self.background.next_result() {
+            input
+        } else if let Ok((len, from)) = self.socket.recv_from(&mut self.buffer) {
+            Input::Datagram { from, local: None, ecn: None, bytes: &self.buffer[..len] }
+        } else {
+            // Waking early, for example after a signal, is harmless.
+            let timeout = deadline.map(|deadline| self.clock.until(deadline));
+            _ = self.poll.poll(&mut self.events, timeout);
+            Input::Wake
+        };
+        Ok(self.node.handle(self.clock.now(), input)?)
+    }
+
+    /// The application: sends a request to each member that comes up, and responds to requests.
+    fn on_event(&mut self, event: NodeEvent) -> Result<(), Error> {
+        let me = self.node.view().me();
+        let now = self.clock.now();
+
+        match event {
+            NodeEvent::Member(Notification::Up { member, .. }) => {
+                println!("{member} is up");
+                self.node.requests(now).send(member, "who are you?".into(), REQUEST_TIMEOUT);
+            }
+            NodeEvent::Member(Notification::Revoked { member }) if member == me => {
+                return Err("this member is revoked: enrol again in a new directory".into());
+            }
+            NodeEvent::Diagnosis(problem) => eprintln!("{problem}"),
+
+            NodeEvent::Request { token, from, body, .. } => {
+                println!("request from {from}: {}", body.escape_ascii());
+                let response = format!("{me}, running a custom event loop");
+                self.node.requests(now).respond(token, Ok(response.into()));
+            }
+            NodeEvent::Reply { result: Ok(body), .. } => println!("reply: {}", body.escape_ascii()),
+
+            // This program accepts no streams. It must close them, or the peer keeps waiting.
+            NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
+                self.node.stream(now, id).stop(CODE_NO_HANDLER);
+                self.node.stream(now, id).reset(CODE_NO_HANDLER);
+            }
+            other => println!("{other:?}"),
+        }
+        Ok(())
+    }
+}
+
+/// Runs work that can block for long on other threads, and collects the results for the node.
+struct Background {
+    sender: mpsc::SyncSender<Input<'static>>,
+    results: mpsc::Receiver<Input<'static>>,
+    /// Interrupts the event loop's sleep when a result is ready.
+    waker: Arc<Waker>,
+}
+
+impl Background {
+    fn new(waker: Waker) -> Self {
+        let (sender, results) = mpsc::sync_channel(16);
+        Self { sender, results, waker: Arc::new(waker) }
+    }
+
+    fn spawn(&self, work: impl FnOnce() -> Input<'static> + Send + 'static) {
+        let sender = self.sender.clone();
+        let waker = self.waker.clone();
+
+        thread::spawn(move || {
+            let result = work();
+            if sender.send(result).is_ok() {
+                _ = waker.wake();
+            }
+        });
+    }
+
+    fn next_result(&self) -> Option<Input<'static>> {
+        self.results.try_recv().ok()
+    }
+}
+
+/// Looks up `HOST:PORT`. Returns no addresses if that fails.
+fn resolve(name: &str) -> Vec<SocketAddr> {
+    name.to_socket_addrs().into_iter().flatten().collect()
 }

@@ -1,0 +1,209 @@
+//! A complete member in a plain `UdpSocket` loop. This is the recommended way to embed Ifrit in your
+//! own event loop: [`Node`] brings QUIC and TLS, so you only pass on datagrams and the time.
+//!
+//! ```sh
+//! cargo run --example udp
+//! ```
+//!
+//! Three members run on loopback, one per thread, and greet each other. Then one crashes, and the
+//! others detect that. They get their certificates from an in-memory [`Authority`], and keep no state.
+//! The example `embed` adds what a member needs in production: files, enrolment and renewal.
+#![expect(clippy::disallowed_types, reason = "this program owns the sockets")]
+#![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
+
+use ifrit_node::{
+    CODE_NO_HANDLER, Event, Input, Member, Node, NodeConfig, NodeEvent, Output, StreamEvent,
+    ifrit_core::{
+        MemberId, Mono, NetworkId, Now, certificate::Grant, crypto::Signer, params::NetworkSpec,
+        view::State,
+    },
+    pki::{Authority, Identity, generate_key, random},
+};
+use std::{
+    net::{SocketAddr, UdpSocket},
+    thread,
+    time::{Duration, Instant, SystemTime},
+};
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+fn main() -> Result<(), Error> {
+    let now = Clock::new().now().wall;
+    let network = NetworkId(random());
+    let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + YEAR)?;
+
+    // A member without a seed starts a new cluster, which the others then join.
+    let mut alice = Host::start(issue(&ca, "alice", 1)?, None)?;
+    let seed = alice.socket.local_addr()?;
+    let mut bob = Host::start(issue(&ca, "bob", 2)?, Some(seed))?;
+    let mut carol = Host::start(issue(&ca, "carol", 3)?, Some(seed))?;
+
+    let threads = [
+        thread::spawn(move || alice.run_until(Host::has_seen_a_crash)),
+        thread::spawn(move || bob.run_until(Host::has_seen_a_crash)),
+        thread::spawn(move || {
+            carol.run_until(|carol| carol.replies == 2)?;
+            println!("carol: crashes");
+            Ok(())
+        }),
+    ];
+    for thread in threads {
+        thread.join().expect("no thread panics")?;
+    }
+
+    Ok(())
+}
+
+/// Creates a key and a certificate for a new member.
+fn issue(ca: &Authority, name: &str, serial: u64) -> Result<Identity, Error> {
+    let key = generate_key();
+    let id = MemberId(random());
+    let now = Clock::new().now().wall;
+
+    let mut grant = Grant::default();
+    grant.name = Some(name.to_owned());
+
+    let certificate = ca.issue_with(&key.public_key(), id, (now, now + YEAR), serial, &grant)?;
+    Ok(Identity::new(&ca.root().bundle(), &certificate, key)?)
+}
+
+/// A node, and everything that it does not own itself: the socket, the clock and the application.
+struct Host {
+    node: Node,
+    socket: UdpSocket,
+    clock: Clock,
+    /// Number of replies to this member's greetings.
+    replies: usize,
+}
+
+impl Host {
+    fn start(identity: Identity, seed: Option<SocketAddr>) -> Result<Self, Error> {
+        let socket = UdpSocket::bind("127.0.0.1:0")?;
+        let clock = Clock::new();
+
+        let config = NodeConfig {
+            addrs: vec![socket.local_addr()?],
+            seeds: seed.iter().map(SocketAddr::to_string).collect(),
+            ..NodeConfig::new(identity)
+        };
+        let node = Node::new(config, clock.origin, clock.now())?;
+        Ok(Self { node, socket, clock, replies: 0 })
+    }
+
+    /// The event loop: performs each output of the node, and waits for input when there is none.
+    fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Error> {
+        loop {
+            let now = self.clock.now();
+            match self.node.poll(now) {
+                Output::Datagram { to, segment, bytes, .. } => {
+                    for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
+                        // A failed send is like packet loss, which the node repairs.
+                        _ = self.socket.send_to(datagram, to);
+                    }
+                }
+
+                // This program's seeds are IP addresses. Look up host names on another thread.
+                Output::Resolve { seed, name } => {
+                    let addrs = vec![name.parse()?];
+                    self.node.handle(now, Input::Resolved { seed, addrs })?;
+                }
+
+                // A member that can restart must write `what` to disk before it confirms this.
+                Output::Persist { seq: Some(seq), .. } => {
+                    self.node.handle(now, Input::Persisted { seq })?;
+                }
+                Output::Persist { seq: None, .. } => {}
+
+                Output::Ca(_) => unreachable!("`NodeConfig::ca` is not set"),
+                Output::Notify(event) => self.on_event(event, now),
+
+                Output::Wait { until, .. } => {
+                    if is_done(self) {
+                        return Ok(());
+                    }
+                    self.wait(until)?;
+                }
+            }
+        }
+    }
+
+    /// Feeds the node the next datagram, or wakes it at `deadline`.
+    fn wait(&mut self, deadline: Option<Mono>) -> Result<(), Error> {
+        // The socket rejects a timeout of zero.
+        let timeout = deadline.map(|deadline| deadline.since(self.clock.now().mono));
+        self.socket
+            .set_read_timeout(timeout.map(|timeout| timeout.max(Duration::from_micros(1))))?;
+
+        let mut buffer = [0; 2048];
+        let input = match self.socket.recv_from(&mut buffer) {
+            Ok((len, from)) => {
+                Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
+            }
+            // This is normally the timeout. After any other error, waking early is harmless.
+            Err(_) => Input::Wake,
+        };
+        Ok(self.node.handle(self.clock.now(), input)?)
+    }
+
+    /// The application: greets each member that comes up, and replies to greetings.
+    fn on_event(&mut self, event: NodeEvent, now: Now) {
+        let me = self.name(self.node.view().me());
+        match event {
+            NodeEvent::Member(notification) => {
+                let Some(event) = Event::new(&notification, &self.node.view()) else { return };
+                println!("{me}: {event}");
+
+                if let Event::Up { member } = event {
+                    self.node.requests(now).send(member.id, "hello".into(), REQUEST_TIMEOUT);
+                }
+            }
+            NodeEvent::Diagnosis(problem) => println!("{me}: {problem}"),
+
+            NodeEvent::Request { token, from, .. } => {
+                let reply = format!("hello {}, this is {me}", self.name(from));
+                self.node.requests(now).respond(token, Ok(reply.into()));
+            }
+            NodeEvent::Reply { result, .. } => {
+                self.replies += 1;
+                match result {
+                    Ok(body) => println!("{me}: got the reply \"{}\"", body.escape_ascii()),
+                    Err(error) => println!("{me}: a greeting has failed: {error}"),
+                }
+            }
+
+            // This program accepts no streams. It must close them, or the peer keeps waiting.
+            NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
+                self.node.stream(now, id).stop(CODE_NO_HANDLER);
+                self.node.stream(now, id).reset(CODE_NO_HANDLER);
+            }
+            _ => {}
+        }
+    }
+
+    fn has_seen_a_crash(&self) -> bool {
+        self.node.view().members_in(State::Down).next().is_some()
+    }
+
+    fn name(&self, id: MemberId) -> String {
+        let member = self.node.view().member(&id);
+        member.map_or_else(|| id.short().to_string(), |member| Member::new(member).display_name())
+    }
+}
+
+/// The monotonic clock and the wall clock.
+struct Clock {
+    origin: Instant,
+}
+
+impl Clock {
+    fn new() -> Self {
+        Self { origin: Instant::now() }
+    }
+
+    fn now(&self) -> Now {
+        Now::from_std(self.origin, Instant::now(), SystemTime::now())
+    }
+}
