@@ -79,9 +79,11 @@
 //! reach it within the preset's [round trip](params::Params::ping_timeout) and with at most 20 % loss,
 //! and it pauses for at most the patience.
 //!
-//! **A crashed member is down in every correct view within
-//! [`Params::detection`](params::Params::detection)**, if it has a correct monitor on one of its enabled
-//! rings. [`rings_for`](params::rings_for) computes the number of rings that makes this likely.
+//! **A crashed member is down in every correct view, whatever the number of attackers**, if its key is
+//! secret. That takes at most [`Params::detection`](params::Params::detection) if it has a correct
+//! monitor, and otherwise at most [`Params::audit_bound`](params::Params::audit_bound).
+//!
+//! **Once faults have stopped, the cluster recovers** within a bound that does not depend on its history.
 //!
 //! `PROTOCOL.md` has the exact conditions, the proofs and the limitations.
 //!

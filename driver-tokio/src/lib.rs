@@ -13,7 +13,7 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run
+//! `cargo run --example hello_tokio` needs no set-up. To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run
 //! `cargo run --example first -- DIR`:
 //!
 //! ```no_run

@@ -38,7 +38,10 @@
 //! A loop that performs every [`Output`] is a complete member: the node itself schedules
 //! certificate renewal, CA check-ins and revocation fetches. If the outcome of an output is never
 //! reported, the node logs a warning and emits [`NodeEvent::Unreported`]. Send [`Input::Persisted`]
-//! only after the data is on disk, so that an epoch is never reused (R15). `ifrit-client` has an example.
+//! only after the data is on disk, so that an epoch is never reused (R15).
+//!
+//! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The example
+//! `embed` of `ifrit-client` adds files, enrolment and renewal.
 //!
 //! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`Limits`].
 #![forbid(unsafe_code)]
