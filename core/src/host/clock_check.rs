@@ -66,9 +66,8 @@ pub(crate) enum ClockStep {
 impl ClockCheck {
     /// Returns `true` if the wall clock has jumped relative to the monotonic clock since `before`.
     pub(crate) fn has_jumped(before: Now, now: Now, max_clock_skew: Duration) -> bool {
-        let wall = now.wall.0.abs_diff(before.wall.0);
-        let mono = now.mono.since(before.mono).as_millis() as u64;
-        Duration::from_millis(wall.abs_diff(mono)) > max_clock_skew / 2
+        let expected = before.wall + now.mono.since(before.mono);
+        Duration::from_millis(now.wall.0.abs_diff(expected.0)) > max_clock_skew / 2
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
@@ -193,6 +192,14 @@ mod tests {
 
     fn peer(n: u8) -> MemberId {
         MemberId([n; 32])
+    }
+
+    #[test]
+    fn clock_that_goes_back_by_the_length_of_a_suspend_has_jumped() {
+        let hour = Duration::from_secs(3600);
+        let before = Now { mono: Mono(0), wall: crate::Wall(0) + 2 * hour };
+        let after = Now { mono: Mono(0) + hour, wall: crate::Wall(0) + hour };
+        assert!(ClockCheck::has_jumped(before, after, MAX_CLOCK_SKEW));
     }
 
     /// Starts a vote among `peers` neighbours, and records `answers` as their responses.
