@@ -183,7 +183,7 @@ pub enum StoreError {
         source: io::Error,
     },
     /// The file was written by a newer version of Ifrit, in an unsupported format.
-    #[error("{} was written by a newer version of Ifrit (format {version}, expected {DIRECTORY_VERSION}): run the newer \
+    #[error("{} was written by a newer version of Ifrit (format {version}): run the newer \
              version, or use a different directory for this member; nothing was changed", path.display())]
     Newer {
         /// Path of the file.
