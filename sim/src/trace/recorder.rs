@@ -184,7 +184,11 @@ impl TraceRecorder {
     fn close(&mut self, kind: &str, now_s: f64, members: Option<&[usize]>) {
         let is_open =
             |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
-        let is_selected = |band: &&mut Band| members.is_none_or(|members| band.members == members);
+        // A band lists only its first few members.
+        let is_selected = |band: &&mut Band| {
+            members.is_none_or(|all| band.struck == all.len() && all.starts_with(&band.members))
+        };
+
         for band in self.bands.iter_mut().filter(is_open).filter(is_selected) {
             band.until_s = Some(now_s);
         }
