@@ -71,7 +71,8 @@ impl Ca {
     /// first [remove](super::Server::set_trust) that rule.
     ///
     /// # Errors
-    /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID.
+    /// Returns [`CaError::NoInvite`] if neither an invite nor a certificate has this ID. After any other
+    /// error, the invite may be withdrawn although its members are not revoked yet, so repeat the call.
     pub fn revoke_invite(
         &self,
         invite: &str,
