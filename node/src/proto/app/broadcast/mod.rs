@@ -460,7 +460,7 @@ impl BroadcastState {
             let sequence = transfer.range.start.max(stored.start);
             let entry =
                 self.store.entry(run_id, sequence).filter(|_| sequence < transfer.range.end);
-            let Some((sent, message)) = entry else {
+            let Some(store::Stored { sent, message, .. }) = entry else {
                 // Nothing of the request is stored, so tell the peer what is.
                 peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
                 let (_, frame) = announcement(&self.store, run_id, since, is_age_known);
@@ -698,7 +698,7 @@ impl BroadcastState {
     /// of equivocation.
     fn check_tip(&mut self, from: MemberId, run_id: RunId, last: Option<u64>, tip: frame::Tip) {
         let Some(last) = last else { return };
-        let differs = self.store.get(run_id, last).is_some_and(|ours| store::tip(ours) != tip);
+        let differs = self.store.entry(run_id, last).is_some_and(|ours| ours.tip != tip);
         if differs
             && let Some(peer) = self.peers.get_mut(&from)
             && peer.equivocation_checks < BROADCAST_EQUIVOCATION_CHECKS_MAX

@@ -35,16 +35,25 @@ impl Stamp {
     }
 }
 
+/// A broadcast that is retained for relaying.
+#[derive(Debug)]
+pub(super) struct Stored {
+    /// The latest time at which it can have been sent.
+    pub(super) sent: Stamp,
+    pub(super) message: BroadcastMessage,
+    /// Kept, because a small frame from a peer must not make this member hash 64 KiB.
+    pub(super) tip: Tip,
+}
+
 /// Delivery state of one run.
 #[derive(Debug, Default)]
 struct Run {
     /// Next sequence number. All lower ones have been delivered or reported as missed.
     next: u64,
-    /// The most recent contiguous broadcasts, each with the latest time at which it can have been
-    /// sent.
-    stored: VecDeque<(Stamp, BroadcastMessage)>,
+    /// The most recent contiguous broadcasts.
+    stored: VecDeque<Stored>,
     bytes: usize,
-    /// The same time for the last broadcast that is no longer stored, if known.
+    /// [`Stored::sent`] of the last broadcast that is no longer stored, if known.
     dropped: Option<Stamp>,
     /// Whether an equivocation has been reported for this run.
     equivocated: bool,
@@ -151,7 +160,7 @@ impl MessageStore {
     /// Returns a run's range of stored sequence numbers and its tip.
     pub(super) fn range(&self, run_id: RunId) -> (Range<u64>, Tip) {
         let Some(run) = self.run(run_id) else { return (0..0, Tip::default()) };
-        let tip = run.stored.back().map(|(_, message)| tip(message)).unwrap_or_default();
+        let tip = run.stored.back().map(|stored| stored.tip).unwrap_or_default();
         (run.first()..run.next, tip)
     }
 
@@ -159,16 +168,16 @@ impl MessageStore {
     /// all earlier ones are older.
     pub(super) fn first_since(&self, run_id: RunId, since: Stamp) -> (u64, bool) {
         let Some(run) = self.run(run_id) else { return (0, false) };
-        let older = run.stored.partition_point(|(sent, _)| *sent < since);
+        let older = run.stored.partition_point(|stored| stored.sent < since);
         let is_start = older > 0 || run.dropped.is_some_and(|sent| sent < since);
         (run.first() + older as u64, is_start)
     }
 
     pub(super) fn get(&self, run_id: RunId, sequence: u64) -> Option<&BroadcastMessage> {
-        self.entry(run_id, sequence).map(|(_, message)| message)
+        self.entry(run_id, sequence).map(|stored| &stored.message)
     }
 
-    pub(super) fn entry(&self, run_id: RunId, sequence: u64) -> Option<&(Stamp, BroadcastMessage)> {
+    pub(super) fn entry(&self, run_id: RunId, sequence: u64) -> Option<&Stored> {
         let run = self.run(run_id)?;
         let index = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
         run.stored.get(index)
@@ -227,8 +236,8 @@ impl MessageStore {
         debug_assert_eq!(run.next, message.sequence(), "messages must be appended in order");
 
         // Keep the times sorted, because `first_since` bisects them.
-        let previous = run.stored.back().map_or(Stamp::MIN, |(sent, _)| *sent);
-        run.stored.push_back((sent.max(previous), message));
+        let previous = run.stored.back().map_or(Stamp::MIN, |stored| stored.sent);
+        run.stored.push_back(Stored { sent: sent.max(previous), message, tip });
         run.next += 1;
         run.bytes += size;
 
@@ -282,7 +291,7 @@ impl MessageStore {
                 || validator.is_untimely(message)
         };
         let count_old = |run: &Run| {
-            run.stored.iter().take_while(|(sent, message)| is_old(*sent, message)).count()
+            run.stored.iter().take_while(|stored| is_old(stored.sent, &stored.message)).count()
         };
 
         let runs: Vec<_> = self.runs().collect();
@@ -322,11 +331,11 @@ impl MessageStore {
     /// Drops the oldest stored message of a run. Returns `false` if there is none.
     fn drop_first(&mut self, run_id: RunId) -> bool {
         let Some(run) = self.run_mut(run_id) else { return false };
-        let Some((sent, message)) = run.stored.pop_front() else { return false };
+        let Some(Stored { sent, message, tip }) = run.stored.pop_front() else { return false };
 
         run.dropped = Some(sent);
         run.bytes -= size(&message);
-        self.tips.remove(&tip(&message));
+        self.tips.remove(&tip);
         self.resize(run_id.author, -(size(&message) as isize));
         true
     }
