@@ -35,7 +35,7 @@ pub(crate) struct ConfigShowArgs {
 /// Prints the settings that an agent would use if started now.
 pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     let loaded = Loaded::load(&args.settings)?;
-    loaded.warn();
+    loaded.warn_about_misspelt_variables();
 
     let network = if args.effective { Some(network(&loaded.settings)?) } else { None };
     out.print(&as_json(&loaded, network.as_ref()), text(&loaded, network.as_ref()))

@@ -52,7 +52,7 @@ impl<S: Settings> Loaded<S> {
 
     /// Returns the startup settings, or an error if no directory is set.
     pub(crate) fn start(self) -> anyhow::Result<S> {
-        self.warn();
+        self.warn_about_misspelt_variables();
         match self.settings.directory() {
             Some(_) => Ok(self.settings),
             None => Err(bad_input(
@@ -62,7 +62,7 @@ impl<S: Settings> Loaded<S> {
     }
 
     /// Warns about environment variables that look like misspelt settings.
-    pub(crate) fn warn(&self) {
+    pub(crate) fn warn_about_misspelt_variables(&self) {
         let prefix = S::PREFIX;
         let names: Vec<_> =
             arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();

@@ -129,6 +129,7 @@ impl Reconcile<'_> {
         let is_fetching = !self.state.requests.is_empty();
         let new_records = self.state.new_records;
 
+        // `start_sync` may decline a peer, so keep trying until a sync has started.
         while let Some(peer) =
             self.state.sync.next_peer(digest, is_fetching, new_records, delta, self.now)
         {

@@ -222,7 +222,8 @@ struct Expiries {
 }
 
 impl Expiries {
-    /// Returns `true` if most of the cohort has expired, and fewer than half as many are live.
+    /// Returns `true` if most of the cohort has expired, and the live peers number less than
+    /// half of the cohort.
     fn is_majority(&self, live: usize) -> bool {
         let cohort = self.cohort.len();
         let expired = self.expired.len();

@@ -85,8 +85,8 @@ impl Client {
         self.shutdown(Shutdown::Abort, Duration::ZERO).await.map(drop)
     }
 
-    /// Begins the shutdown and waits for its outcome. Returns `None` at once in one of the member's
-    /// handlers, because draining waits for that handler.
+    /// Begins the shutdown and waits for its outcome. Unless it aborts, returns `None` at once in one
+    /// of the member's handlers, because draining waits for that handler.
     async fn shutdown(
         &self,
         mode: Shutdown,

@@ -303,6 +303,7 @@ impl StreamReceiver {
 
     /// Returns the unread bytes of the next message, or an empty slice at the end of the stream.
     fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Result<&[u8], StreamError>> {
+        // Skip empty messages, which the reader would mistake for the end of the stream.
         while self.ready.front().is_none_or(Bytes::is_empty) {
             self.ready.pop_front();
             ready!(self.poll_ready(cx))?;

@@ -68,6 +68,7 @@ impl Interceptor for Eclipse {
             ctx.send_records_to_others(&[accusations]);
         }
 
+        // Claim that the victim is skippable at this epoch, which makes it sign a note (R3).
         let epoch = ctx.sees(&victim).map_or(0, |seen| seen.epoch);
         ctx.send_frame(victim, Lane::Urgent, hello(epoch));
     }

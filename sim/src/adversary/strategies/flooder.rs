@@ -20,6 +20,8 @@ pub(super) const STRATEGY: Strategy = Strategy { name: "flooder", params: PARAMS
 
 /// Maximum number of empty records per frame.
 const EMPTY_MAX: usize = 1872;
+/// Maximum number of members whose records are sent again in one round.
+const KNOWN_MAX: usize = 100;
 
 const PARAMS: &[Param] = &[
     ("every", "\"20ms\"", "interval between frames to each peer"),
@@ -93,7 +95,7 @@ impl Flooder {
 
     fn distinct_frames(&mut self, ctx: &AdversaryCtx<'_>) -> Vec<(Lane, Vec<u8>)> {
         let known: Vec<Bundle> = self
-            .sample_ids(self.records.min(100))
+            .sample_ids(self.records.min(KNOWN_MAX))
             .iter()
             .filter_map(|id| ctx.records_of(id))
             .collect();

@@ -46,14 +46,17 @@ impl Published {
 
             // The position that `contacts` of them have reached, or all of them if there are fewer.
             let quorum_position = positions.iter().take(quorum.contacts).next_back();
-            let done = match quorum_position {
-                Some(next) => self.settled.max(*next),
+            let confirmed_end = match quorum_position {
+                Some(&position) => position.max(self.settled),
+                // No neighbour needs these broadcasts, and there is no other member.
                 None if quorum.peers <= confirmed.len() => end,
                 // The last members of a cluster to stop have only their earlier confirmations.
                 None if confirmed.is_empty() => relayed_end,
+                // No neighbour needs them, but another member may. Count those that are still
+                // stored and were never relayed.
                 None => relayed_end.max(stored.start),
             };
-            count += (end - done.clamp(start, end)) as usize;
+            count += (end - confirmed_end.clamp(start, end)) as usize;
         }
         count
     }
