@@ -12,7 +12,8 @@
 //! 3. Sleep until its deadline, unless another input arrives first ([`Network::run_for`]).
 //!
 //! In your own project, the test identities need `cargo add --path CHECKOUT/core --features testing`.
-//! The example `tls` replaces this in-memory network with a real transport.
+//! The example `tls` replaces this in-memory network with a real transport, and the crate's
+//! documentation lists everything that a transport must do.
 
 use ifrit_core::{
     Action, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState, Protocol,
@@ -34,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let carol = network.start(&ca, 3, "carol")?;
     network.run_for(Duration::from_secs(3))?;
 
-    // The token is any value. It comes back in the notification that reports the outcome.
+    // The token is any value. It comes back in `Notification::Sent`, with the outcome.
     network.post(alice, Input::Send { to: bob, token: 7, bytes: b"hello" });
     network.run_for(Duration::from_secs(2))?;
     assert_eq!(network.hosts[&bob].inbox, ["hello"]);
@@ -152,7 +153,8 @@ impl Network {
             return Ok(());
         }
 
-        // Under load, this returns `Refused::Backpressure`, and a real transport retries later.
+        // Under load, this returns `Refused::Backpressure`, which three members never cause. A real
+        // transport then keeps the frame, and retries it a few milliseconds later.
         let now = self.now();
         self.host(me).protocol.handle(now, input)?;
 
@@ -170,7 +172,8 @@ impl Network {
     /// Performs one action of the member `me`, and reports its outcome where the core expects one.
     fn perform(&mut self, me: MemberId, action: Action) {
         match action {
-            // Packets need no link. They are plain UDP, and the core authenticates them itself.
+            // Packets need no link. They are plain UDP and may be lost, and the core authenticates
+            // them itself.
             Action::Packet { to, bytes, .. } => {
                 let from = self.host(me).addr;
                 if let Some(peer) = self.member_at(to) {
@@ -179,14 +182,18 @@ impl Network {
             }
 
             // Datagrams and frames travel over a link, whose peer the transport has authenticated.
+            // Datagrams may be lost. Frames must arrive, in order within their lane (priority class).
             Action::Datagram { to, bytes, .. } => {
                 self.post(to, Input::Datagram { from: me, bytes: &bytes });
             }
             Action::Frame { to, lane, bytes } => {
                 self.post(to, Input::Frame { from: me, lane, bytes: &bytes });
+
+                // This says that the frame has left the send queue, not that it has arrived.
                 self.post(me, Input::Written { member: to, lane, bytes: bytes.len() as u32 });
             }
 
+            // `Dialing` starts the core's own timeout, so a slow failure does no harm.
             Action::Dial { member, .. } => {
                 self.post(me, Input::Dialing { member });
                 if !self.connect(me, member) {
@@ -201,6 +208,8 @@ impl Network {
                     self.post(me, Input::SeedDown { seed });
                 }
             }
+
+            // This member has already forgotten the link, so only the peer needs to be told.
             Action::Disconnect { member, .. } => {
                 self.links.remove(&Link::between(me, member));
                 self.post(member, Input::LinkDown { member: me });
@@ -214,6 +223,9 @@ impl Network {
     }
 
     /// Opens a link, unless there is one already. Returns `false` if the peer does not respond.
+    ///
+    /// Each side must get `LinkUp` before anything that arrives on the link, and before `SeedUp`. If
+    /// both dial at once, they must end up with the same single link.
     fn connect(&mut self, me: MemberId, peer: MemberId) -> bool {
         if self.host(peer).has_crashed {
             return false;
@@ -233,6 +245,10 @@ impl Network {
         if let Some((peer, is_live)) = notification.liveness() {
             let state = if is_live { "up" } else { "down" };
             self.log(me, &format!("sees that {} is {state}", self.hosts[&peer].name));
+        }
+
+        if let Notification::Sent { token, result, .. } = &notification {
+            self.log(me, &format!("learns the outcome of message {token}: {result:?}"));
         }
 
         if let Notification::Message { from, bytes } = notification {

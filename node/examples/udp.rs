@@ -35,7 +35,8 @@ fn main() -> Result<(), Error> {
     let network = NetworkId(random());
     let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + YEAR)?;
 
-    // A member without a seed starts a new cluster, which the others then join.
+    // A member without a seed starts a new cluster, which the others then join. With only one seed,
+    // they report their join as unconfirmed, because that seed could have hidden members from them.
     let mut alice = Host::start(issue(&ca, "alice", 1)?, None)?;
     let seed = alice.socket.local_addr()?;
     let mut bob = Host::start(issue(&ca, "bob", 2)?, Some(seed))?;
@@ -57,7 +58,7 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// Creates a key and a certificate for a new member.
+/// Creates a key and a certificate for a new member. Each certificate needs its own `serial`.
 fn issue(ca: &Authority, name: &str, serial: u64) -> Result<Identity, Error> {
     let key = generate_key();
     let id = MemberId(random());
@@ -89,6 +90,7 @@ impl Host {
             seeds: seed.iter().map(SocketAddr::to_string).collect(),
             ..NodeConfig::new(identity)
         };
+        // QUIC measures time in `Instant`s, so the node needs the origin of the monotonic clock.
         let node = Node::new(config, clock.origin, clock.now())?;
         Ok(Self { node, socket, clock, replies: 0 })
     }
@@ -98,9 +100,10 @@ impl Host {
         loop {
             let now = self.clock.now();
             match self.node.poll(now) {
+                // `bytes` may hold several datagrams, each `segment` bytes long.
                 Output::Datagram { to, segment, bytes, .. } => {
                     for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                        // A failed send is like packet loss, which the node repairs.
+                        // A failed send, including `WouldBlock`, is like packet loss.
                         _ = self.socket.send_to(datagram, to);
                     }
                 }
@@ -130,13 +133,16 @@ impl Host {
         }
     }
 
-    /// Feeds the node the next datagram, or wakes it at `deadline`.
+    /// Feeds the node the next datagram, or wakes it at `deadline`. `handle` never refuses these
+    /// inputs, only commands.
     fn wait(&mut self, deadline: Option<Mono>) -> Result<(), Error> {
         // The socket rejects a timeout of zero.
         let timeout = deadline.map(|deadline| deadline.since(self.clock.now().mono));
         self.socket
             .set_read_timeout(timeout.map(|timeout| timeout.max(Duration::from_micros(1))))?;
 
+        // Members send at most 1,200 bytes. `local` matters only on a socket with several
+        // addresses, and `ecn` only improves congestion control.
         let mut buffer = [0; 2048];
         let input = match self.socket.recv_from(&mut buffer) {
             Ok((len, from)) => {
@@ -156,6 +162,7 @@ impl Host {
                 let Some(event) = Event::new(&notification, &self.node.view()) else { return };
                 println!("{me}: {event}");
 
+                // `send` returns an id, and exactly one `Reply` with that id follows.
                 if let Event::Up { member } = event {
                     self.node.requests(now).send(member.id, "hello".into(), REQUEST_TIMEOUT);
                 }
