@@ -135,7 +135,9 @@ fn check_version(dir: &Path) -> Result<(), StoreError> {
     let Ok(Ok(text)) = text else { return Ok(()) };
 
     match text.trim().parse() {
-        Ok(version) if version > DIRECTORY_VERSION => Err(StoreError::Newer { path, version }),
+        Ok(version) if version > DIRECTORY_VERSION => {
+            Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION })
+        }
         _ => Ok(()),
     }
 }
@@ -183,13 +185,15 @@ pub enum StoreError {
         source: io::Error,
     },
     /// The file was written by a newer version of Ifrit, in an unsupported format.
-    #[error("{} was written by a newer version of Ifrit (format {version}): run the newer \
+    #[error("{} was written by a newer version of Ifrit (format {version}, expected {expected}): run the newer \
              version, or use a different directory for this member; nothing was changed", path.display())]
     Newer {
         /// Path of the file.
         path: PathBuf,
         /// Format version of the file.
         version: u32,
+        /// The format that this version writes.
+        expected: u32,
     },
     /// Another local user controls the directory or the identity.
     #[error(transparent)]

@@ -124,7 +124,11 @@ impl StateFile {
         };
 
         if let Some(version) = newer_version(&bytes) {
-            return Err(StoreError::Newer { path: path.into(), version: version.into() });
+            return Err(StoreError::Newer {
+                path: path.into(),
+                version: version.into(),
+                expected: VERSION.into(),
+            });
         }
 
         Ok(match decode(self.kind, bytes) {

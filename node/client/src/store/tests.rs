@@ -285,7 +285,7 @@ fn downgrade_is_rejected_without_modifying_files() {
         let newer = fs::read(&path).expect("failed to read file");
         let error = Store::open(dir.path()).expect_err("newer format should be rejected");
         assert!(
-            matches!(&error, StoreError::Newer { path: found, version: 3 } if *found == path),
+            matches!(&error, StoreError::Newer { path: found, version: 3, .. } if *found == path),
             "{error}"
         );
         let message = error.to_string();
