@@ -82,6 +82,7 @@ impl LaneOut {
         std::iter::once(opener(lane)).chain(queued).collect()
     }
 
+    #[cfg(any(test, feature = "raw-frames"))]
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -313,6 +313,7 @@ impl Transport {
 
     /// Returns `true` if there is a link to the member and the lane's queue is below the core's
     /// limit.
+    #[cfg(any(test, feature = "raw-frames"))]
     pub(crate) fn has_capacity(&mut self, to: &MemberId, lane: Lane) -> bool {
         let link = self.active(to).and_then(|slot| self.connections.get_mut(slot));
         link.is_some_and(|link| link.lane_out(lane).bytes() < ifrit_core::internals::LANE_QUEUE_MAX)
