@@ -59,7 +59,7 @@ fn only_agents_with_skewed_clocks_report_skew() {
     }
     for (host, (_, wrong)) in CLOCKS.iter().enumerate().filter(|(_, (_, wrong))| !wrong.is_empty())
     {
-        site.agents[host].wait_for_log(&format!("s {wrong} according to most"));
+        site.agents[host].wait_for_log(&format!("min {wrong} according to most"));
     }
     site.wait_all_live();
     for (host, _) in CLOCKS.iter().enumerate().filter(|(_, (_, wrong))| wrong.is_empty()) {
