@@ -7,21 +7,16 @@
 
 #[path = "../../cli/tests/common/mod.rs"]
 mod common;
+mod proxy;
 
 use common::{
     Ca, Process, World, consul, free_port,
     http::{self, App},
-    pause, recipe, wait_for,
+    pause,
 };
+use proxy::{Count, Meter, Proxy};
 use serde_json::{Value, json};
-use std::{
-    collections::BTreeMap,
-    fs,
-    process::Command,
-    sync::{Arc, Mutex},
-    thread,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 /// Time for which an old process keeps serving, and for which requests are counted after an operation.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -121,52 +116,12 @@ impl Cluster {
         .unwrap()
         .expect(200);
     }
-
-    fn proxy(&self, program: &str, flag: &str, file: &str) -> (u16, Process) {
-        let (port, mut command) = (free_port(), Command::new(program));
-        let ports = [
-            (8500, self.port("proxy", "http")),
-            (8600, self.port("proxy", "dns")),
-            (8000, port),
-            (8001, port),
-        ];
-        fs::write(self.world.path(file), recipe(file, &ports)).unwrap();
-        command.arg(flag).arg(self.world.path(file));
-        (port, Process::spawn(&self.world, program, command))
-    }
 }
 
 fn definition(app: &App, path: &str) -> Value {
     let check =
         json!({ "http": format!("http://127.0.0.1:{}/{path}", app.port), "interval": "1s" });
     json!({ "port": app.port, "tags": ["public"], "check": check })
-}
-
-/// Returns the port of the backend that serves a request.
-fn request(proxy: u16) -> Option<u16> {
-    http::request(proxy, "GET", "/", &["Host: web.localhost"])
-        .filter(|it| it.status == 200)?
-        .body
-        .parse()
-        .ok()
-}
-
-/// The numbers of failed requests and of all requests.
-type Count = (u32, u32);
-
-/// Sends up to 100 requests per second, until the result is dropped.
-fn meter(proxy: u16) -> Arc<Mutex<Count>> {
-    let count = Arc::new(Mutex::new((0, 0)));
-    let weak = Arc::downgrade(&count);
-    thread::spawn(move || {
-        while let (result, Some(count)) = (request(proxy), weak.upgrade()) {
-            let mut count = count.lock().unwrap();
-            *count = (count.0 + u32::from(result.is_none()), count.1 + 1);
-            drop(count);
-            pause(Duration::from_millis(10));
-        }
-    });
-    count
 }
 
 fn measure(is_ifrit: bool) -> Vec<(&'static str, [Count; 2])> {
@@ -182,20 +137,20 @@ fn measure(is_ifrit: bool) -> Vec<(&'static str, [Count; 2])> {
         cluster.configure(name, instance);
         cluster.start(name);
     }
-    let proxies = [
-        cluster.proxy("traefik", "--configFile", "traefik.yml"),
-        cluster.proxy("haproxy", "-f", "haproxy.cfg"),
-    ];
-    let wait_until_routed = |app: &App| {
-        for (port, _) in &proxies {
-            wait_for("the proxy uses the instance", || request(*port).filter(|it| *it == app.port));
-        }
-    };
+    let proxies = Proxy::start_both(
+        &cluster.world,
+        cluster.port("proxy", "http"),
+        cluster.port("proxy", "dns"),
+    );
+    let wait_until_routed =
+        |app: &App| proxies.iter().for_each(|proxy| proxy.wait_until_routed(app));
     wait_until_routed(&first);
-    let (meters, mut rows) = (proxies.each_ref().map(|(port, _)| meter(*port)), Vec::new());
+
+    let meters = proxies.each_ref().map(Proxy::meter);
+    let mut rows = Vec::new();
     let mut record = |name| {
         pause(SETTLE);
-        let counts = meters.each_ref().map(|it| std::mem::take(&mut *it.lock().unwrap()));
+        let counts = meters.each_ref().map(Meter::take);
         eprintln!("{name}: {counts:?}");
         rows.push((name, counts));
     };
@@ -247,10 +202,8 @@ fn main() {
     println!("| operation | Ifrit, Traefik | Ifrit, HAProxy | Consul, Traefik | Consul, HAProxy |");
     println!("|---|---|---|---|---|");
     for ((name, [a, b]), (_, [c, d])) in ours.iter().zip(&theirs) {
-        let cells = [a, b, c, d].map(|(failed, all)| format!("{failed} of {all}"));
+        let cells = [a, b, c, d].map(Count::to_string);
         println!("| {name} | {} |", cells.join(" | "));
     }
-    assert!(
-        ours.iter().flat_map(|(_, counts)| counts).all(|(failed, all)| *failed == 0 && *all > 0)
-    );
+    assert!(ours.iter().flat_map(|(_, counts)| counts).all(Count::is_flawless));
 }
