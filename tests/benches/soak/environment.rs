@@ -459,7 +459,12 @@ impl Site {
             (Victim::Agent, Fault::DiskFull) => return self.disks[0].set_full(is_on),
             (Victim::Ca, Fault::DiskFull) => return self.disks[1].set_full(is_on),
             (_, Fault::DiskReadOnly) => {
-                return succeed(shell(&format!("mount -o remount,{} {dir}", pick("ro", "rw"))));
+                // Only the file system becomes read-only, as after an I/O error. A process on a host
+                // has its own copy of the mount, whose flag would outlast the fault.
+                let mode = pick("ro", "rw");
+                let script =
+                    format!("mount -o remount,{mode} {dir}; mount -o remount,bind,rw {dir}");
+                return succeed(shell(&script));
             }
             (_, Fault::ClockAhead) => {
                 return self.write(&format!("{victim:?}.clock"), &pick("+2h", "+0"));
