@@ -12,7 +12,7 @@ use super::{
     packet::{ANY_RUN, Nonce},
     prober::Prober,
     relays::reachable_successors,
-    route::{Probe, Route},
+    route::{self, Probe, Route},
     schedule::{Schedule, Step},
 };
 use crate::{
@@ -126,7 +126,7 @@ impl Check {
                 // A member that needs a relay is probed on all direct routes first. Otherwise the
                 // relay's answers would conceal that one of them works again.
                 let max_routes = if known_relay.is_some() { usize::MAX } else { 1 };
-                direct_routes(note, ctx).into_iter().take(max_routes).collect()
+                open_direct_routes(note, ctx).into_iter().take(max_routes).collect()
             }
             Stage::FirstProbe(_) => {
                 // Wait for a running test to end. After an ordinary crash, it reports the member
@@ -136,7 +136,7 @@ impl Check {
                 return None;
             }
             Stage::Test(schedule) => match schedule.poll(params, now)? {
-                Step::Send => direct_routes(note, ctx),
+                Step::Send => open_direct_routes(note, ctx),
                 Step::Failed => {
                     planted!(NoSearch => return Some(Failed::Search));
                     self.stage = Stage::Queued(now);
@@ -147,7 +147,7 @@ impl Check {
             Stage::Search(search) => match search.schedule.poll(params, now)? {
                 Step::Send => {
                     let relays = search.round(&member, known_relay, shared, ctx);
-                    [direct_routes(note, ctx), relays].concat()
+                    [open_direct_routes(note, ctx), relays].concat()
                 }
                 Step::Failed => return Some(Failed::Search),
             },
@@ -207,20 +207,13 @@ impl Search {
     }
 }
 
-/// Returns the member's addresses and its link. A transport without packets dials it instead.
-fn direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
-    let member = note.id();
-    let mut routes = Vec::new();
-    if ctx.has_packets {
-        routes.extend(note.addrs().into_iter().map(Route::Addr));
-    } else {
+/// Returns the member's direct routes. A transport without packets first dials it.
+fn open_direct_routes(note: &Note, ctx: &mut Context<'_>) -> Vec<Route> {
+    if !ctx.has_packets {
         // Otherwise the check could fail without any dial.
-        ctx.dialer.reset_backoff(&member);
-        ctx.dialer.dial(member, ctx.members, ctx.out, ctx.now.mono);
+        ctx.dialer.reset_backoff(&note.id());
+        ctx.dialer.dial(note.id(), ctx.members, ctx.out, ctx.now.mono);
     }
 
-    if ctx.out.is_connected(&member) {
-        routes.push(Route::Link);
-    }
-    routes
+    route::direct_routes(note, ctx)
 }

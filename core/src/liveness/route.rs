@@ -4,7 +4,7 @@ use super::{
     Context, Path,
     packet::{self, Challenge, Nonce},
 };
-use crate::{MemberId, membership::Membership};
+use crate::{MemberId, membership::Membership, records::note::Note};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -68,4 +68,16 @@ pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> 
 
 pub(super) fn own_addrs(me: &MemberId, members: &Membership) -> Vec<SocketAddr> {
     members.by_id(me).map(|own| own.note.addrs()).unwrap_or_default()
+}
+
+/// Returns the routes to a member that need no relay: its addresses, and its link.
+pub(super) fn direct_routes(note: &Note, ctx: &Context<'_>) -> Vec<Route> {
+    let mut routes = Vec::new();
+    if ctx.has_packets {
+        routes.extend(note.addrs().into_iter().map(Route::Addr));
+    }
+    if ctx.out.is_connected(&note.id()) {
+        routes.push(Route::Link);
+    }
+    routes
 }

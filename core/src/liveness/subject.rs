@@ -10,7 +10,7 @@ use super::{
     check::{self, Check},
     packet::{ANY_RUN, Nonce},
     prober::{Failed, Matched, Prober},
-    route::{Probe, Route},
+    route::{Probe, Route, direct_routes},
 };
 use crate::{
     MemberId, Mono,
@@ -617,16 +617,4 @@ impl Subject {
         }
         self.review(ix, shared, ctx);
     }
-}
-
-/// Returns the routes to a member that need no relay.
-fn direct_routes(note: &Note, ctx: &Context<'_>) -> Vec<Route> {
-    let mut routes = Vec::new();
-    if ctx.has_packets {
-        routes.extend(note.addrs().into_iter().map(Route::Addr));
-    }
-    if ctx.out.is_connected(&note.id()) {
-        routes.push(Route::Link);
-    }
-    routes
 }
