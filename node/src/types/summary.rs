@@ -244,7 +244,7 @@ impl Writer<'_> {
                 "it answered none of the probes from {observer}, directly or through any relay, after an \
                  audit or an alarm"
             ),
-            None => format!("it is accused, and does not answer the probes from {observer}"),
+            None => format!("it does not answer the probes from {observer}"),
         }
     }
 
