@@ -1,5 +1,5 @@
 # Prometheus alerting rules for an Ifrit network. Add this file to `rule_files`, and scrape every agent
-# (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) at least every 30 s.
+# (`ifrit agent --metrics`) and the CA (`ifrit ca serve --metrics`) every 15 s, as the test does.
 #
 # If one Prometheus scrapes several networks, add the label that tells them apart to each `by` and `on`.
 # Each rule is tested with a real Prometheus: it fires in the incident that it names, and clears afterwards.
