@@ -59,6 +59,20 @@ fn packet_loss_is_reported_until_it_ends() {
 }
 
 #[test]
+fn local_packet_loss_ends_with_the_last_peer() {
+    let mut net = Network::new(1);
+    let members = net.start(5, member);
+    let mut events = members[0].events();
+
+    net.set_loss(0.35);
+    next(&mut net, &mut events, |event| matches!(event, Event::Lossy { is_local: true, .. }));
+
+    (1..5).for_each(|peer| net.crash(peer));
+    net.run_for(DEADLINE);
+    assert!(!is_open(&mut net, &members[0], Problem::Lossy));
+}
+
+#[test]
 fn wrong_clock_is_reported_until_it_is_set() {
     let skew = |net: &mut Network, is_on| net.skew(0, if is_on { 2 * 3600 * 1000 } else { 0 });
     let (_, reports) = strike_twice(Problem::ClockWrong, skew);

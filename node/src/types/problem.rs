@@ -33,7 +33,8 @@ pub enum Problem {
     Overloaded,
     /// Ends when all pending state is saved.
     SaveFailed,
-    /// Ends when at most one of the latest pings was missed, or other members take over the monitoring.
+    /// Ends when at most one of the latest pings was missed, or when there will be no more pings:
+    /// other members have taken over the monitoring, or no peer is left.
     Lossy,
     /// Ends with the next link, or two minutes after the last attempt to connect.
     NoLink,

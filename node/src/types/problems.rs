@@ -147,6 +147,8 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
     match open.problem {
         Problem::ClockWrong => !view.is_clock_wrong(),
         Problem::Overloaded => view.params().slowdown == 1,
+        // A member without peers sends no pings that could show the end of the loss.
+        Problem::Lossy if view.live() <= 1 => true,
         Problem::Lossy if member == view.me() => {
             let pings = pings_of_live_members(view);
             let clear = pings.iter().filter(|(_, pings)| is_clear(pings)).count();
