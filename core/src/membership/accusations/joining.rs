@@ -37,7 +37,7 @@ impl Accusations {
                 suspicion.rank = Some(UNSUPPORTED);
                 suspicion.pushed_valid = true;
                 self.timed_out.insert(ix, ctx.now);
-                self.support_lost = true;
+                self.unsupported.insert(ix);
             }
 
             // One pass over all accusations is cheaper than a ring search for each member.

@@ -28,6 +28,7 @@ use crate::{
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    vec::Vec,
 };
 
 /// The result of checking everything about an accusation except its signature.
@@ -81,8 +82,8 @@ pub(super) struct Accusations {
     unjudged: BTreeSet<Ix>,
     /// Highest rank assigned so far (R2, see [`support`]).
     rank: u64,
-    /// Whether a member that is skippable may have lost its support (R2).
-    support_lost: bool,
+    /// Skippable members that may have lost their support (R2).
+    unsupported: BTreeSet<Ix>,
     /// Time since which ages have been paused (R4).
     paused_since: Option<Mono>,
     /// Whether the local member is joining, in which case every accusation is stored (see
@@ -304,11 +305,23 @@ impl Accusations {
         self.invalidate_on(self.spanned, ix, records);
     }
 
-    /// Like `invalidate_dependents`, restricted to `rings`. A valid accusation skips only skippable
-    /// members, so the search stops at the first other one.
+    /// Like `invalidate_dependents`, restricted to `rings`.
     fn invalidate_on(&mut self, rings: Mask, ix: Ix, records: &Records) {
+        for (accused, ring) in self.dependents(rings, ix, records) {
+            let suspicion = self.suspicions.get_mut(&accused);
+            if let Some(slot) = suspicion.and_then(|suspicion| suspicion.slot_mut(ring)) {
+                slot.unjudged = true;
+                self.unjudged.insert(accused);
+            }
+        }
+    }
+
+    /// Returns the accused and the ring of the accusations on `rings` that skip `ix`. A valid
+    /// accusation skips only skippable members, so the search stops at the first other one.
+    fn dependents(&self, rings: Mask, ix: Ix, records: &Records) -> Vec<(Ix, u8)> {
+        let mut dependents = Vec::new();
         if self.suspicions.is_empty() {
-            return;
+            return dependents;
         }
 
         let id = records.id(ix);
@@ -319,11 +332,9 @@ impl Accusations {
             closer.insert(ix);
 
             for next in records.successors(ring, &id) {
-                let slot =
-                    self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
-                if let Some(slot) = slot.filter(|slot| !closer.contains(&slot.accuser)) {
-                    slot.unjudged = true;
-                    self.unjudged.insert(next);
+                let slot = self.suspicion(next).and_then(|suspicion| suspicion.slot(ring));
+                if slot.is_some_and(|slot| !closer.contains(&slot.accuser)) {
+                    dependents.push((next, ring));
                 }
 
                 if !self.is_skippable(next, records) {
@@ -332,6 +343,7 @@ impl Accusations {
                 closer.insert(next);
             }
         }
+        dependents
     }
 
     /// Re-evaluates all marked accusations until the state converges.
@@ -341,10 +353,9 @@ impl Accusations {
                 self.judge(ix, ctx);
             }
 
-            if !self.support_lost {
+            if self.unsupported.is_empty() {
                 break;
             }
-            self.support_lost = false;
             self.recompute_support(ctx);
         }
 
@@ -377,7 +388,9 @@ impl Accusations {
         }
         push_first_valid(&mut suspicion, ctx);
 
-        self.support_lost |= self.lacks_support(ix, &suspicion, ctx.records);
+        if self.lacks_support(ix, &suspicion, ctx.records) {
+            self.unsupported.insert(ix);
+        }
         if is_valid && !self.is_skippable(ix, ctx.records) {
             self.suspects.insert(ix);
         } else {

@@ -4,8 +4,8 @@
 //! a state in which no member is skippable. This module maintains the fixpoint incrementally. Each
 //! skippable member has a *rank*, its position in the derivation order. Its *support* is a valid
 //! accusation that skips only members of lower rank, so two members cannot keep each other
-//! skippable. If a member loses its support but still has valid accusations, the fixpoint is
-//! recomputed. This is rare, because most accusations skip no members.
+//! skippable. If a member loses its support, the fixpoint is recomputed for that member and for
+//! those whose support rested on it.
 
 use super::{Accusations, Context, Suspicion, skips::skipped_by};
 use crate::membership::{Ix, records::Records};
@@ -27,11 +27,11 @@ impl Accusations {
         !is_supported(ix, suspicion, |other| rank_of(other) < Some(rank), records)
     }
 
-    /// Recomputes the least fixpoint over all skippable members. Those outside it are no longer
-    /// skippable.
+    /// Recomputes the least fixpoint for the members that may have lost their support. Those outside
+    /// it are no longer skippable.
     pub(super) fn recompute_support(&mut self, ctx: &mut Context<'_>) {
         mark!(R2Refound);
-        let mut unsupported: BTreeSet<Ix> = self.timed_out().collect();
+        let mut unsupported = self.withdraw_support(ctx.records);
 
         loop {
             let may_skip = |other| !unsupported.contains(&other);
@@ -55,6 +55,33 @@ impl Accusations {
             mark!(R2Unsupported);
             self.set_rank(ix, None, ctx);
         }
+    }
+
+    /// Gives the rank [`UNSUPPORTED`] to the members that may have lost their support, and in turn to
+    /// those that this leaves without any. Returns all of them.
+    fn withdraw_support(&mut self, records: &Records) -> BTreeSet<Ix> {
+        let mut pending = core::mem::take(&mut self.unsupported);
+        let mut withdrawn = BTreeSet::new();
+
+        while let Some(ix) = pending.pop_first() {
+            let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
+            withdrawn.insert(ix);
+
+            // A join assigns this rank itself, and then judges every accusation.
+            let previous = suspicion.rank.replace(UNSUPPORTED);
+            if previous == Some(UNSUPPORTED) {
+                continue;
+            }
+
+            for (accused, _) in self.dependents(self.spanned, ix, records) {
+                let suspicion = &self.suspicions[&accused];
+                if !withdrawn.contains(&accused) && self.lacks_support(accused, suspicion, records)
+                {
+                    pending.insert(accused);
+                }
+            }
+        }
+        withdrawn
     }
 }
 
