@@ -169,9 +169,14 @@ impl Membership {
         (self.non_skippable() as u64 * byzantine_ppm / 1_000_000).max(1)
     }
 
+    /// Returns the number of members that have not left, including the local member.
+    pub(crate) fn remaining(&self) -> usize {
+        self.len() - self.records.departed()
+    }
+
     /// Returns the number of members that are not skippable, including the local member.
     pub(crate) fn non_skippable(&self) -> usize {
-        self.len() - self.records.departed() - self.timed_out().len()
+        self.remaining() - self.timed_out().len()
     }
 
     pub(crate) fn ix(&self, id: &MemberId) -> Option<Ix> {

@@ -251,6 +251,14 @@ impl View<'_> {
         self.0.membership.len()
     }
 
+    /// Returns the number of other members that may be running: those that are known, and whose
+    /// note does not say that they have left or died.
+    pub fn remaining_peers(&self) -> usize {
+        let members = &self.0.membership;
+        let is_remaining = !members.peer(self.0.my_ix).note.leaving();
+        members.remaining() - usize::from(is_remaining)
+    }
+
     /// Returns the number of members in each of [`State::ALL`], including the local member. O(N),
     /// no allocation.
     pub fn tally(&self) -> [usize; State::ALL.len()] {

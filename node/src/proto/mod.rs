@@ -58,9 +58,7 @@ use bytes::Bytes;
 use ifrit_core::{
     Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
     PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
-    crypto::Signature,
-    recorder::Recorder,
-    view::{State, View},
+    crypto::Signature, recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -642,11 +640,11 @@ impl Node {
     }
 
     /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
-    /// only after [`Node::drain`]. Takes O(streams + members) time.
+    /// only after [`Node::drain`]. Takes O(streams + neighbours) time.
     pub fn unfinished(&self) -> Unfinished {
         let view = self.view();
         let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
-        let peers = self.count_peers(usize::MAX);
+        let peers = self.count_peers();
         let quorum = app::Quorum { neighbours, contacts: view.params().contacts, peers };
 
         // If any peer may be running, the values need a confirmation even without a neighbour.
@@ -656,21 +654,11 @@ impl Node {
         Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
     }
 
-    /// Counts the other members that may be running, up to `limit`. Those that are down may only be
-    /// on the other side of a partition, and before the join there may be any number.
-    fn count_peers(&self, limit: usize) -> usize {
+    /// Counts the other members that may be running. Those that are down may only be on the other
+    /// side of a partition, and before the join there may be any number.
+    fn count_peers(&self) -> usize {
         let view = self.view();
-        if !view.joined() {
-            return limit;
-        }
-
-        let live = view.live().saturating_sub(1);
-        if live >= limit {
-            return limit;
-        }
-
-        let down = view.tally()[State::Down as usize];
-        limit.min(live + down)
+        if view.joined() { view.remaining_peers() } else { usize::MAX }
     }
 
     /// Returns `true` once a departure is complete: the links are closed, and the CA has been

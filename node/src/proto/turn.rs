@@ -41,7 +41,7 @@ impl Node {
         }
 
         self.session(now).wake();
-        if self.count_peers(1) == 0 {
+        if self.count_peers() == 0 {
             self.app.on_alone(now.mono);
         }
         self.update_seeds(now);
