@@ -77,7 +77,7 @@ impl Protocol {
 
         // A member that is alone has no evidence of what others have published.
         if !self.values.is_complete() && self.view().live() > 1 {
-            let may_grow = self.liveness.has_untested(&self.membership);
+            let may_grow = || self.liveness.has_untested(&self.membership);
             let timeout = self.membership.params().slow_detection();
             self.values.poll_complete(may_grow, timeout, now.mono);
         }

@@ -45,8 +45,9 @@ impl Completeness {
 
     /// Completes if nothing is missing and no further owner may turn out to be live (`may_grow`),
     /// or `timeout` after the first call.
-    pub(super) fn poll(&mut self, may_grow: bool, timeout: Duration, now: Mono) {
-        let is_waiting = may_grow || !self.missing.is_empty();
+    pub(super) fn poll(&mut self, may_grow: impl Fn() -> bool, timeout: Duration, now: Mono) {
+        // `may_grow` scans the unlisted members, so an owner that withholds a set must not cause it.
+        let is_waiting = !self.missing.is_empty() || may_grow();
         let since = *self.since.get_or_insert(now);
         if !is_waiting || now >= since + timeout {
             self.set_complete();

@@ -671,7 +671,12 @@ impl Values {
     }
 
     /// Checks whether this member has all values.
-    pub(crate) fn poll_complete(&mut self, may_grow: bool, timeout: Duration, now: Mono) {
+    pub(crate) fn poll_complete(
+        &mut self,
+        may_grow: impl Fn() -> bool,
+        timeout: Duration,
+        now: Mono,
+    ) {
         self.completeness.poll(may_grow, timeout, now);
     }
 
