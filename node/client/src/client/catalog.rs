@@ -1,5 +1,6 @@
 //! Snapshots of all services, and their incremental maintenance.
 
+use super::timers::Timers;
 use ifrit_core::{MemberId, Mono, Now};
 use ifrit_node::{Health, Instance};
 use std::{
@@ -181,23 +182,55 @@ pub(super) struct Indexer {
     changed: BTreeSet<String>,
     live: BTreeSet<MemberId>,
     /// The live peers that are accused, with the time at which each rebuttal is overdue.
-    accused: BTreeMap<MemberId, Mono>,
-    /// Peers that were live and went silent.
-    lost: BTreeMap<MemberId, Lost>,
+    accused: Timers,
+    /// The live peers whose rebuttal is overdue.
+    silent: BTreeSet<MemberId>,
+    lost: LostPeers,
     /// Members whose latest values are overdue.
     overdue: BTreeSet<MemberId>,
     expiries: Option<Expiries>,
     is_cut_off: bool,
     hide_after: Option<Duration>,
-    /// The providers that are down, with the time from which they are omitted; `None` once they are.
-    down: BTreeMap<MemberId, Option<Mono>>,
+    /// The providers that are down, with the time from which they are omitted.
+    hide_at: Timers,
+    hidden: BTreeSet<MemberId>,
 }
 
-/// A peer that was live and went silent.
-#[derive(Debug)]
-struct Lost {
-    since: Mono,
-    is_ephemeral: bool,
+/// The peers that were live and went silent.
+#[derive(Debug, Default)]
+struct LostPeers {
+    since: Timers,
+    ephemeral: BTreeSet<MemberId>,
+}
+
+impl LostPeers {
+    fn insert(&mut self, id: MemberId, is_ephemeral: bool, now: Mono) {
+        self.since.insert(id, now);
+        if is_ephemeral {
+            self.ephemeral.insert(id);
+        }
+    }
+
+    fn remove(&mut self, id: &MemberId) {
+        self.since.remove(id);
+        self.ephemeral.remove(id);
+    }
+
+    /// Counts all of them as lost just now.
+    fn restart(&mut self, now: Mono) {
+        for id in Vec::from_iter(self.since.members()) {
+            self.since.insert(id, now);
+        }
+    }
+
+    /// Forgets those that have been lost for `retention`. Returns `true` if there were any.
+    fn forget(&mut self, retention: Duration, now: Mono) -> bool {
+        let before = self.since.len();
+        while let Some(id) = self.since.pop_if(|since| now.since(since) >= retention) {
+            self.ephemeral.remove(&id);
+        }
+        self.since.len() < before
+    }
 }
 
 /// The peers by how they respond, from which a member infers that it is cut off.
@@ -251,13 +284,15 @@ impl Indexer {
             claims: BTreeMap::new(),
             changed: BTreeSet::new(),
             live: BTreeSet::new(),
-            accused: BTreeMap::new(),
-            lost: BTreeMap::new(),
+            accused: Timers::default(),
+            silent: BTreeSet::new(),
+            lost: LostPeers::default(),
             overdue: BTreeSet::new(),
             expiries: None,
             is_cut_off: false,
             hide_after: None,
-            down: BTreeMap::new(),
+            hide_at: Timers::default(),
+            hidden: BTreeSet::new(),
         }
     }
 
@@ -275,7 +310,7 @@ impl Indexer {
 
     /// Returns every member that affects the catalog.
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
-        self.offered.keys().chain(&self.live).chain(self.lost.keys()).copied()
+        self.offered.keys().chain(&self.live).copied().chain(self.lost.since.members())
     }
 
     /// Replaces the state of a member and the instances that it has signed. Takes effect with
@@ -294,10 +329,14 @@ impl Indexer {
         let is_live_peer = self.live.contains(&id);
 
         let is_down_provider = !is_live_peer && !instances.is_empty();
-        if is_down_provider && let Some(delay) = self.hide_after {
-            self.down.entry(id).or_insert(Some(now + delay));
-        } else {
-            self.down.remove(&id);
+        if !is_down_provider {
+            self.hide_at.remove(&id);
+            self.hidden.remove(&id);
+        } else if let Some(delay) = self.hide_after
+            && !self.hide_at.contains(&id)
+            && !self.hidden.contains(&id)
+        {
+            self.hide_at.insert(id, now + delay);
         }
 
         // Most events of a live member, such as an accusation, change none of its instances.
@@ -330,7 +369,7 @@ impl Indexer {
 
     /// Returns `true` if the state of some peer is uncertain, so that it matters whether there is any link.
     pub(super) fn has_doubts(&self) -> bool {
-        !self.lost.is_empty() || !self.overdue.is_empty()
+        !self.lost.since.is_empty() || !self.overdue.is_empty()
     }
 
     fn count_expiry(&mut self, id: MemberId, now: Mono) {
@@ -357,9 +396,10 @@ impl Indexer {
 
         let was_live = self.live.remove(&id);
         self.accused.remove(&id);
+        self.silent.remove(&id);
         match presence {
             Presence::Silent { is_ephemeral } if was_live => {
-                self.lost.insert(id, Lost { since: now, is_ephemeral });
+                self.lost.insert(id, is_ephemeral, now);
             }
             Presence::Accused { overdue_at } => {
                 self.accused.insert(id, overdue_at);
@@ -378,7 +418,7 @@ impl Indexer {
 
             // After a long isolation, the other peers need time to return too.
             if self.live.is_empty() && !was_live {
-                self.lost.values_mut().for_each(|lost| lost.since = now);
+                self.lost.restart(now);
             }
             self.live.insert(id);
         }
@@ -405,13 +445,12 @@ impl Indexer {
             Completeness::Complete
         };
 
-        self.next_change(now.mono)
+        self.next_change()
     }
 
     /// Forgets old losses, and decides whether this member is [cut off](Completeness::CutOff).
     fn update_cut_off(&mut self, local: Local, now: Mono) {
         let was_cut_off = self.is_cut_off;
-        let lost_before = self.lost.len();
 
         let retention = if !was_cut_off {
             local.outage_window
@@ -420,36 +459,39 @@ impl Indexer {
         } else {
             LOST_RETENTION
         };
-        self.lost.retain(|_, lost| now.since(lost.since) < retention);
+        let has_forgotten_peers = self.lost.forget(retention, now);
+
+        while let Some(id) = self.accused.pop_if(|overdue_at| overdue_at <= now) {
+            self.silent.insert(id);
+        }
 
         // Peers go down one by one, so the silent ones count too. Otherwise the services of the
         // first would be empty until the rest follow. Accusations alone prove nothing, however,
         // because an attacker can repeat them after each rebuttal.
-        let PeerCounts { healthy, silent, lost } = self.count_peers(now);
+        let PeerCounts { healthy, silent, lost } = self.count_peers();
         let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
         self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
 
         // Which instances are stale depends on both the verdict and the lost peers.
-        let has_forgotten_peers = self.lost.len() != lost_before;
         if self.is_cut_off != was_cut_off || (self.is_cut_off && has_forgotten_peers) {
             self.changed.extend(self.claims.keys().cloned());
         }
     }
 
-    fn count_peers(&self, now: Mono) -> PeerCounts {
-        let silent = self.accused.values().filter(|overdue_at| **overdue_at <= now).count();
+    fn count_peers(&self) -> PeerCounts {
+        let silent = self.silent.len();
         let healthy = self.live.len() - silent;
-        let lost = self.lost.values().filter(|lost| !lost.is_ephemeral || healthy == 0).count();
+
+        let ignored = if healthy == 0 { 0 } else { self.lost.ephemeral.len() };
+        let lost = self.lost.since.len() - ignored;
         PeerCounts { healthy, silent, lost }
     }
 
     /// Hides the providers that have been down for `hide_after`.
     fn hide_down_providers(&mut self, now: Mono) {
-        for (id, hide_at) in &mut self.down {
-            if hide_at.is_some_and(|at| at <= now) {
-                *hide_at = None;
-                self.changed.extend(self.offered.get(id).into_iter().flatten().cloned());
-            }
+        while let Some(id) = self.hide_at.pop_if(|at| at <= now) {
+            self.hidden.insert(id);
+            self.changed.extend(self.offered.get(&id).into_iter().flatten().cloned());
         }
     }
 
@@ -468,15 +510,14 @@ impl Indexer {
     }
 
     /// Returns the earliest time at which the catalog can change without an event.
-    fn next_change(&self, now: Mono) -> Option<Mono> {
-        let provider_hidden = self.down.values().flatten().copied().min();
+    fn next_change(&self) -> Option<Mono> {
+        let provider_hidden = self.hide_at.earliest();
 
-        let has_lost_peers = self.count_peers(now).lost > 0;
-        let rebuttal_overdue =
-            self.accused.values().copied().filter(|at| has_lost_peers && *at > now).min();
+        let has_lost_peers = self.count_peers().lost > 0;
+        let rebuttal_overdue = self.accused.earliest().filter(|_| has_lost_peers);
 
         let loss_forgotten = if self.is_cut_off && !self.live.is_empty() {
-            self.lost.values().map(|lost| lost.since + LOST_RETENTION).min()
+            self.lost.since.earliest().map(|since| since + LOST_RETENTION)
         } else {
             None
         };
@@ -527,7 +568,7 @@ impl Indexer {
         for instance in instances.iter_mut().chain(&mut down) {
             let id = instance.member;
             let (health, is_in_doubt) = if !self.is_live(id) {
-                (Health::Down, self.lost.contains_key(&id))
+                (Health::Down, self.lost.since.contains(&id))
             } else if self.overdue.contains(&id) {
                 (Health::Unknown, true)
             } else {
@@ -541,7 +582,7 @@ impl Indexer {
         }
 
         down.retain(|instance| {
-            stale.contains_key(&instance.member) || !self.is_hidden(instance.member)
+            stale.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
         });
 
         // An instance that is down is omitted if another has its address. Live ones take
@@ -563,11 +604,6 @@ impl Indexer {
     /// Returns `true` for a live peer, and for the local member.
     fn is_live(&self, id: MemberId) -> bool {
         id == self.me || self.live.contains(&id)
-    }
-
-    /// Returns `true` if a provider has been down for so long that it is omitted.
-    fn is_hidden(&self, id: MemberId) -> bool {
-        self.down.get(&id) == Some(&None)
     }
 }
 

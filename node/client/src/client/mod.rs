@@ -19,6 +19,7 @@ mod owners;
 mod services;
 mod shutdown;
 mod stream;
+mod timers;
 mod values;
 mod watch;
 

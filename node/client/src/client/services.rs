@@ -3,6 +3,7 @@
 use super::{
     Client, ClientError, Scheduled, Stopped, WeakClient,
     catalog::{Catalog, Completeness, Indexer, Local, Presence},
+    timers::Timers,
 };
 use crate::{clock::Clock, driver::events::Subscription};
 use futures_util::future::{Either, pending, select};
@@ -14,11 +15,7 @@ use ifrit_node::{
     Event, Health, Input, Instance, Member, Node, RESERVED_KEY_PREFIX, RegistrationError,
     ServiceDefinition, ServiceReader, internals::own_addrs,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    pin::pin,
-};
+use std::{collections::BTreeSet, fmt, pin::pin};
 
 impl Client {
     /// Returns a handle for offering and finding services.
@@ -169,7 +166,7 @@ impl Services<'_> {
             stale: Some(Stale::All),
             local: None,
             reassess_at: None,
-            restarting: BTreeMap::new(),
+            restarting: Timers::default(),
             reported: None,
         }
     }
@@ -311,7 +308,7 @@ pub struct ServiceWatch {
     /// The next time at which the catalog may change without an event.
     reassess_at: Option<Mono>,
     /// The members to read again when the records of their previous run expire.
-    restarting: BTreeMap<MemberId, Mono>,
+    restarting: Timers,
     /// Version and completeness of the last snapshot.
     reported: Option<(u64, Completeness)>,
 }
@@ -404,11 +401,15 @@ impl ServiceWatch {
     /// Reads the stale members again, and updates the catalog.
     async fn refresh(&mut self) -> Result<(), Stopped> {
         let now = self.clock.now();
-        let claims = self.read_stale(now.mono).await?;
+        while let Some(id) = self.restarting.pop_if(|until| until <= now.mono) {
+            if let Some(Stale::Members(ids)) = &mut self.stale {
+                ids.insert(id);
+            }
+        }
+        let claims = self.read_stale().await?;
 
         let local = claims.local;
         self.local = Some(local);
-        self.restarting.retain(|_, until| *until > now.mono);
         for (peer, instances) in claims.parse() {
             if let Some(until) = peer.restarting_until {
                 self.restarting.insert(peer.id, until);
@@ -418,19 +419,17 @@ impl ServiceWatch {
         }
 
         let next_commit = self.indexer.commit(local, now);
-        self.reassess_at = self.restarting.values().copied().chain(next_commit).min();
+        self.reassess_at = self.restarting.earliest().into_iter().chain(next_commit).min();
         self.stale = None;
         Ok(())
     }
 
-    /// Reads the members that are stale, or whose records from a previous run have expired.
-    async fn read_stale(&self, now: Mono) -> Result<Claims, Stopped> {
+    /// Reads the members that are stale.
+    async fn read_stale(&self) -> Result<Claims, Stopped> {
         let (mut ids, is_all_stale) = match self.stale.clone() {
             Some(Stale::Members(ids)) => (ids, false),
             Some(Stale::All) | None => (self.indexer.members().collect(), true),
         };
-        let expired = self.restarting.iter().filter(|(_, until)| **until <= now);
-        ids.extend(expired.map(|(id, _)| *id));
 
         let was_incomplete = !self.had_complete_view();
         let clock = self.clock.clone();
