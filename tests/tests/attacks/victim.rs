@@ -24,6 +24,7 @@ pub(crate) const FIRST_EPOCH: u64 = START.0;
 const END: Wall = Wall(START.0 + 365 * 24 * 3600 * 1000);
 
 /// A test-controlled member, with its key and certificate.
+#[derive(Clone)]
 pub(crate) struct TestPeer {
     pub(crate) id: MemberId,
     pub(crate) certificate: Vec<u8>,
