@@ -153,15 +153,7 @@ impl Check {
 
 fn pki(crypto: Crypto) -> Pki {
     let rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
-    Pki::new(
-        &NetworkSpec {
-            epsilon_ppm: 1_000,
-            rings: Some(rings.unwrap_or(23)),
-            ..NetworkSpec::default()
-        },
-        crypto,
-        CounterRng::new(1),
-    )
+    Pki::new(&NetworkSpec { rings, ..NetworkSpec::default() }, crypto, CounterRng::new(1))
 }
 
 fn main() {

@@ -11,11 +11,9 @@ use ifrit_sim::world::{CounterRng, Crypto, Pki};
 
 #[test]
 fn memory_per_known_member_is_at_most_1200_bytes() {
-    let pki = Pki::new(
-        &NetworkSpec { epsilon_ppm: 1_000, rings: Some(23), ..NetworkSpec::default() },
-        Crypto::Ideal,
-        CounterRng::new(1),
-    );
+    let pki = Pki::new(&NetworkSpec::default(), Crypto::Ideal, CounterRng::new(1));
+    assert_eq!(pki.params().rings, 35);
+
     let usage = known::footprint(&pki, 10_000);
     assert_eq!(usage.known, 10_001);
     let each = usage.bytes / usage.known;

@@ -58,10 +58,10 @@ const PING_BYTES: f64 = 150.0;
 /// Combined size of a probe and its answer, including IPv4 and UDP headers.
 const AUDIT_BYTES: f64 = 366.0;
 /// Memory per known member, excluding the per-ring cost. Measured with `cargo bench
-/// --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
-const MEMBER_BYTES: f64 = 990.0;
+/// --bench member 10000 memory rings=K`: 997, 1124, 1300 and 1632 B for 3, 23, 51 and 101 rings.
+const MEMBER_BYTES: f64 = 975.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
-const RING_BYTES: f64 = 8.4;
+const RING_BYTES: f64 = 6.5;
 /// Memory of an idle agent in a small network, most of it code. Measured with `cargo bench
 /// --profile dist --bench discovery`.
 const PROCESS_BYTES: u64 = 16_000_000;
@@ -453,7 +453,7 @@ mod tests {
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
         // The estimate must match the measurement in `tests/BENCHMARKS.md`.
-        assert!((1_150..1_200).contains(&member_bytes(23)), "{}", member_bytes(23));
+        assert!((1_100..1_150).contains(&member_bytes(23)), "{}", member_bytes(23));
     }
 
     #[test]

@@ -35,7 +35,7 @@ use crate::{
     crypto::{Hash, PublicKey, Signature, Verifier, hash},
     params::NetworkParams,
 };
-use alloc::{format, string::String, sync::Arc};
+use alloc::{boxed::Box, format, string::String, sync::Arc};
 use core::time::Duration;
 use profile::Envelope;
 
@@ -81,7 +81,7 @@ pub struct Certificate {
     pub not_after: Wall,
     /// Hash of the TBS, which identifies the certificate.
     pub hash: Hash,
-    der: Arc<[u8]>,
+    der: Box<[u8]>,
     envelope: Envelope,
     /// The offset of the key in `der`.
     key_at: u16,

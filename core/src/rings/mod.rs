@@ -42,9 +42,9 @@ impl Ids for Vec<MemberId> {
 /// Members are ordered by position, then by id. [`Rings`] contains all known members, including
 /// skippable ones.
 ///
-/// An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's
-/// member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case
-/// the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An
+/// An entry occupies 6 bytes: the first 2 bytes of the position, and an index into the caller's
+/// member table. If those 2 bytes are equal, the full position is computed again: in one of seven
+/// lookups among 10⁴ members, and about once per lookup among 10⁵. A ring is a list of short sorted runs shared through `Arc`. An
 /// update therefore rewrites one run per ring, and a clone, which the simulator makes for each
 /// member, copies only k pointers.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl Rings {
     /// Creates `k` empty rings.
     pub fn new(network: NetworkId, k: u8) -> Self {
         let tables = (0..k).map(|_| Table::default()).collect();
-        Self { hasher: PositionHasher { network, mask: u32::MAX }, tables, len: 0 }
+        Self { hasher: PositionHasher { network, mask: u16::MAX }, tables, len: 0 }
     }
 
     /// Returns the number of members.
@@ -198,9 +198,9 @@ impl fmt::Debug for Rings {
 #[derive(Clone, Copy)]
 struct PositionHasher {
     network: NetworkId,
-    /// Mask for the position bits stored in an entry. All 32 bits, except in tests that force
+    /// Mask for the position bits stored in an entry. All 16 bits, except in tests that force
     /// collisions.
-    mask: u32,
+    mask: u16,
 }
 
 impl PositionHasher {
@@ -225,8 +225,9 @@ struct SortKey<'a> {
 }
 
 #[derive(Clone, Copy)]
+#[repr(C, packed(2))]
 struct Entry {
-    prefix: u32,
+    prefix: u16,
     index: u32,
 }
 
@@ -243,9 +244,9 @@ impl<I: Ids + ?Sized> Order<'_, I> {
         self.hasher.sort_key(self.ring, id)
     }
 
-    fn prefix(&self, position: &Hash) -> u32 {
-        let [a, b, c, d, ..] = *position;
-        u32::from_be_bytes([a, b, c, d]) & self.hasher.mask
+    fn prefix(&self, position: &Hash) -> u16 {
+        let [a, b, ..] = *position;
+        u16::from_be_bytes([a, b]) & self.hasher.mask
     }
 
     fn entry(&self, index: u32, position: &Hash) -> Entry {

@@ -5,7 +5,7 @@ use crate::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 
-/// Maximum number of entries in a run. An update copies at most 2 kB, and the overhead of runs
+/// Maximum number of entries in a run. An update copies at most 1.5 kB, and the overhead of runs
 /// stays below 3 %. Tests use a lower limit so that small rings have many runs.
 pub(super) const RUN_MAX: usize = if cfg!(test) { 8 } else { 256 };
 /// Target length of a run after a split, which leaves space to grow.
@@ -17,7 +17,7 @@ pub(super) const RUN_MIN: usize = RUN_MAX / 4;
 #[derive(Clone)]
 pub(super) struct Run {
     /// Prefix of the first entry, cached so that searching for a run touches only one array.
-    first: u32,
+    first: u16,
     pub(super) entries: Arc<[Entry]>,
 }
 

@@ -14,7 +14,7 @@ fn ids(count: u32) -> Vec<MemberId> {
 /// Creates rings whose entries store only the first `bits` bits of each position.
 fn rings(k: u8, bits: u32) -> Rings {
     let mut rings = Rings::new(NETWORK, k);
-    rings.hasher.mask = !u32::MAX.checked_shr(bits).unwrap_or(0);
+    rings.hasher.mask = !u16::MAX.checked_shr(bits).unwrap_or(0);
     rings
 }
 
@@ -188,6 +188,6 @@ fn rings_with_zero_one_and_two_members() {
 }
 
 #[test]
-fn rings_entry_takes_eight_bytes() {
-    assert_eq!(size_of::<Entry>(), 8);
+fn rings_entry_takes_six_bytes() {
+    assert_eq!(size_of::<Entry>(), 6);
 }
