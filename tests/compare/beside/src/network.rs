@@ -2,6 +2,7 @@
 
 use crate::{ifrit, serf};
 use anyhow::{Context, Result};
+use nix::{time::clock_getcpuclockid, unistd::Pid};
 use rand::distr::{Alphanumeric, SampleString};
 use std::{
     collections::BTreeSet,
@@ -104,7 +105,7 @@ impl Network {
         self.report("start: time to converge, s", format!("{:.1}", (at - before.at).as_secs_f64()));
         self.report(
             "start: CPU, ms",
-            format!("{:.0}", (after.cpu - before.cpu).as_secs_f64() * 1e3 / members),
+            format!("{:.1}", (after.cpu - before.cpu).as_secs_f64() * 1e3 / members),
         );
         self.report(
             "start: sent, kB",
@@ -191,12 +192,13 @@ impl Network {
     }
 
     fn usage(&self) -> Result<Usage> {
-        let mut ticks = 0;
+        // The times in `/proc/PID/stat` are rounded down to 10 ms, which is most of a start.
+        let mut cpu = Duration::ZERO;
         for member in &self.alive {
-            let stat = fs::read_to_string(format!("/proc/{}/stat", self.processes[*member].id()))?;
-            let fields = stat.rsplit(')').next().context("malformed stat file")?.split_whitespace();
-            ticks += fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+            let pid = Pid::from_raw(self.processes[*member].id().try_into()?);
+            cpu += Duration::from(clock_getcpuclockid(pid)?.now()?);
         }
+
         let interfaces = fs::read_to_string("/proc/net/dev")?;
         let loopback = interfaces.lines().find_map(|line| line.trim().strip_prefix("lo:"));
         let bytes = loopback
@@ -204,7 +206,7 @@ impl Network {
             .context("loopback interface not found")?;
         Ok(Usage {
             at: Instant::now(),
-            cpu: Duration::from_millis(ticks * 10),
+            cpu,
             bytes: bytes.parse()?,
         })
     }
