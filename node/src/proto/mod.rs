@@ -350,6 +350,9 @@ impl Node {
 
     /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next
     /// deadline.
+    ///
+    /// Several inputs may precede that, but do not read more before it. Timers fire only after the
+    /// other outputs, so a flood could otherwise keep the member from detecting crashes.
     pub fn poll(&mut self, now: Now) -> Output<'_> {
         let now = self.advance(now);
         loop {

@@ -291,10 +291,29 @@ impl<R: Runtime> Driver<R> {
         self.clock.now()
     }
 
-    /// Processes input, up to a budget per source, and then the node's output. Returns `true` if
-    /// this was the last turn.
+    /// Processes input, and then the node's output. Returns `true` if this was the last turn.
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
+
+        // The node fires its timers and reads its links only once its other output has been taken.
+        // New input could renew that output without end, so it waits until the node is idle.
+        let has_output = self.node_state == NodeState::Busy && self.is_alive();
+        if !has_output {
+            now = self.handle_input(now, reason);
+        }
+
+        // A call may have aborted the member.
+        if self.is_alive() {
+            now = self.drain(now);
+        }
+        self.write_trace();
+
+        self.handle_timers(now);
+        self.advance(now)
+    }
+
+    /// Processes input, up to a budget per source. Returns the updated time.
+    fn handle_input(&mut self, mut now: Now, reason: WakeReason) -> Now {
         if let Some(delay) = self.run_queue.as_mut().and_then(|queue| queue.poll(now.mono)) {
             self.feed(now, Input::RunQueueDelay(delay));
         }
@@ -314,15 +333,7 @@ impl<R: Runtime> Driver<R> {
             self.pending_broadcasts.send(now, &mut self.node);
             self.messages.retry(now, &mut self.node);
         }
-
-        // A call may have aborted the member.
-        if self.is_alive() {
-            now = self.drain(now);
-        }
-        self.write_trace();
-
-        self.handle_timers(now);
-        self.advance(now)
+        now
     }
 
     /// Handles the driver's own timers, as opposed to the node's.

@@ -1,34 +1,47 @@
-//! Tests that shutdown time is bounded when the disk, socket and peers are unresponsive. The
+//! Tests the event loop with an unresponsive disk, socket and peers, and under a flood. The
 //! runtime's clock advances only while the event loop sleeps.
 
 use super::*;
 use crate::driver::testing::{START, identity};
-use ifrit_core::RngSeed;
+use ifrit_core::{
+    RngSeed,
+    internals::{BODY_PROBE, BODY_VERSION},
+};
 use ifrit_node::{NodeConfig, Target};
 use std::{
+    collections::BTreeSet,
     future::Future,
     io,
-    net::SocketAddr,
+    marker::PhantomData,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
     time::Instant,
 };
 
-/// A runtime whose disk never responds, whose socket is never writable, and whose tasks never run.
-#[derive(Clone)]
-struct Stalled(Arc<Mutex<Instant>>);
+const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 7000);
+const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 9)), 7000);
 
-impl Stalled {
+/// A runtime whose disk never responds, and whose tasks never run.
+struct Stalled<S>(Arc<Mutex<Instant>>, PhantomData<S>);
+
+impl<S> Clone for Stalled<S> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone(), PhantomData)
+    }
+}
+
+impl<S> Stalled<S> {
     fn clock(&self) -> std::sync::MutexGuard<'_, Instant> {
         self.0.lock().expect("lock is not poisoned")
     }
 }
 
-impl Runtime for Stalled {
-    type Socket = FullSocket;
+impl<S: Socket> Runtime for Stalled<S> {
+    type Socket = S;
 
-    fn bind(&self, addr: SocketAddr) -> io::Result<FullSocket> {
-        Ok(FullSocket(addr))
+    fn bind(&self, _addr: SocketAddr) -> io::Result<S> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn now(&self) -> Instant {
@@ -52,11 +65,12 @@ impl Runtime for Stalled {
     }
 }
 
-struct FullSocket(SocketAddr);
+/// A socket that is never writable.
+struct FullSocket;
 
 impl Socket for FullSocket {
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0)
+        Ok(LOCAL)
     }
     async fn readable(&self) -> io::Result<()> {
         std::future::pending().await
@@ -75,50 +89,54 @@ impl Socket for FullSocket {
     }
 }
 
-/// Shuts down a member, and returns the elapsed time and Δ.
+/// Returns a member's event loop and the channel for its calls.
 #[expect(clippy::disallowed_methods, reason = "origin of the virtual clock")]
-fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
+fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Sender<Call>) {
     let start = Instant::now();
-    let runtime = Stalled(Arc::new(Mutex::new(start)));
+    let runtime = Stalled(Arc::new(Mutex::new(start)), PhantomData);
     let clock = {
         let runtime = runtime.clone();
         Clock::new(move || (runtime.now(), runtime.wall(), Duration::ZERO))
     };
-    let dir = tempfile::tempdir().expect("create temp dir");
-    let identity = identity();
-    let delta = identity.root.params.delta();
-    let config = NodeConfig {
-        addrs: vec![SocketAddr::from(([10, 0, 0, 1], 7000))],
-        seed: RngSeed([7; 32]),
-        ..NodeConfig::new(identity)
-    };
+
+    let config =
+        NodeConfig { addrs: vec![LOCAL], seed: RngSeed([7; 32]), ..NodeConfig::new(identity()) };
     let now = Now { wall: START + Duration::from_secs(60), ..clock.now() };
     let node = Node::new(config, start, now).expect("valid configuration");
+
     let (calls, receiver) = async_channel::bounded(64);
-    let driver_config = DriverConfig {
-        udp: BufferedSocket::new(
-            runtime.bind(SocketAddr::from(([10, 0, 0, 1], 7000))).expect("mock bind never fails"),
-        ),
-        runtime: runtime.clone(),
+    let config = DriverConfig {
+        udp: BufferedSocket::new(socket),
+        runtime,
         node,
         clock,
         calls: receiver,
         events: Publisher::new(Limits::default()),
         broadcasts: Publisher::new(Limits::default()),
-        store: Some(Store::open(dir.path()).expect("open store")),
+        store,
         spawner: None,
         registry: Registry::default(),
         limits: Limits::default(),
         has_cancelled_calls: Arc::default(),
         trace: None,
     };
+    (Driver::new(config), calls)
+}
+
+/// Shuts down a member, and returns the elapsed time and Δ.
+fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let (driver, calls) = driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
+    let runtime = driver.tasks.runtime.clone();
+    let start = runtime.now();
+    let delta = driver.node.view().params().delta;
+
     // Send a request without a timeout. Its handshake gets stuck because the socket is never
     // writable.
     let (reply, _response) = oneshot::channel();
-    let to = SocketAddr::from(([10, 0, 0, 9], 7000));
     let request = Call::Request {
         ticket: 0,
-        to: Target::Addr(to),
+        to: Target::Addr(PEER),
         name: Name::default(),
         body: vec![7; 1000].into(),
         timeout: Duration::MAX,
@@ -128,7 +146,7 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
     for call in [request, Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
         assert!(calls.try_send(call).is_ok());
     }
-    let run = Driver::new(driver_config).run();
+    let run = driver.run();
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
     assert!(matches!(ended.try_recv(), Ok(Some(outcome)) if outcome.cut_off.is_empty()));
@@ -151,4 +169,69 @@ fn abort_waits_only_for_in_flight_save() {
 fn leave_times_out_when_note_cannot_be_sent() {
     let (elapsed, delta) = measure_shutdown(Shutdown::Leave);
     assert!(elapsed <= delta + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
+}
+
+/// A socket that always has another probe to read.
+struct FloodedSocket {
+    probe: Vec<u8>,
+    /// The destinations of the datagrams that were sent.
+    sent: Arc<Mutex<BTreeSet<SocketAddr>>>,
+}
+
+const FLOODER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 66)), 7000);
+
+impl Socket for FloodedSocket {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(LOCAL)
+    }
+    async fn readable(&self) -> io::Result<()> {
+        Ok(())
+    }
+    async fn writable(&self) -> io::Result<()> {
+        Ok(())
+    }
+    fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
+        while into.push(FLOODER, None, &self.probe) {}
+        Ok(())
+    }
+    fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
+        self.sent.lock().expect("lock is not poisoned").insert(datagrams.to);
+        Ok(())
+    }
+    fn batch_max(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
+    let sent = Arc::new(Mutex::default());
+    let (mut driver, calls) = driver(FloodedSocket { probe: Vec::new(), sent: sent.clone() }, None);
+
+    let view = driver.node.view();
+    let network = view.root().params.id.prefix();
+    let mut probe = [&[BODY_VERSION, BODY_PROBE][..], &network, &view.me().0[..8]].concat();
+    probe.resize(203, 0);
+    driver.udp.socket.probe = probe;
+
+    // A slow member reads more datagrams in a turn than it handles outputs.
+    while driver.node.view().params().slowdown as usize * DATAGRAMS_PER_TURN <= 2 * OUTPUTS_PER_TURN
+    {
+        driver.feed(driver.now(), Input::RunQueueDelay(Duration::from_secs(1)));
+    }
+    for _ in 0..10 {
+        driver.turn(WakeReason::Ready);
+    }
+
+    let (reply, _response) = oneshot::channel();
+    let to = Target::Addr(PEER);
+    let (name, body) = Default::default();
+    let request = Call::Request { ticket: 0, to, name, body, timeout: Duration::MAX, reply };
+    assert!(calls.try_send(request).is_ok());
+    for _ in 0..100 {
+        driver.turn(WakeReason::Ready);
+    }
+
+    // Like the tests of other members, a dial needs the node to get past its pending answers.
+    assert_eq!(*sent.lock().expect("lock is not poisoned"), BTreeSet::from([PEER, FLOODER]));
 }
