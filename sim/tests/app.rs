@@ -2,7 +2,7 @@
 //! seed.
 
 use ifrit_client::{
-    Broadcast, Broadcasts, Builder, Bytes, Client, Event, Grant, Handlers, Health,
+    Broadcast, Broadcasts, Builder, Bytes, Catalog, Client, Event, Grant, Handlers, Health,
     ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
 };
 use ifrit_sim::app::{Network, Virtual};
@@ -432,4 +432,28 @@ fn instance_stays_listed_across_a_restart_in_place_but_not_after_a_crash() {
             net.run_for(Duration::from_millis(1));
         }
     }
+}
+
+#[test]
+fn revoking_the_members_that_expired_together_restores_lookups() {
+    let (mut net, members) = joined(1, 1);
+    let lease = net.run(members[0].query(|node| node.view().params().lease)).expect("it runs");
+    let mut watch = members[0].services().watch();
+    let mut wait_for = |net: &mut Network, is_mass_expiry: bool| {
+        let is_reached = |catalog: Catalog| catalog.is_mass_expiry() == is_mass_expiry;
+        net.run(async { while !is_reached(watch.next().await.expect("it runs")) {} });
+    };
+
+    // The notes of the others seem so old that they expire soon after they have been listed.
+    net.skew(0, (lease - SETTLE_TIME).as_millis() as i64);
+    net.start(3, |builder| builder.start());
+    wait_for(&mut net, true);
+
+    let began = net.now();
+    for member in 1..4 {
+        net.crash(member);
+        net.revoke(member);
+    }
+    wait_for(&mut net, false);
+    assert!(net.now() - began < SETTLE_TIME, "{:?}", net.now() - began);
 }

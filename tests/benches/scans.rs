@@ -249,7 +249,13 @@ fn measure_member(members: u32) -> Times {
 fn measure_catalog(members: u32) -> Times {
     let now = Now { mono: Mono(0), wall: Wall(0) };
     let hour = Duration::from_secs(3600);
-    let local = Local { has_complete_view: true, has_link: true, ip: None, outage_window: hour };
+    let local = Local {
+        has_complete_view: true,
+        has_link: true,
+        ip: None,
+        revocations: 0,
+        outage_window: hour,
+    };
     let instances = |n: u32, health| {
         let (node, tags) = Default::default();
         let service = format!("service-{}", n / INSTANCES);

@@ -82,7 +82,8 @@ impl Catalog {
     }
 
     /// Returns `true` if the catalog is incomplete because most peers have expired together, as after an outage
-    /// of the CA or a token issuer. This ends once half as many peers are live again, or after an hour.
+    /// of the CA or a token issuer. This ends once half as many peers are live again, once the expired ones are
+    /// revoked, or after an hour.
     pub fn is_mass_expiry(&self) -> bool {
         self.is_mass_expiry
     }
@@ -162,8 +163,9 @@ pub(super) enum Presence {
     Silent {
         is_ephemeral: bool,
     },
-    /// Absent by its own or the CA's signature.
+    /// Absent by its own signature, or not listed yet.
     Absent,
+    Revoked,
     /// Expired, which says nothing about why it went silent.
     Expired,
 }
@@ -270,6 +272,8 @@ pub(super) struct Local {
     pub(super) has_complete_view: bool,
     pub(super) has_link: bool,
     pub(super) ip: Option<IpAddr>,
+    /// The sequence number of the latest revocation list.
+    pub(super) revocations: u64,
     /// The time within which one outage makes all its peers go down. Slower losses are churn.
     pub(super) outage_window: Duration,
 }
@@ -311,6 +315,12 @@ impl Indexer {
     /// Returns every member that affects the catalog.
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
         self.offered.keys().chain(&self.live).copied().chain(self.lost.since.members())
+    }
+
+    /// Returns the members whose expiry makes the catalog incomplete.
+    pub(super) fn mass_expired(&self) -> impl Iterator<Item = MemberId> {
+        let expiries = self.expiries.iter().filter(|_| self.catalog.is_mass_expiry);
+        expiries.flat_map(|expiries| &expiries.expired).copied()
     }
 
     /// Replaces the state of a member and the instances that it has signed. Takes effect with
@@ -406,6 +416,15 @@ impl Indexer {
             }
             Presence::Absent => {
                 self.lost.remove(&id);
+            }
+            Presence::Revoked => {
+                self.lost.remove(&id);
+
+                // A member can expire on purpose, and the operator must be able to undo that.
+                if let Some(expiries) = &mut self.expiries {
+                    expiries.cohort.remove(&id);
+                    expiries.expired.remove(&id);
+                }
             }
             Presence::Live | Presence::Silent { .. } | Presence::Expired => {}
         }
@@ -617,6 +636,7 @@ mod tests {
         has_complete_view: true,
         has_link: true,
         ip: None,
+        revocations: 0,
         outage_window: Duration::from_secs(40),
     };
     const ACCUSED: Presence = Presence::Accused { overdue_at: NOW.mono };
@@ -787,7 +807,7 @@ mod tests {
 
     #[test]
     fn only_the_expiry_of_most_live_peers_is_an_error() {
-        use Presence::{Absent, Expired, Live};
+        use Presence::{Absent, Expired, Live, Revoked};
         let identities: Vec<_> =
             (20..40).flat_map(|n| [(n..n + 1, Live), (n..n + 1, Expired)]).collect();
 
@@ -798,6 +818,8 @@ mod tests {
             ("scale-in by force", vec![(0..7, SILENT), (0..7, Expired)], false),
             ("minority, then scale-in", vec![(0..2, Expired), (2..10, Absent)], false),
             ("one peer with many identities", identities, false),
+            ("they are revoked", vec![(0..6, Expired), (0..6, Revoked)], false),
+            ("one is revoked", vec![(0..8, Expired), (0..1, Revoked)], true),
             ("they return", vec![(0..10, Expired), (0..5, Live)], false),
             ("they are replaced", vec![(0..10, Expired), (20..25, Live)], false),
             (

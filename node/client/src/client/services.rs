@@ -213,6 +213,7 @@ impl Claims {
                 has_complete_view: has_complete_view(view),
                 has_link: has_link(view),
                 ip: own_addrs(view).first().map(|addr| addr.ip()),
+                revocations: view.revocations().sequence(),
                 outage_window: view.params().detection * 2,
             },
         }
@@ -287,6 +288,7 @@ fn presence_of(view: &View<'_>, member: &MemberView) -> Presence {
             Presence::Silent { is_ephemeral: member.grant.ephemeral }
         }
         State::Expired => Presence::Expired,
+        State::Revoked => Presence::Revoked,
         _ => Presence::Absent,
     }
 }
@@ -356,10 +358,12 @@ impl ServiceWatch {
         let was_incomplete = !self.had_complete_view();
         // Gaining or losing the last link matters only while some peer's state is in doubt.
         let had_link = self.local.filter(|_| self.indexer.has_doubts()).map(|local| local.has_link);
+        let revocations = self.watched_revocations();
         let reassess_at = self.reassess_at;
         let has_changed = move |now: Mono, node: &Node| {
             (was_incomplete && has_complete_view(&node.view()))
                 || had_link.is_some_and(|had_link| had_link != has_link(&node.view()))
+                || revocations.is_some_and(|known| known != node.view().revocations().sequence())
                 || reassess_at.is_some_and(|at| now >= at)
         };
 
@@ -376,6 +380,13 @@ impl ServiceWatch {
         };
         self.mark_stale(event.as_ref());
         Some(())
+    }
+
+    /// Returns the last known sequence number of the revocation lists, if a new list matters although
+    /// it causes no event: the revocation of a member that has expired can end a mass expiry.
+    fn watched_revocations(&self) -> Option<u64> {
+        let local = self.local.filter(|_| self.indexer.catalog().is_mass_expiry());
+        local.map(|local| local.revocations)
     }
 
     fn had_complete_view(&self) -> bool {
@@ -424,12 +435,14 @@ impl ServiceWatch {
         Ok(())
     }
 
-    /// Reads the members that are stale.
+    /// Reads the members that are stale, and those of a mass expiry, which may have been revoked.
     async fn read_stale(&self) -> Result<Claims, Stopped> {
         let (mut ids, is_all_stale) = match self.stale.clone() {
             Some(Stale::Members(ids)) => (ids, false),
             Some(Stale::All) | None => (self.indexer.members().collect(), true),
         };
+
+        ids.extend(self.indexer.mass_expired());
 
         let was_incomplete = !self.had_complete_view();
         let clock = self.clock.clone();
