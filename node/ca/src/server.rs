@@ -14,7 +14,7 @@ use ifrit_client::{
 use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
 use ifrit_node::{
     CONTACTS_MAX,
-    internals::{ConnectionLimiter, ConnectionPermit, LogThrottle, dialable},
+    internals::{ConnectionLimiter, ConnectionPermit, LogThrottle, backdated, dialable},
     pki::Authority,
 };
 use rustls::{ServerConfig, ServerConnection};
@@ -247,7 +247,7 @@ struct Shared {
     address: String,
     origin: Instant,
     /// Cached TLS configuration and the signer that it was built for.
-    tls: Mutex<Option<(Arc<Authority>, Arc<ServerConfig>)>>,
+    tls: Mutex<Option<CachedTls>>,
     /// Log throttles for accepted and rejected requests, respectively.
     log_throttles: Mutex<[LogThrottle; 2]>,
     limiter: Arc<ConnectionLimiter>,
@@ -392,15 +392,29 @@ impl Drop for Server {
     }
 }
 
+/// A TLS configuration, with the signer and the start time of its certificate.
+#[derive(Debug)]
+struct CachedTls {
+    authority: Arc<Authority>,
+    not_before: Wall,
+    config: Arc<ServerConfig>,
+}
+
 impl Shared {
     /// Returns the TLS configuration for the current root, which the operator may have rotated.
     fn tls(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let authority = self.service.ca().authority();
+        let root = authority.root();
+
+        // The root starts in the future if the clock was ahead when it was issued.
+        let not_before = root.not_before.min(backdated(wall(), root.params.max_clock_skew_s));
+
         let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((cached, config)) = &*tls
-            && Arc::ptr_eq(cached, &authority)
+        if let Some(cached) = &*tls
+            && Arc::ptr_eq(&cached.authority, &authority)
+            && cached.not_before <= not_before
         {
-            return Ok(config.clone());
+            return Ok(cached.config.clone());
         }
 
         let lineage = self
@@ -408,8 +422,8 @@ impl Shared {
             .ca()
             .lineage()
             .map_err(|error| rustls::Error::General(error.to_string()))?;
-        let config = Arc::new(server_config(&authority, &lineage)?);
-        *tls = Some((authority, config.clone()));
+        let config = Arc::new(server_config(&authority, &lineage, not_before)?);
+        *tls = Some(CachedTls { authority, not_before, config: config.clone() });
         Ok(config)
     }
 

@@ -1,6 +1,6 @@
 //! TLS configuration for the CA server.
 
-use ifrit_core::{certificate::Root, crypto::Signer};
+use ifrit_core::{Wall, certificate::Root, crypto::Signer};
 use ifrit_node::{
     internals::{fill_random, pkcs8},
     pki::{Authority, RingVerifier, generate_key},
@@ -13,24 +13,25 @@ use std::sync::Arc;
 /// [`SERVICE_NAME`](ifrit_node::internals::SERVICE_NAME), and the root certificate, which enrolling members
 /// check against the fingerprint in their invite.
 ///
-/// TLS 1.3 only, without resumption.
+/// TLS 1.3 only, without resumption. The certificate is valid from `not_before`.
 ///
 /// # Errors
 /// Fails if rustls rejects the key or the certificates, which should never happen.
 pub(super) fn server_config(
     authority: &Authority,
     lineage: &[Vec<u8>],
+    not_before: Wall,
 ) -> Result<ServerConfig, rustls::Error> {
     let key = generate_key();
     let root = authority.root();
     let mut serial = [0; 8];
     fill_random(&mut serial);
 
-    // The leaf is valid for as long as the root. Its key is never persisted, so it does not outlive
+    // The leaf expires with the root. Its key is never persisted, so it does not outlive
     // this process.
     let leaf = authority.issue_service(
         &key.public_key(),
-        root.not_before,
+        not_before,
         root.not_after,
         u64::from_be_bytes(serial),
     );
