@@ -517,7 +517,9 @@ impl Node {
             self.problems.record(&event, now.mono);
         }
 
-        self.app.on_members_changed();
+        if !matches!(notification, Notification::ValuesChanged { .. }) {
+            self.app.on_members_changed();
+        }
         match (notification, subject) {
             (Notification::Joined { .. }, _) => {
                 self.is_identity_in_use = false;

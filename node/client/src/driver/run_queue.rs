@@ -1,14 +1,10 @@
 //! Reads how long the event loop's thread has waited for a CPU (R34).
 
 use ifrit_core::Mono;
-use std::{
-    fs::File,
-    io::{Read, Seek},
-    time::Duration,
-};
+use std::{fs::File, io, time::Duration};
 
 /// Shortest interval between two readings, and shortest delay worth reporting: the shortest hop of
-/// any preset. A reading costs two system calls.
+/// any preset. A reading costs a system call.
 const RESOLUTION: Duration = Duration::from_millis(3);
 
 /// The scheduler's statistics for one thread.
@@ -34,14 +30,23 @@ impl RunQueue {
         self.read_at = now;
 
         let mut buffer = [0; 64];
-        self.stats.rewind().ok()?;
-        let len = self.stats.read(&mut buffer).ok()?;
+        let len = read_from_start(&self.stats, &mut buffer).ok()?;
         let total = parse(&buffer[..len])?;
 
         let delay = total.saturating_sub(self.total);
         self.total = total;
         (delay > RESOLUTION).then_some(delay)
     }
+}
+
+#[cfg(unix)]
+fn read_from_start(file: &File, buffer: &mut [u8]) -> io::Result<usize> {
+    std::os::unix::fs::FileExt::read_at(file, buffer, 0)
+}
+
+#[cfg(not(unix))]
+fn read_from_start(_file: &File, _buffer: &mut [u8]) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Parses "time on a CPU, time on a run queue, time slices", with times in nanoseconds.

@@ -44,7 +44,7 @@ impl Transport {
     fn send_batch(&mut self, slot: usize, at: Instant) -> bool {
         let batch = self.connections.with(slot, |link| link.transmit(at, &mut self.scratch));
         let Some(transmit) = batch.flatten() else {
-            // Acknowledging a ping early may produce one more packet.
+            // An early acknowledgement may produce one more packet.
             return self.connections.with(slot, Link::acknowledge) == Some(true);
         };
 

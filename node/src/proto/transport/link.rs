@@ -79,8 +79,9 @@ pub(super) struct Link {
     /// Time at which the last ping was sent. Cleared once it is acknowledged.
     pinged: Option<Instant>,
     last_received: Instant,
-    /// Whether a ping or pong arrived in this turn.
-    was_pinged: bool,
+    /// Whether something has arrived in this turn that is normally not followed by data in either
+    /// direction: a ping, a pong, or a change of values.
+    needs_prompt_ack: bool,
     /// Rate limit for the peer's pings and pongs, on a clock that starts at `started`.
     pings: TokenBucket,
     /// Time of the next QUIC ping, while requests or streams are open.
@@ -115,7 +116,7 @@ impl Link {
             checked: started,
             pinged: None,
             last_received: started,
-            was_pinged: false,
+            needs_prompt_ack: false,
             pings: TokenBucket::default(),
             keep_alive: None,
             lanes_out: Default::default(),
@@ -325,18 +326,18 @@ impl Link {
         PingOutcome { packet, is_sent }
     }
 
-    /// Immediately acknowledges a ping or pong to which no reply was sent. Returns `true` if there
-    /// is a packet to send as a result.
+    /// Immediately acknowledges a ping, a pong or a frame of the `sync` lane to which no reply was
+    /// sent. Returns `true` if there is a packet to send as a result.
     ///
     /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. No
-    /// data follows a ping or pong, so the delay would only cause an extra wakeup, and the peer's
-    /// loss detection timer might fire first.
+    /// data follows these, so the delay would only cause an extra wakeup, and the peer's loss
+    /// detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
-        let was_pinged = std::mem::take(&mut self.was_pinged);
+        let needs_prompt_ack = std::mem::take(&mut self.needs_prompt_ack);
         let due = self.last_received + ACK_DELAY;
 
         // Only the delayed-ACK timer expires at exactly this instant.
-        let is_due = was_pinged && self.conn.poll_timeout() == Some(due);
+        let is_due = needs_prompt_ack && self.conn.poll_timeout() == Some(due);
         if is_due {
             self.conn.handle_timeout(due);
         }
@@ -344,7 +345,7 @@ impl Link {
     }
 
     pub(super) fn next_ping(&mut self) -> Option<Bytes> {
-        self.was_pinged = true;
+        self.needs_prompt_ack = true;
         self.conn.datagrams().recv()
     }
 
@@ -453,10 +454,11 @@ impl Link {
 
     /// Returns the next complete frame of a lane.
     pub(super) fn next_frame(&mut self, lane: Lane) -> Result<Option<Vec<u8>>, FramingError> {
-        match &mut self.lanes_in[lane as usize] {
-            Some(lane_in) => lane_in.next(&mut self.conn),
-            None => Ok(None),
-        }
+        let Some(lane_in) = &mut self.lanes_in[lane as usize] else { return Ok(None) };
+        let frame = lane_in.next(&mut self.conn)?;
+
+        self.needs_prompt_ack |= lane == Lane::Sync && frame.is_some();
+        Ok(frame)
     }
 
     pub(super) fn lane_out(&mut self, lane: Lane) -> &mut LaneOut {
