@@ -204,11 +204,7 @@ impl Network {
         let bytes = loopback
             .and_then(|fields| fields.split_whitespace().nth(8))
             .context("loopback interface not found")?;
-        Ok(Usage {
-            at: Instant::now(),
-            cpu,
-            bytes: bytes.parse()?,
-        })
+        Ok(Usage { at: Instant::now(), cpu, bytes: bytes.parse()? })
     }
 
     /// Prints the resource usage since `before`, and returns the bytes sent per member per second.

@@ -1,6 +1,6 @@
 //! Compares two members on one machine with plain quinn (using the same windows) and with tonic
 //! over mutual TLS (the Go library's stack). Rounds are interleaved so that machine noise affects
-//! all three equally. Results are medians. `cargo run --release --manifest-path
+//! all of them equally. Results are medians. `cargo run --release --manifest-path
 //! tests/compare/Cargo.toml --bin requests`
 
 mod bare;
@@ -76,20 +76,31 @@ fn median(mut samples: Vec<f64>) -> f64 {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let (ours, bare, grpc) = (ours::start().await?, bare::start()?, grpc::start().await?);
+    let (ours, shared) = (ours::start(true).await?, ours::start(false).await?);
+    let (bare, grpc) = (bare::start()?, grpc::start().await?);
     let mut table = Table::new();
-    table.set_header(["workload", "ifrit", "quinn", "tonic", "ifrit / quinn", "ifrit / tonic"]);
-    let mut row = |work: String, samples: [Vec<f64>; 3]| {
-        let [ours, bare, grpc] = samples.map(median);
-        let words = [ours, bare, grpc].map(|sample| format!("{sample:.0}"));
-        let ratios = [ours / bare, ours / grpc].map(|ratio| format!("{ratio:.2}"));
+    table.set_header([
+        "workload",
+        "ifrit",
+        "single runtime",
+        "quinn",
+        "tonic",
+        "ifrit / quinn",
+        "single runtime / quinn",
+        "ifrit / tonic",
+    ]);
+    let mut row = |work: String, samples: [Vec<f64>; 4]| {
+        let [ours, shared, bare, grpc] = samples.map(median);
+        let words = [ours, shared, bare, grpc].map(|sample| format!("{sample:.0}"));
+        let ratios = [ours / bare, shared / bare, ours / grpc].map(|ratio| format!("{ratio:.2}"));
         table.add_row([work].into_iter().chain(words).chain(ratios));
     };
     for concurrency in CONCURRENCY {
-        let mut samples = [const { Vec::new() }; 3];
+        let mut samples = [const { Vec::new() }; 4];
         for round in 0..=ROUNDS {
             let round_samples = [
                 requests(&ours, concurrency).await?,
+                requests(&shared, concurrency).await?,
                 requests(&bare, concurrency).await?,
                 requests(&grpc, concurrency).await?,
             ];
@@ -102,9 +113,10 @@ async fn main() -> Result<()> {
         }
         row(format!("requests/s of {BODY} B, {concurrency} concurrent"), samples);
     }
-    let mut samples = [const { Vec::new() }; 3];
+    let mut samples = [const { Vec::new() }; 4];
     for round in 0..=ROUNDS {
-        let round_samples = [bulk(&ours).await?, bulk(&bare).await?, bulk(&grpc).await?];
+        let round_samples =
+            [bulk(&ours).await?, bulk(&shared).await?, bulk(&bare).await?, bulk(&grpc).await?];
         if round > 0 {
             for (all, sample) in samples.iter_mut().zip(round_samples) {
                 all.push(sample);

@@ -26,7 +26,10 @@ pub struct Ours {
     to: MemberId,
 }
 
-pub async fn start() -> Result<Ours> {
+/// With `is_isolated`, the default, each member's event loop has its own thread.
+pub async fn start(is_isolated: bool) -> Result<Ours> {
+    let builder = || builder().single_runtime(!is_isolated);
+
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let wish =
         NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
