@@ -2,7 +2,7 @@
 //! monotonic clock is unaffected, as on a real machine.
 
 use super::site::Site;
-use crate::common::ifrit;
+use crate::common::{ifrit, wait_with_context};
 use std::{fs, path::PathBuf, process::Command};
 
 /// Looks for libfaketime in the usual library directories.
@@ -25,16 +25,40 @@ fn clock_of(site: &Site, host: usize) -> PathBuf {
     site.world.path(&format!("clock{host}"))
 }
 
-/// Returns a command that runs an agent on `host` with that host's fake clock.
-fn agent(site: &Site, host: usize) -> Command {
-    let mut agent = ifrit();
-    agent
+/// Returns a command that runs `ifrit` with the fake clock of `host`.
+fn with_clock(site: &Site, host: usize) -> Command {
+    let mut command = ifrit();
+    command
         .env("LD_PRELOAD", library().expect("libfaketime is not installed"))
         .env("FAKETIME_TIMESTAMP_FILE", clock_of(site, host));
     for switch in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "DONT_FAKE_MONOTONIC"] {
-        agent.env(switch, "1");
+        command.env(switch, "1");
     }
-    site.lab.on(host, &agent)
+    command
+}
+
+/// Returns a command that runs an agent on `host` with that host's fake clock.
+fn agent(site: &Site, host: usize) -> Command {
+    site.lab.on(host, &with_clock(site, host))
+}
+
+/// Returns a site with two agents. The CA and the first agent have the clock of host 0.
+fn sharing_a_clock() -> Site {
+    let mut site = Site::new(3);
+    set(&site, 0, "+0");
+    site.ca.process.take().unwrap().kill();
+    site.serve_with(with_clock(&site, 0));
+
+    site.join_with(agent(&site, 0), &[]);
+    site.join(1, &[]);
+    site.wait_all_live();
+    site
+}
+
+/// Sets the clock of host 0 ahead, and waits until its agent has renewed its certificate.
+fn renew_in_the_future(site: &Site) {
+    set(site, 0, "+300d");
+    site.agents[0].wait_for_log("the certificate is renewed");
 }
 
 #[test]
@@ -82,4 +106,65 @@ fn host_booted_in_1970_rejoins_once_clock_is_set() {
     set(&site, 2, "+0");
     site.agents[2] = booted.started();
     site.wait_all_live();
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
+fn running_agent_replaces_a_certificate_from_the_future() {
+    let mut site = sharing_a_clock();
+    renew_in_the_future(&site);
+    set(&site, 0, "+0");
+
+    wait_with_context(
+        "a second renewal",
+        || {
+            let [_, log] = site.agents[0].process.output();
+            (log.matches("the certificate is renewed").count() >= 2).then_some(())
+        },
+        || site.agents[0].process.output().concat(),
+    );
+
+    // The restart needs a new link, for which the certificate is checked.
+    site.stop(1);
+    site.start(1, 1, &[]);
+    site.wait_all_live();
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
+fn starting_agent_replaces_a_certificate_from_the_future() {
+    let mut site = sharing_a_clock();
+    renew_in_the_future(&site);
+    site.stop(0);
+    set(&site, 0, "+0");
+
+    site.start(0, 0, &[]);
+    site.wait_all_live();
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
+fn ca_enrols_members_after_its_root_was_issued_in_the_future() {
+    for change in [["--patience", "5s"], ["--overlap", "1d"]] {
+        let mut site = sharing_a_clock();
+        set(&site, 0, "+1d");
+        site.world.ok(&[&["ca", "rotate", "--dir", &site.ca.dir], &change[..]].concat());
+        set(&site, 0, "+0");
+
+        site.join(2, &[]);
+        site.wait_all_live();
+    }
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and libfaketime"]
+fn failed_renewal_is_resolved_once_the_clock_is_corrected() {
+    let mut site = Site::new(1);
+    set(&site, 0, "+0");
+    site.join_with(agent(&site, 0), &[]);
+
+    set(&site, 0, "+400d");
+    site.agents[0].wait_for_log("renewal-failed");
+    set(&site, 0, "+0");
+    site.agents[0].wait_for_log("the certificate no longer needs to be renewed");
 }

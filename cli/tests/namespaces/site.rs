@@ -53,7 +53,11 @@ impl Site {
     }
 
     pub(crate) fn serve(&mut self) {
-        let mut serve = ifrit();
+        self.serve_with(ifrit());
+    }
+
+    /// Like [`Self::serve`], but with a custom command that wraps [`ifrit`].
+    pub(crate) fn serve_with(&mut self, mut serve: Command) {
         serve.args(["ca", "serve", "--dir", &self.ca.dir, "--listen", &format!("{HUB}:8300")]);
         let serve = self.lab.in_hub(&serve);
         self.ca.process = Some(Process::spawn(&self.world, "ca", serve).serving());

@@ -280,6 +280,19 @@ impl Certificate {
         (!self.by_former, self.not_before, other.hash)
             > (!other.by_former, other.not_before, self.hash)
     }
+
+    /// Returns `true` if a member that holds `stored` at `now` should use `self` instead (R14):
+    /// `self` [supersedes](Self::supersedes) it, or corrects a start time that is still in the future.
+    ///
+    /// A correction must not expire earlier. Otherwise an old certificate could be replayed to a member
+    /// whose clock is behind.
+    pub fn replaces(&self, stored: &Self, now: Wall, max_clock_skew: Duration) -> bool {
+        let is_correction = stored.not_before > now + max_clock_skew
+            && self.is_current(now, max_clock_skew)
+            && self.by_former == stored.by_former
+            && self.not_after >= stored.not_after;
+        is_correction || self.supersedes(stored)
+    }
 }
 
 /// Returns the offset of `field` in `der`, which avoids storing the field twice.

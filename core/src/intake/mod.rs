@@ -100,8 +100,8 @@ impl Intake<'_> {
             Some(linked) => Certificate::clone(linked),
             None => self.parse_certificate(id, der)?,
         };
-        let is_expired =
-            !certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
+        let max_clock_skew = self.members.params().max_clock_skew;
+        let is_expired = !certificate.is_current(self.now.wall, max_clock_skew);
 
         if let Some(stored) = stored {
             // A renewed certificate keeps the key (R14).
@@ -113,7 +113,7 @@ impl Intake<'_> {
 
             // The later certificate wins, even if a link uses the earlier one. An expired
             // certificate never replaces the stored one.
-            if is_expired || !certificate.supersedes(stored) {
+            if is_expired || !certificate.replaces(stored, self.now.wall, max_clock_skew) {
                 return Ok(Arc::clone(stored));
             }
         }

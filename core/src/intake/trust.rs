@@ -1,7 +1,7 @@
 //! The trusted root and signature verification. Each signature is verified only once (R10).
 
 use crate::{
-    Refused,
+    Refused, Wall,
     certificate::{Certificate, Root},
     codes::HASH_FAILED,
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
@@ -71,18 +71,19 @@ impl Trust {
     }
 
     /// Validates a renewed certificate (R14). It must have the same id and key, and must not be
-    /// older unless it was issued by the next root.
+    /// older unless it [replaces](Certificate::replaces) the stored one.
     pub(crate) fn validate_renewal(
         &self,
         der: &[u8],
         stored: &Certificate,
+        now: Wall,
     ) -> Result<Certificate, Refused> {
         let root = self.root();
         let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
 
         let is_same = certificate.id == stored.id && certificate.key() == stored.key();
-        let is_newer =
-            certificate.not_before >= stored.not_before || certificate.supersedes(stored);
+        let is_newer = certificate.not_before >= stored.not_before
+            || certificate.replaces(stored, now, root.params.max_clock_skew());
         if is_same && is_newer && certificate.verify(root, self.verifier()) {
             Ok(certificate)
         } else {

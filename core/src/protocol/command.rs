@@ -2,7 +2,7 @@
 
 use super::Protocol;
 use crate::{
-    Mono, Now,
+    Now,
     api::{
         action::Notification,
         config::canonicalise,
@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 
 impl Protocol {
     /// Checks whether an input can be accepted, before it has any effect.
-    pub(super) fn admit(&self, input: &Input<'_>, now: Mono) -> Result<(), Refused> {
+    pub(super) fn admit(&self, input: &Input<'_>, now: Now) -> Result<(), Refused> {
         match input {
             Input::Wake
             | Input::Dialing { .. }
@@ -34,7 +34,7 @@ impl Protocol {
                 self.check_capacity()
             }
             Input::Frame { from, lane: Lane::App, .. }
-                if self.message_work.is_exhausted(from, self.links.len(), now) =>
+                if self.message_work.is_exhausted(from, self.links.len(), now.mono) =>
             {
                 Err(Refused::Backpressure)
             }
@@ -46,20 +46,24 @@ impl Protocol {
                 self.check_capacity()?;
 
                 let is_useful = Packet::parse(bytes, self.trust.network()).is_some()
-                    || self.screen_will(bytes, now).is_some();
+                    || self.screen_will(bytes, now.mono).is_some();
                 if is_useful { Ok(()) } else { Err(Refused::Backpressure) }
             }
             Input::Frame { from, .. } => {
                 self.check_capacity()?;
 
                 // Stop reading from a peer that has caused too much work (R11).
-                let is_throttled = self.work.is_exhausted(from, self.links.len(), now)
+                let is_throttled = self.work.is_exhausted(from, self.links.len(), now.mono)
                     || self.inboxes.is_full(from);
                 if is_throttled { Err(Refused::Backpressure) } else { Ok(()) }
             }
             Input::Command(command) => {
                 self.check_capacity()?;
-                if self.own.is_leaving() { Err(Refused::Left) } else { self.admit_command(command) }
+                if self.own.is_leaving() {
+                    Err(Refused::Left)
+                } else {
+                    self.admit_command(command, now)
+                }
             }
         }
     }
@@ -68,7 +72,7 @@ impl Protocol {
         if self.out.bytes() > OUTBOX_HIGH_WATER { Err(Refused::Backpressure) } else { Ok(()) }
     }
 
-    fn admit_command(&self, command: &Command) -> Result<(), Refused> {
+    fn admit_command(&self, command: &Command, now: Now) -> Result<(), Refused> {
         match command {
             Command::SetTags(tags) if tags.len() > TAGS_MAX => {
                 Err(Refused::TooLarge { limit: TAGS_MAX })
@@ -81,7 +85,7 @@ impl Protocol {
             }
             Command::SetValues(changes) => self.values.check(changes),
             Command::SetCertificate(der) => {
-                self.trust.validate_renewal(der, self.certificate()).map(|_| ())
+                self.trust.validate_renewal(der, self.certificate(), now.wall).map(|_| ())
             }
             Command::SetRevocations(list) => self.trust.validate_revocations(list).map(|_| ()),
             Command::SetRoot(bundle) => self.trust.validate_root(bundle).map(|_| ()),
@@ -125,9 +129,12 @@ impl Protocol {
                 self.own.set_addrs(addrs, now.mono);
             }
             Command::SetCertificate(der) => {
-                let certificate = self.trust.validate_renewal(&der, self.certificate())?;
+                let certificate =
+                    self.trust.validate_renewal(&der, self.certificate(), now.wall)?;
+                let max_clock_skew = self.membership.params().max_clock_skew;
+
                 // If two certificates have the same start time, all members keep the same one.
-                if certificate.supersedes(self.certificate()) {
+                if certificate.replaces(self.certificate(), now.wall, max_clock_skew) {
                     self.membership.replace_certificate(self.my_ix, Arc::new(certificate), now);
                     self.handshakes.on_renewed();
                 }

@@ -321,7 +321,7 @@ impl Protocol {
     /// only cause [`Refused::Backpressure`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
-        if let Err(refused) = self.admit(&input, now.mono) {
+        if let Err(refused) = self.admit(&input, now) {
             self.counters.refused += 1;
             return Err(refused);
         }

@@ -41,9 +41,14 @@ impl Node {
             joins_within: is_joining.then(|| view.params().delta * 4),
         };
 
-        let Some(mut request) = self.ca.poll(now, status) else { return };
+        let request = self.ca.poll(now, status);
+        if !self.ca.needs_renewal(now.wall) {
+            self.resolve(Problem::RenewalFailed);
+        }
+
+        let Some(mut request) = request else { return };
         if let CaRequestKind::CheckIn { held, .. } = &mut request.kind {
-            held.extend(view.revocations().lists().take(LISTS_ADVERTISED_MAX).map(list_id));
+            held.extend(self.view().revocations().lists().take(LISTS_ADVERTISED_MAX).map(list_id));
         }
 
         self.awaited.insert(Awaitable::Ca, now.mono);

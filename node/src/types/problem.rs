@@ -48,7 +48,7 @@ pub enum Problem {
     CaUnreachable,
     /// Ends with the next successful check-in.
     CaRefused,
-    /// Ends with a new certificate.
+    /// Ends with a new certificate, or when a corrected clock shows that none is needed.
     RenewalFailed,
     /// Ends when the CA's probe is answered.
     AddressUnreachable,
@@ -79,7 +79,7 @@ impl Problem {
             Self::SeedsUnreachable => "this member no longer waits for a seed",
             Self::CaUnreachable => "the CA responds again",
             Self::CaRefused => "the CA accepts this member's requests again",
-            Self::RenewalFailed => "the certificate is renewed after earlier failures",
+            Self::RenewalFailed => "the certificate no longer needs to be renewed",
             Self::AddressUnreachable => "the CA now reaches this member",
             Self::NoContacts => "this member no longer lacks contacts",
         }

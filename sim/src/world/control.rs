@@ -296,7 +296,7 @@ impl World {
     }
 
     /// Gives a member a certificate with the given validity period.
-    pub(crate) fn certify(&mut self, node: usize, from: Wall, until: Wall) {
+    pub fn certify(&mut self, node: usize, from: Wall, until: Wall) {
         let certificate = self.pki.renew(&self.scalar(node), self.id(node), from, until);
         self.processes[node].credentials.certificate.clone_from(&certificate);
         self.command(node, Command::SetCertificate(certificate)).ok();

@@ -6,6 +6,7 @@ use ifrit_core::{
     view::{Readiness, State},
 };
 use ifrit_sim::{Setup, World};
+use std::time::Duration;
 
 fn readiness(world: &World, node: usize) -> Readiness {
     world.member(node).view().readiness()
@@ -166,4 +167,30 @@ fn r9_expiry_at_max_clock_skew_removes_no_correct_member() {
         let removals = removals_around_expiry(is_accuser_expiring, is_victim_ahead, seed);
         assert_eq!(removals, 0, "seed {seed}");
     }
+}
+
+#[test]
+fn r14_certificate_from_the_future_is_replaced_in_every_view() {
+    const AHEAD: Duration = Duration::from_secs(3600);
+    const VALID: Duration = Duration::from_secs(400 * 86_400);
+    let mut world = converged(5, 7, 1);
+    let id = world.id(3);
+    let is_everywhere = |world: &World| {
+        let holds = |node| world.member(node).view().certificate(&id) == Some(world.certificate(3));
+        (0..5).all(holds)
+    };
+
+    // All clocks are ahead, so every member accepts the certificate.
+    (0..5).for_each(|node| world.skew(node, AHEAD.as_millis() as i64));
+    let until = world.wall() + AHEAD + VALID;
+    world.certify(3, world.wall() + AHEAD, until);
+    world.run_until_condition(s(10), is_everywhere).unwrap();
+    (0..5).for_each(|node| world.skew(node, 0));
+
+    // To a member whose clock is behind, an old certificate would look like this one.
+    world.certify(3, world.wall(), world.wall() + s(60));
+    assert_ne!(world.member(3).view().certificate(&id), Some(world.certificate(3)));
+
+    world.certify(3, world.wall(), until);
+    world.run_until_condition(s(10), is_everywhere).unwrap();
 }

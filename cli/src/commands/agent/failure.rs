@@ -39,7 +39,10 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
 pub(super) fn transient_message(error: &StartError) -> Option<String> {
     let clock_symptom = match error {
         StartError::Identity(IdentityError::NotYetValid { ahead, .. }) => {
-            format!("this member's certificate becomes valid in {}", format_duration(*ahead))
+            format!(
+                "this member's certificate becomes valid in {}; if the clock is correct, the CA's was ahead, and the CA must be reachable to replace it",
+                format_duration(*ahead)
+            )
         }
         StartError::Identity(IdentityError::Expired { ago, .. }) => format!(
             "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",

@@ -28,6 +28,7 @@ use std::net::SocketAddr;
 /// |---|---|
 /// | a valid identity | that identity; renewed first only if the invite names an unknown root |
 /// | an expired certificate | renewed, if the CA's grace period allows; otherwise as in the next row |
+/// | a certificate that is not valid yet | renewed, which succeeds unless the local clock is behind |
 /// | an unusable identity, or none | enrolled with `invite`; the id stays the same if the key is intact |
 /// | a revoked member | [`EnrolError::Revoked`] |
 /// | a member of another network than the invite's | [`EnrolError::OtherNetwork`] |
@@ -292,13 +293,19 @@ fn replace_unusable(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    let is_not_yet_valid = matches!(problem, IdentityError::NotYetValid { .. });
+    // A certificate that is not valid yet is only renewed. If the local clock is behind, any other
+    // would be just as useless, and the invite would be spent.
+    let invite = invite.filter(|_| !matches!(problem, IdentityError::NotYetValid { .. }));
     let can_renew = files.renewal().is_some() && store.ca().is_some();
-    if is_not_yet_valid || (invite.is_none() && !can_renew) {
+    if invite.is_none() && !can_renew {
         return Err(StoreError::from(problem).into());
     }
 
     let identity = replace(files, invite, store, addrs, now).map_err(|error| match problem {
+        IdentityError::NotYetValid { .. } if !matches!(error, EnrolError::Revoked) => {
+            tracing::debug!(%error, "failed to renew a certificate that is not valid yet");
+            StoreError::from(problem).into()
+        }
         IdentityError::Expired { ago, .. } if error.is_temporary() => {
             EnrolError::Expired { ago, cause: Box::new(error) }
         }
@@ -308,7 +315,7 @@ fn replace_unusable(
     if files.key.is_some() && files.root.is_some() {
         let id = identity.id();
         let grant = identity.certificate.grant();
-        tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the expired or damaged certificate");
+        tracing::info!(%id, name = grant.name, roles = ?grant.roles, "the CA has replaced the invalid or damaged certificate");
     }
     Ok(identity)
 }

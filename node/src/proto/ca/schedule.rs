@@ -4,7 +4,8 @@
 //! of its lifetime. Members that enrolled together therefore do not renew together, and the CA may
 //! be down for a third of the lifetime. Failures are retried with exponential backoff. After a root
 //! rotation, a certificate from the old root is renewed at a random point in the first half of the
-//! transition period. After a role change, it is renewed at once.
+//! transition period. After a role change, it is renewed at once, and so is one that is not valid yet
+//! because the CA's clock was ahead.
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces
@@ -19,7 +20,7 @@
 //! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on
 //! this to tell a running cluster from a stopped one.
 //!
-//! **Recovery.** An expired member checks in often, and renews as soon as the CA responds. Lists
+//! **Recovery.** A member whose certificate is not valid checks in often, and renews as soon as the CA responds. Lists
 //! that a restored CA lacks are returned to it after a check-in. A failed check-in is repeated, so
 //! that the member notices the end of an outage.
 
@@ -58,7 +59,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// With jitter, this is at most a minute, the time within which members must fetch a revocation.
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
-/// Check-in interval of an expired member, which is out of service until the CA responds.
+/// Check-in interval of a member without a valid certificate, which needs the CA to return to service.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
 /// Average delay before a failed check-in is repeated.
 const FAILED_INTERVAL: Duration = Duration::from_secs(20);
@@ -222,12 +223,12 @@ impl CaSchedule {
     }
 
     /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just
-    /// returned, or the member has expired.
+    /// returned, or the certificate is not valid.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
         self.responses = (self.responses + 1).min(ISOLATED_RESPONSES_MAX);
 
-        if has_returned || self.has_expired(now.wall) {
+        if has_returned || self.is_invalid(now.wall) {
             if let Some(retry) = &mut self.retry {
                 retry.at = now.mono;
             }
@@ -249,8 +250,20 @@ impl CaSchedule {
         self.check_in_at = self.check_in_at.min(now + jittered(interval, &mut self.rng));
     }
 
-    fn has_expired(&self, now: Wall) -> bool {
-        self.identity.certificate.not_after < now
+    /// Returns `true` if the certificate has expired, or is not valid yet.
+    fn is_invalid(&self, now: Wall) -> bool {
+        self.identity.certificate.not_after < now || self.is_postdated(now)
+    }
+
+    /// Returns `true` if the certificate is not valid yet. Only a renewal shows whether the CA's clock
+    /// was ahead, or the local one is behind.
+    fn is_postdated(&self, now: Wall) -> bool {
+        self.identity.certificate.not_before > now + self.identity.root.params.max_clock_skew()
+    }
+
+    /// Returns `true` if the certificate should be renewed now, apart from any backoff.
+    pub(crate) fn needs_renewal(&self, now: Wall) -> bool {
+        self.renewal(now) <= now
     }
 
     /// Schedules the notification that the member is leaving, after any request in flight.
@@ -318,7 +331,10 @@ impl CaSchedule {
             self.retry = None;
         }
 
-        if self.renewal() <= now.wall && self.retry.is_none_or(|retry| retry.at <= now.mono) {
+        if !self.needs_renewal(now.wall) {
+            // A renewal may have seemed due only because the clock was wrong.
+            self.retry = None;
+        } else if self.retry.is_none_or(|retry| retry.at <= now.mono) {
             return Some(CaRequestKind::Renew);
         }
         if let Some(list) = self.returns.pop() {
@@ -419,7 +435,8 @@ impl CaSchedule {
         let was_early = std::mem::take(&mut self.role_change.needs_renewal);
 
         // If a regular renewal yields no newer certificate, the CA's clock differs from ours.
-        let is_newer = certificate.supersedes(&self.identity.certificate);
+        let max_clock_skew = self.identity.root.params.max_clock_skew();
+        let is_newer = certificate.replaces(&self.identity.certificate, now.wall, max_clock_skew);
         if !is_newer && !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
         }
@@ -456,8 +473,8 @@ impl CaSchedule {
 
         let limit = if self.role_change.needs_renewal {
             initial
-        } else if self.has_expired(now) {
-            // Once the certificate has expired, check-ins detect the return of the CA.
+        } else if self.is_invalid(now) {
+            // While the certificate is invalid, check-ins detect the return of the CA.
             RETRY_MAX
         } else {
             RETRY_MAX.min(self.lifetime() / 16).max(initial)
@@ -506,8 +523,8 @@ impl CaSchedule {
 
     /// Returns the renewal time. After a root rotation, the lifetime is not a useful measure: most
     /// certificates are already past half of it, and would all be renewed at once.
-    fn renewal(&self) -> Wall {
-        if self.role_change.needs_renewal {
+    fn renewal(&self, now: Wall) -> Wall {
+        if self.role_change.needs_renewal || self.is_postdated(now) {
             return Wall(0); // at once
         }
         if let Some(rotation) = self.rotation {
@@ -536,7 +553,7 @@ impl CaSchedule {
 
     /// Returns the time until the next check of whether a renewal is due.
     fn next_renewal_check(&self, now: Now) -> Duration {
-        let until_renewal = self.renewal().since(now.wall);
+        let until_renewal = self.renewal(now.wall).since(now.wall);
         let until_retry = self.retry.map_or(Duration::ZERO, |retry| retry.at.since(now.mono));
         until_renewal.max(until_retry).clamp(Duration::from_millis(100), CLOCK_CHECK_INTERVAL)
     }
@@ -544,7 +561,7 @@ impl CaSchedule {
     /// Returns the maximum time until the next check-in. It is announced to the CA, so it also
     /// applies while the CA is down.
     fn next_interval(&mut self, status: &MemberStatus, now: Wall) -> Duration {
-        if self.has_expired(now) {
+        if self.is_invalid(now) {
             return jittered(EXPIRED_INTERVAL, &mut self.rng);
         }
         if status.is_settled {

@@ -104,7 +104,8 @@ fn spread(times: &[Duration]) -> Duration {
 
 #[test]
 fn r14_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
-    let due: Vec<_> = (0..20).map(|seed| schedule(DAY, seed).renewal().since(ISSUED)).collect();
+    let due: Vec<_> =
+        (0..20).map(|seed| schedule(DAY, seed).renewal(ISSUED).since(ISSUED)).collect();
     assert!(due.iter().all(|due| (DAY / 2..=DAY * 2 / 3).contains(due)), "{due:?}");
     assert!(spread(&due) > DAY / 12, "{due:?}");
 }
@@ -123,8 +124,9 @@ fn r14_failed_renewal_is_retried_with_backoff() {
 #[test]
 fn r14_renewals_are_spread_over_the_first_half_of_a_rotation() {
     let overlap = DAY * 7;
-    let due: Vec<_> =
-        (0..20).map(|seed| rotated(overlap, seed).renewal().since(ISSUED + ROTATED)).collect();
+    let due: Vec<_> = (0..20)
+        .map(|seed| rotated(overlap, seed).renewal(ISSUED).since(ISSUED + ROTATED))
+        .collect();
 
     assert!(due.iter().all(|due| *due <= overlap / 2), "{due:?}");
     assert!(spread(&due) > overlap / 4, "{due:?}");
