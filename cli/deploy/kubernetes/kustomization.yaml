@@ -4,7 +4,7 @@ kind: Kustomization
 namespace: ifrit # also in trust.toml
 resources: [ca.yaml, web.yaml]
 images:
-  - { name: ifrit, newName: registry.example/ifrit, newTag: 0.2.0 }
+  - { name: ifrit, newName: registry.example/ifrit, newTag: 0.3.0 }
 configMapGenerator:
   # The CA reads changes without a restart.
   - { name: ifrit-trust, files: [trust.toml], options: { disableNameSuffixHash: true } }
