@@ -8,6 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The releases whose interfaces are frozen.
+const RELEASES: [&str; 2] = ["0.2.0", "0.3.0"];
+
 fn fixture(name: &str) -> Vec<u8> {
     fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(name)).unwrap()
 }
@@ -91,13 +94,17 @@ fn agent_keeps_settings_and_services_of_0_1_0() {
 }
 
 #[test]
-fn agent_keeps_settings_services_and_api_of_0_2_0() {
+fn agent_keeps_settings_services_and_api() {
+    RELEASES.into_iter().for_each(assert_settings_services_and_api);
+}
+
+fn assert_settings_services_and_api(version: &str) {
     let world = World::new();
-    restore(&world, "0.2.0");
+    restore(&world, version);
     let agent = world.agent("member", &[]).started();
     assert_services(&agent);
 
-    let old: Value = serde_json::from_slice(&fixture("0.2.0/openapi.json")).unwrap();
+    let old: Value = serde_json::from_slice(&fixture(&format!("{version}/openapi.json"))).unwrap();
     let new = agent.api("GET openapi.json", "").json();
     for section in ["/paths", "/components/schemas"] {
         for (name, old) in old.pointer(section).unwrap().as_object().unwrap() {
@@ -114,8 +121,12 @@ fn agent_keeps_settings_services_and_api_of_0_2_0() {
 
 #[test]
 fn flags_settings_and_metrics_keep_their_names() {
+    RELEASES.into_iter().for_each(assert_names);
+}
+
+fn assert_names(version: &str) {
     let world = World::new();
-    for line in str::from_utf8(&fixture("0.2.0/commands.txt")).unwrap().lines() {
+    for line in str::from_utf8(&fixture(&format!("{version}/commands.txt"))).unwrap().lines() {
         let (command, names) = line.split_once(": ").unwrap();
         let output = world.ok(&command.split(' ').collect::<Vec<_>>());
         let words: Vec<_> = output.split([' ', '\n', '#', '=', '[', ']']).collect();
@@ -124,14 +135,18 @@ fn flags_settings_and_metrics_keep_their_names() {
         }
     }
     // Another test checks this page against a running agent.
-    for row in str::from_utf8(&fixture("0.2.0/metrics.txt")).unwrap().lines() {
+    for row in str::from_utf8(&fixture(&format!("{version}/metrics.txt"))).unwrap().lines() {
         assert!(include_str!("../METRICS.md").contains(row), "{row}");
     }
 }
 
-/// Each line of the fixture has a command, and the fields and types of its rows. The commands run in order.
 #[test]
 fn json_output_keeps_its_fields() {
+    RELEASES.into_iter().for_each(assert_json_fields);
+}
+
+/// Each line of the fixture has a command, and the fields and types of its rows. The commands run in order.
+fn assert_json_fields(version: &str) {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
     let grant = ["--role", "web", "--name"];
@@ -141,7 +156,7 @@ fn json_output_keeps_its_fields() {
     agent.wait_for_live(&world, 2);
     agent.wait_for_ports("web", &[80]);
     let new = world.path("new").display().to_string();
-    for old in json_lines(str::from_utf8(&fixture("0.2.0/output.jsonl")).unwrap()) {
+    for old in json_lines(str::from_utf8(&fixture(&format!("{version}/output.jsonl"))).unwrap()) {
         let command = old["command"].as_str().unwrap();
         let command =
             command.replace("$CA", &ca.dir).replace("$DIR", agent.dir()).replace("$PEER", &peer.id);

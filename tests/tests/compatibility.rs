@@ -2,7 +2,7 @@
 //! the time at which the files were written, so that their certificates never expire.
 //!
 //! The member `web-1` offered the service `web` in a network of three, and was stopped after the
-//! CA had revoked `web-3`. In 0.2.0, it had also withdrawn the role `db` from the stopped `web-2`.
+//! CA had revoked `web-3`. From 0.2.0 on, it had also withdrawn the role `db` from the stopped `web-2`.
 
 use ifrit_ca::{Ca, CertificateState};
 use ifrit_client::store::{Store, load_identity};
@@ -27,7 +27,7 @@ struct Release {
     ids: [&'static str; 3],
 }
 
-const RELEASES: [Release; 2] = [
+const RELEASES: [Release; 3] = [
     Release {
         version: "0.1.0",
         written: Wall(1_798_317_593_000),
@@ -44,6 +44,15 @@ const RELEASES: [Release; 2] = [
             "m-rre4jixihjqjq5kmxf4glxo47uq5pmelkewo6t6s5ekqf4dr2skq",
             "m-7g6atjspsheebtdomx6qsijstyxga6jv7eua4ldcwvhfi46w5m2a",
             "m-ffj6xh7aznqsfgts3g7ef5y7hhixrjsqcayhxlnuyryjy4wjwgqa",
+        ],
+    },
+    Release {
+        version: "0.3.0",
+        written: Wall(1_798_695_733_000),
+        ids: [
+            "m-kr3fjtthkjmlsavgdbybtzlwghmanhxvpujmserjiy3zyyslupyq",
+            "m-eesvn7hy5odzmtgwxj5x75zc4aynaaogijqdb27yqamtmw4oynsq",
+            "m-gcuak5wue3pnpuoicskzx2snx7crztd7tqsulglme5mwwuu4yrxq",
         ],
     },
 ];
@@ -137,23 +146,30 @@ fn scenario_loads_and_passes() {
 
 #[test]
 fn withdrawn_role_stays_withdrawn() {
-    let (dir, Release { written, ids: [_, peer, _], .. }) = (copy("0.2.0/member"), &RELEASES[1]);
-    let config = Store::open(dir.path()).expect("directory opens").node_config(*written);
-    let now = Now { mono: Mono(0), wall: *written };
-    let node =
-        Node::new(config.expect("identity loads"), Instant::now(), now).expect("member starts");
-    assert_eq!(Vec::from_iter(node.view().grant(&id(peer)).roles), ["web"]);
+    for Release { version, written, ids: [_, peer, _] } in &RELEASES[1..] {
+        let dir = copy(&format!("{version}/member"));
+        let config = Store::open(dir.path()).expect("directory opens").node_config(*written);
+        let now = Now { mono: Mono(0), wall: *written };
+        let node =
+            Node::new(config.expect("identity loads"), Instant::now(), now).expect("member starts");
+        assert_eq!(Vec::from_iter(node.view().grant(&id(peer)).roles), ["web"], "{version}");
+    }
 }
 
 #[test]
 fn wire_examples_are_unchanged() {
     let page = read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/WIRE.md"));
-    let (frozen, current) = (read(fixture("0.2.0/wire.txt")), crate::docs::examples(&page));
+    let current = crate::docs::examples(&page);
     let bytes = |lines: &[Vec<&str>]| lines.iter().map(|line| line[0]).collect::<String>();
-    let frozen = crate::docs::examples(&frozen);
-    assert!(frozen.len() > 60);
-    for (name, lines) in frozen {
-        let is_same = |(of, now): &(&str, Vec<_>)| *of == name && bytes(now) == bytes(&lines);
-        assert!(current.iter().any(is_same), "the example {name:?} has changed");
+
+    for Release { version, .. } in &RELEASES[1..] {
+        let frozen = read(fixture(&format!("{version}/wire.txt")));
+        let frozen = crate::docs::examples(&frozen);
+        assert!(frozen.len() > 60);
+
+        for (name, lines) in frozen {
+            let is_same = |(of, now): &(&str, Vec<_>)| *of == name && bytes(now) == bytes(&lines);
+            assert!(current.iter().any(is_same), "the example {name:?} of {version} has changed");
+        }
     }
 }
