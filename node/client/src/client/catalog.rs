@@ -317,10 +317,9 @@ impl Indexer {
         self.offered.keys().chain(&self.live).copied().chain(self.lost.since.members())
     }
 
-    /// Returns the members whose expiry makes the catalog incomplete.
-    pub(super) fn mass_expired(&self) -> impl Iterator<Item = MemberId> {
-        let expiries = self.expiries.iter().filter(|_| self.catalog.is_mass_expiry);
-        expiries.flat_map(|expiries| &expiries.expired).copied()
+    /// Returns the members that count towards a mass expiry.
+    pub(super) fn expired(&self) -> impl Iterator<Item = MemberId> {
+        self.expiries.iter().flat_map(|expiries| &expiries.expired).copied()
     }
 
     /// Replaces the state of a member and the instances that it has signed. Takes effect with
@@ -422,7 +421,6 @@ impl Indexer {
 
                 // A member can expire on purpose, and the operator must be able to undo that.
                 if let Some(expiries) = &mut self.expiries {
-                    expiries.cohort.remove(&id);
                     expiries.expired.remove(&id);
                 }
             }
@@ -820,6 +818,7 @@ mod tests {
             ("one peer with many identities", identities, false),
             ("they are revoked", vec![(0..6, Expired), (0..6, Revoked)], false),
             ("one is revoked", vec![(0..8, Expired), (0..1, Revoked)], true),
+            ("minority, then others are revoked", vec![(0..4, Expired), (4..7, Revoked)], false),
             ("they return", vec![(0..10, Expired), (0..5, Live)], false),
             ("they are replaced", vec![(0..10, Expired), (20..25, Live)], false),
             (

@@ -367,7 +367,8 @@ impl ServiceWatch {
                 || reassess_at.is_some_and(|at| now >= at)
         };
 
-        let can_change = was_incomplete || had_link.is_some() || reassess_at.is_some();
+        let can_change =
+            was_incomplete || had_link.is_some() || revocations.is_some() || reassess_at.is_some();
         let client = self.client.clone();
         let silent_change = async move {
             if can_change { client.wait(has_changed).await } else { pending().await }
@@ -385,7 +386,7 @@ impl ServiceWatch {
     /// Returns the last known sequence number of the revocation lists, if a new list matters although
     /// it causes no event: the revocation of a member that has expired can end a mass expiry.
     fn watched_revocations(&self) -> Option<u64> {
-        let local = self.local.filter(|_| self.indexer.catalog().is_mass_expiry());
+        let local = self.local.filter(|_| self.indexer.expired().next().is_some());
         local.map(|local| local.revocations)
     }
 
@@ -420,6 +421,8 @@ impl ServiceWatch {
         let claims = self.read_stale().await?;
 
         let local = claims.local;
+        let has_new_list =
+            self.watched_revocations().is_some_and(|known| known != local.revocations);
         self.local = Some(local);
         for (peer, instances) in claims.parse() {
             if let Some(until) = peer.restarting_until {
@@ -431,18 +434,16 @@ impl ServiceWatch {
 
         let next_commit = self.indexer.commit(local, now);
         self.reassess_at = self.restarting.earliest().into_iter().chain(next_commit).min();
-        self.stale = None;
+        self.stale = has_new_list.then(|| Stale::Members(self.indexer.expired().collect()));
         Ok(())
     }
 
-    /// Reads the members that are stale, and those of a mass expiry, which may have been revoked.
+    /// Reads the members that are stale.
     async fn read_stale(&self) -> Result<Claims, Stopped> {
         let (mut ids, is_all_stale) = match self.stale.clone() {
             Some(Stale::Members(ids)) => (ids, false),
             Some(Stale::All) | None => (self.indexer.members().collect(), true),
         };
-
-        ids.extend(self.indexer.mass_expired());
 
         let was_incomplete = !self.had_complete_view();
         let clock = self.clock.clone();
