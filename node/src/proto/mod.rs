@@ -118,8 +118,8 @@ pub struct Node {
     core_reason: WaitReason,
     /// Whether the core may have new actions.
     needs_drain: bool,
-    /// Whether the core's timers have yet to be checked in this turn.
-    may_wake: bool,
+    /// Time of the last input, up to which the core's timers fire. `None` once they have been checked.
+    wake_until: Option<Mono>,
     /// The same for the timers of the links.
     may_wake_links: bool,
     /// Whether the core rejected a link event in this turn, in which case all later events are
@@ -269,7 +269,7 @@ impl Node {
             core_deadline: None,
             core_reason: WaitReason::Idle,
             needs_drain: true,
-            may_wake: false,
+            wake_until: None,
             may_wake_links: false,
             is_blocked: false,
             retry_at: Mono(0),

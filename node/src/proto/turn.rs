@@ -48,17 +48,17 @@ impl Node {
         self.confirm_values(now);
 
         // `step` fires these timers after the input has been handled.
-        self.may_wake = true;
+        self.wake_until = Some(now.mono);
         self.may_wake_links = true;
         now
     }
 
     /// Fires the core's expired timers, at most once per turn. This follows the input, so that an
-    /// answer that has already arrived counts (R28).
+    /// answer that has already arrived counts (R28). A timer that has expired since then waits for the
+    /// next turn.
     fn wake_core(&mut self, now: Now) -> bool {
-        let may_wake = std::mem::take(&mut self.may_wake);
-        let is_due = self.core_deadline.is_some_and(|until| until <= now.mono);
-        if !may_wake || !is_due {
+        let Some(input_at) = self.wake_until.take() else { return false };
+        if self.core_deadline.is_none_or(|deadline| deadline > input_at) {
             return false;
         }
 
