@@ -269,7 +269,7 @@ impl<I: Ids + ?Sized> Order<'_, I> {
         }
     }
 
-    /// Compares full positions. Kept out of the search loops because prefix collisions are rare.
+    /// Compares full positions. Kept out of the search loops because few comparisons need it.
     #[cold]
     #[inline(never)]
     fn cmp_full(&self, index: u32, sort_key: &SortKey<'_>) -> Ordering {

@@ -75,8 +75,8 @@ impl Accusations {
 
             for (accused, _) in self.dependents(self.spanned, ix, records) {
                 let suspicion = &self.suspicions[&accused];
-                if !withdrawn.contains(&accused) && self.lacks_support(accused, suspicion, records)
-                {
+                let is_known = withdrawn.contains(&accused) || pending.contains(&accused);
+                if !is_known && self.lacks_support(accused, suspicion, records) {
                     pending.insert(accused);
                 }
             }

@@ -329,8 +329,8 @@ impl Link {
     /// Immediately acknowledges a ping, a pong or a frame of the `sync` lane to which no reply was
     /// sent. Returns `true` if there is a packet to send as a result.
     ///
-    /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. No
-    /// data follows these, so the delay would only cause an extra wakeup, and the peer's loss
+    /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. Any
+    /// reply to these is sent in the same turn, so the delay would only cause an extra wakeup, and the peer's loss
     /// detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
         let needs_prompt_ack = std::mem::take(&mut self.needs_prompt_ack);
