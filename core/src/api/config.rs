@@ -187,7 +187,7 @@ pub enum ConfigError {
         /// The end of the certificate's validity period.
         until: Wall,
     },
-    /// The certificate is not yet valid, which means that the clock is behind.
+    /// The certificate is not yet valid, so the local clock is behind, or the CA's was ahead.
     #[error(
         "certificate is not valid until {from:?} (current time is {now:?}); check the system clock"
     )]

@@ -111,7 +111,7 @@ impl Intake<'_> {
                 return Err(Rejection::Unacceptable);
             }
 
-            // The later certificate wins, even if a link uses the earlier one. An expired
+            // The same certificate wins everywhere, whichever a link uses. An expired
             // certificate never replaces the stored one.
             if is_expired || !certificate.replaces(stored, self.now.wall, max_clock_skew) {
                 return Ok(Arc::clone(stored));

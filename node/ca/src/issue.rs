@@ -376,12 +376,17 @@ impl Ca {
         let interval_min = self.lifetime(&last.grant)? / RENEWALS_PER_LIFETIME;
         Ok(now.since(Wall(last.at_ms)) < interval_min
             && !self.is_postdated(last, now)
+            && last.postdated_ms.is_none_or(|start| self.is_in_future(Wall(start), now))
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
     /// Returns `true` if the certificate was issued while the CA's clock was ahead, and is not valid yet.
     fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
-        Wall(issued.at_ms) > now + self.root().params.max_clock_skew()
+        self.is_in_future(Wall(issued.at_ms), now)
+    }
+
+    fn is_in_future(&self, at: Wall, now: Wall) -> bool {
+        at > now + self.root().params.max_clock_skew()
     }
 
     /// Returns `true` if the certificate was issued by the current root rather than a previous one.
@@ -407,7 +412,8 @@ impl Ca {
 
         // A renewed certificate never expires before the old one. Otherwise, its owner could
         // control which peers see it expire first (R14).
-        let last_der = last_issued(write, key)?.map(|last| last.der()).transpose()?;
+        let last = last_issued(write, key)?;
+        let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
         let last_expiry = match &last_der {
             Some(der) => self.effective_expiry(der)?,
             None => now,
@@ -420,16 +426,24 @@ impl Ca {
         // New roles must supersede the old ones, even within the same second. Peers prefer the
         // certificate with the later start time (R14).
         let mut not_before = backdated(now, root.params.max_clock_skew_s);
-        if let Some(Ok(last)) = last_der.map(|der| Certificate::parse(&der, root))
-            && last.grant() != grant
-        {
-            not_before = not_before.max(now.min(last.not_before + Duration::from_secs(1)));
+        let previous = last_der.and_then(|der| Certificate::parse(&der, root).ok());
+        if let Some(previous) = previous.as_ref().filter(|previous| previous.grant() != grant) {
+            not_before = not_before.max(now.min(previous.not_before + Duration::from_secs(1)));
+        }
+
+        // So must any certificate supersede one from the future, as soon as that is valid.
+        let mut postdated = last.and_then(|last| last.postdated_ms).map(Wall);
+        let start = previous.map(|previous| previous.not_before);
+        postdated = postdated.max(start.filter(|start| *start > now));
+        if let Some(start) = postdated.take_if(|start| !self.is_in_future(*start, now)) {
+            not_before = not_before.max(start + Duration::from_secs(1));
         }
 
         let der = authority
             .issue_with(key, id, (not_before, not_after), serial, &grant)
             .map_err(CaError::Grant)?;
-        let row = CertificateRecord::new(id, now, invite, grant, &der);
+        let mut row = CertificateRecord::new(id, now, invite, grant, &der);
+        row.postdated_ms = postdated.map(|start| start.0);
         self.record(write, serial, key, &row, audit, now)?;
         Ok(der)
     }

@@ -69,6 +69,10 @@ pub(super) struct CertificateRecord {
     /// did not tell them from the rule's.
     #[serde(default)]
     pub(super) marks_added_roles: bool,
+    /// Start of an earlier certificate that was issued while the clock was ahead, if no certificate with
+    /// a later start has followed. Once that is valid, it supersedes this one (R14).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) postdated_ms: Option<u64>,
     der: String,
 }
 
@@ -85,7 +89,15 @@ impl CertificateRecord {
         der: &[u8],
     ) -> Self {
         let der = BASE64.encode(der);
-        Self { id: id.to_string(), at_ms: at.0, invite, grant, marks_added_roles: true, der }
+        Self {
+            id: id.to_string(),
+            at_ms: at.0,
+            invite,
+            grant,
+            marks_added_roles: true,
+            postdated_ms: None,
+            der,
+        }
     }
 
     pub(super) fn is_of(&self, member: &MemberId) -> bool {

@@ -293,17 +293,16 @@ fn replace_unusable(
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, EnrolError> {
-    // A certificate that is not valid yet is only renewed. If the local clock is behind, any other
-    // would be just as useless, and the invite would be spent.
-    let invite = invite.filter(|_| !matches!(problem, IdentityError::NotYetValid { .. }));
     let can_renew = files.renewal().is_some() && store.ca().is_some();
     if invite.is_none() && !can_renew {
         return Err(StoreError::from(problem).into());
     }
 
     let identity = replace(files, invite, store, addrs, now).map_err(|error| match problem {
-        IdentityError::NotYetValid { .. } if !matches!(error, EnrolError::Revoked) => {
-            tracing::debug!(%error, "failed to renew a certificate that is not valid yet");
+        // Most likely the local clock is behind, so the CA's absence is not the cause.
+        IdentityError::NotYetValid { .. }
+            if error.is_temporary() || matches!(error, EnrolError::Clock(_)) =>
+        {
             StoreError::from(problem).into()
         }
         IdentityError::Expired { ago, .. } if error.is_temporary() => {

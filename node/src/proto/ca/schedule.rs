@@ -407,6 +407,11 @@ impl CaSchedule {
             return;
         }
 
+        // A certificate from the future has become valid, and has undone a role change.
+        if certificate.grant().revision < self.identity.certificate.grant().revision {
+            self.role_change = RoleChange::default();
+        }
+
         self.identity.certificate = certificate.clone();
         self.retry = None;
         self.rotation = None;

@@ -360,3 +360,21 @@ fn longer_grace_period_does_not_duplicate_a_name() -> Result<(), Refusal> {
     assert!(matches!(renew(&ca, &old, later), Err(Refusal::NameTaken(_))));
     Ok(())
 }
+
+#[test]
+fn r14_certificate_from_the_future_is_superseded_once_it_is_valid() {
+    let (_dir, ca) = temp_ca();
+    let skew = ca.root().params.max_clock_skew();
+    let holder = member(&ca, &Grant::default(), NOW + HOUR);
+    let (_, postdated) = &holder;
+
+    let corrected = renew(&ca, &holder, NOW).expect("renewal succeeds");
+    assert!(corrected.replaces(postdated, NOW, skew));
+    assert_eq!(renew(&ca, &holder, NOW + MINUTE).ok(), Some(corrected));
+
+    // A peer that has stored it may spread it again.
+    let later = postdated.not_before + MINUTE;
+    let renewed = renew(&ca, &holder, later).expect("renewal succeeds");
+    assert!(renewed.supersedes(postdated) && renewed.is_current(later, skew));
+    assert_eq!(renew(&ca, &holder, later + MINUTE).ok(), Some(renewed));
+}
