@@ -246,6 +246,11 @@ impl View<'_> {
         self.0.membership.ix(id).is_some_and(|ix| self.0.membership.is_skippable(ix))
     }
 
+    /// Returns the number of members that are [skippable](Self::is_skippable).
+    pub fn skippable(&self) -> usize {
+        self.known() - self.0.membership.non_skippable()
+    }
+
     /// Returns the number of members with a valid lease, including the local member.
     pub fn known(&self) -> usize {
         self.0.membership.len()

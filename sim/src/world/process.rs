@@ -98,20 +98,34 @@ impl WakeTimer {
 /// Counts consecutive wake-ups in which a member did nothing but request another immediate wake-up.
 #[derive(Debug, Default)]
 pub(super) struct IdleWakeups {
-    /// The member's counters at the previous wake-up, used to detect work that produces no action.
-    counters: Option<Box<Counters>>,
+    /// The member's progress at the previous wake-up.
+    progress: Option<Box<Progress>>,
     streak: u32,
     longest: u32,
 }
 
+/// The traces of work that produces no action.
+#[derive(Debug, PartialEq)]
+pub(super) struct Progress {
+    counters: Counters,
+    /// A timeout changes only this number (R4).
+    skippable: usize,
+}
+
+impl Progress {
+    pub(super) fn of(member: &Protocol) -> Self {
+        Self { counters: member.counters(), skippable: member.view().skippable() }
+    }
+}
+
 impl IdleWakeups {
-    /// Records a wake-up. `counters` is `Some` if the wake-up produced no action.
-    pub(super) fn count(&mut self, counters: Option<Counters>) {
-        let is_idle = counters.is_some() && self.counters.as_deref() == counters.as_ref();
+    /// Records a wake-up. `progress` is `Some` if the wake-up produced no action.
+    pub(super) fn count(&mut self, progress: Option<Progress>) {
+        let is_idle = progress.is_some() && self.progress.as_deref() == progress.as_ref();
         self.streak = if is_idle { self.streak + 1 } else { 0 };
         self.longest = self.longest.max(self.streak);
         if !is_idle {
-            self.counters = counters.map(Box::new);
+            self.progress = progress.map(Box::new);
         }
     }
 

@@ -6,7 +6,7 @@ use super::{
     event::{Dial, EventKind, Link, LinkEvent, Packet, Payload, SimEvent},
     interceptor::{AdversaryAction, AdversaryCtx, Effect, Interceptor, Message},
     net::{Net, UdpPacket},
-    process::Program,
+    process::{Program, Progress},
     quic::{QuicNode, Stack, Step},
     schedule::Admission,
     state_machine::{StateMachine, member_of},
@@ -170,9 +170,8 @@ impl World {
     /// Records whether a woken member made progress or merely requested another immediate wake-up.
     fn count_idle_wakeup(&mut self, node: usize, has_acted: bool) {
         let is_idle = !has_acted && self.processes[node].timer.is_due(self.now() + TURN);
-        let counters =
-            if is_idle { self.running_member(node).map(|member| member.counters()) } else { None };
-        self.processes[node].idle_wakeups.count(counters);
+        let progress = self.running_member(node).filter(|_| is_idle).map(Progress::of);
+        self.processes[node].idle_wakeups.count(progress);
     }
 
     fn receive(&mut self, node: usize, link: Link, packet: Packet) {
