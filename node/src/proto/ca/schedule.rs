@@ -439,13 +439,22 @@ impl CaSchedule {
     pub(crate) fn on_renewed(&mut self, now: Now, certificate: &Certificate) -> bool {
         let was_early = std::mem::take(&mut self.role_change.needs_renewal);
 
-        // If a regular renewal yields no newer certificate, the CA's clock differs from ours.
         let max_clock_skew = self.identity.root.params.max_clock_skew();
         let is_newer = certificate.replaces(&self.identity.certificate, now.wall, max_clock_skew);
-        if !is_newer && !was_early {
+        if is_newer {
+            return true;
+        }
+
+        // The CA's clock differs from ours, unless it was restored and has lost a role change.
+        if certificate.grant().revision > self.identity.certificate.grant().revision {
+            self.role_change.needs_renewal = true;
+            let reason =
+                "the certificate with the new roles is dated earlier: is the CA's clock behind?";
+            self.on_renewal_failed(now, reason);
+        } else if !was_early {
             self.on_renewal_failed(now, "the CA returned the same certificate");
         }
-        is_newer
+        false
     }
 
     /// Handles a certificate that the core has rejected. Its root may be newer than the member's,

@@ -259,3 +259,25 @@ fn member_without_contacts_checks_in_soon_and_then_backs_off() {
     let last = times[19] - times[18];
     assert!((JOINING_INTERVAL_MAX / 2..=JOINING_INTERVAL_MAX * 3 / 2).contains(&last), "{times:?}");
 }
+
+#[test]
+fn r14_renewal_is_repeated_until_the_new_roles_supersede_the_old_ones() {
+    let ca = authority();
+    let identity = identity(&ca, DAY * 90);
+    let (key, id) = (identity.signer.public_key(), identity.id());
+    let mut schedule = schedule_for(identity, 1);
+    let status = || MemberStatus { role_change: Some(1), ..settled(3) };
+    let mut renew = |after: Duration, not_before: Wall| {
+        let request = schedule.poll(at(after), status()).map(|request| request.kind);
+        assert_eq!(request, Some(CaRequestKind::Renew));
+        schedule.on_response();
+
+        let mut grant = ifrit_core::certificate::Grant::default();
+        grant.revision = 1;
+        let der = ca.issue_with(&key, id, (not_before, ISSUED + DAY * 90), 3, &grant).unwrap();
+        schedule.on_renewed(at(after), &Certificate::parse(&der, ca.root()).unwrap())
+    };
+
+    assert!(!renew(Duration::ZERO, ROOT_BEGIN), "the CA's clock is behind");
+    assert!(renew(RETRY_MIN * 2, ISSUED));
+}
