@@ -3,7 +3,7 @@
 use ifrit_core::{Mono, Now};
 use std::time::Duration;
 
-/// Suspends forgetting after the wall clock has jumped forward. If the jump is an error, the members that seem to
+/// Suspends forgetting after the wall clock has jumped forward, which it may also have done before the start. If the jump is an error, the members that seem to
 /// have ended are still running, and a revocation of their rule or invite must find them.
 #[derive(Debug, Default)]
 pub(super) struct StepGuard {
@@ -14,8 +14,9 @@ pub(super) struct StepGuard {
 impl StepGuard {
     /// Notes both clocks. Forgetting resumes once the certificates from before a jump have really ended.
     pub(super) fn on_request(&mut self, now: Now, max_clock_skew: Duration, lifetime: Duration) {
-        let Some(last) = self.last.replace(now) else { return };
-        if now.wall.since(last.wall) > now.mono.since(last.mono) + max_clock_skew {
+        let has_jumped =
+            |last: Now| now.wall.since(last.wall) > now.mono.since(last.mono) + max_clock_skew;
+        if self.last.replace(now).is_none_or(has_jumped) {
             self.suspended_until = now.mono + lifetime + max_clock_skew;
         }
     }
