@@ -214,6 +214,16 @@ impl Ca {
         table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
     }
 
+    /// Returns the grant of an invite for a key that has already consumed a use, unless the invite has
+    /// expired or was withdrawn.
+    pub(super) fn reuse_invite(&self, invite: &Hash, now: Wall) -> Result<Grant, Refusal> {
+        let stored = self.stored_invite(invite)?.ok_or(Refusal::UnknownInvite)?;
+        match stored.check(now) {
+            Ok(()) | Err(Refusal::UsedUpInvite) => Ok(stored.grant),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
     /// Checks that a grant is valid and that its name is free: no open invite has it, and no
     /// renewable certificate of anyone but `member`. Only a grant with a name scans the tables.
     pub(super) fn check_grant(

@@ -107,6 +107,8 @@ impl Ca {
                 invite_id = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
                 grant
             }
+            // The first certificate may have expired at once, if the clock was behind.
+            None if is_retry => self.reuse_invite(invite, now)?,
             None => consume_invite(&write, invite, now)?,
         };
 
@@ -258,6 +260,8 @@ impl Ca {
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
+        self.restore_entries(now)?;
+
         let write = self.begin()?;
         let (_, is_recovered) = self.recognise(&write, caller, now)?;
         let last = last_check_in(&write, &caller.id)?;
@@ -385,7 +389,8 @@ impl Ca {
         self.is_in_future(Wall(issued.at_ms), now)
     }
 
-    fn is_in_future(&self, at: Wall, now: Wall) -> bool {
+    /// Returns `true` if `at` is later than clock skew can explain.
+    pub(super) fn is_in_future(&self, at: Wall, now: Wall) -> bool {
         at > now + self.root().params.max_clock_skew()
     }
 
@@ -418,7 +423,7 @@ impl Ca {
             Some(der) => self.effective_expiry(der)?,
             None => now,
         };
-        let not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
+        let mut not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
 
         let serial = next_serial(write)?;
         remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
@@ -437,6 +442,10 @@ impl Ca {
         postdated = postdated.max(start.filter(|start| *start > now));
         if let Some(start) = postdated.take_if(|start| !self.is_in_future(*start, now)) {
             not_before = not_before.max(start + Duration::from_secs(1));
+        }
+        if postdated.is_some() {
+            // That one will win if it is replayed, and must not expire the member early.
+            not_after = not_after.min(last_expiry);
         }
 
         let der = authority

@@ -28,6 +28,8 @@ pub(super) const REVOKED_TAGS: TableDefinition<'_, &[u8], ()> =
     TableDefinition::new("revoked_tags");
 /// Key in [`META`] that is present while the current root has been reissued.
 pub(super) const REISSUED: &str = "reissued";
+/// Key in [`META`] for the time at which the lists were last signed.
+const SIGNED_AT: &str = "lists_signed";
 
 /// Maximum number of characters stored for a revocation reason.
 const REASON_MAX: usize = 200;
@@ -166,6 +168,10 @@ impl Ca {
         allow_unknown: bool,
         now: Wall,
     ) -> Result<Revocations, CaError> {
+        if self.was_revoked(id)? {
+            self.restore_entries(now)?;
+        }
+
         let write = self.begin()?;
         let set = if is_revoked(&write, id)? {
             self.revocations()?
@@ -188,6 +194,20 @@ impl Ca {
         // The entry of an earlier revocation may have ended, and be missing from every list.
         let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
         list.cloned().ok_or(CaError::Damaged("lists"))
+    }
+
+    /// Signs the lists again if the clock has been set back since they were signed. They omit the
+    /// entries that seemed to have ended then.
+    pub(super) fn restore_entries(&self, now: Wall) -> Result<(), CaError> {
+        let signed_at = self.meta(SIGNED_AT)?.and_then(|ms| ms.try_into().ok());
+        let signed_at = Wall(signed_at.map_or(0, u64::from_be_bytes));
+        if !self.is_in_future(signed_at, now) {
+            return Ok(());
+        }
+
+        let write = self.begin()?;
+        self.sign_lists(&self.authority(), &write, now)?;
+        Ok(write.commit()?)
     }
 
     /// Merges a list that a member has returned, because this CA signed it after the backup from
@@ -366,6 +386,7 @@ impl Ca {
             set = RevocationSet::default();
         }
         let entries = entries_to_sign(write, &set, skew, now)?;
+        write.open_table(META)?.insert(SIGNED_AT, &now.0.to_be_bytes()[..])?;
 
         let is_rotating = root.former().is_some_and(|former| former.until + skew * 2 >= now);
         let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();

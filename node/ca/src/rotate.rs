@@ -81,7 +81,8 @@ impl Ca {
 
         let params = old.root().params.with(change).map_err(AuthorityError::from)?;
         let not_before = backdated(now, params.max_clock_skew_s);
-        let not_after = now + ROOT_VALIDITY;
+        // If the clock is years behind, the new root would otherwise have expired already.
+        let not_after = (now + ROOT_VALIDITY).max(old.root().not_after);
         let authority =
             old.successor_with(&params, generate_key(), not_before, not_after, until)?;
 

@@ -378,3 +378,64 @@ fn r14_certificate_from_the_future_is_superseded_once_it_is_valid() {
     assert!(renewed.supersedes(postdated) && renewed.is_current(later, skew));
     assert_eq!(renew(&ca, &holder, later + MINUTE).ok(), Some(renewed));
 }
+
+#[test]
+fn r14_new_roles_supersede_a_certificate_from_a_clock_that_was_slightly_ahead() {
+    let (_dir, ca) = temp_ca();
+    let holder = member(&ca, &Grant::default(), NOW + MINUTE * 15);
+    let (_, first) = &holder;
+
+    ca.change_roles(&first.id, &["db".into()], &[], NOW).expect("the member is known");
+    assert!(renew(&ca, &holder, NOW).expect("renewal succeeds").supersedes(first));
+}
+
+#[test]
+fn r14_revocation_is_listed_again_once_the_clock_is_set_back() {
+    let (_dir, ca) = temp_ca();
+    let [(_, revoked), (key, other)] = [(); 2].map(|()| member(&ca, &Grant::default(), NOW));
+    let is_listed = || ca.revocations().expect("lists are readable").contains(&revoked.id);
+    ca.revoke(&revoked.id, "", NOW).expect("revocation succeeds");
+
+    ca.change_params(ParamsChange::default(), NOW + DAY * 800).expect("a list is signed");
+    assert!(!is_listed());
+
+    ca.check_in(other.der(), &generate_csr(&key), None, HOUR, NOW).expect("check-in succeeds");
+    assert!(is_listed());
+}
+
+#[test]
+fn root_does_not_expire_earlier_after_a_rotation_with_the_clock_behind() {
+    let (_dir, ca) = temp_ca();
+    let not_after = ca.root().not_after;
+
+    let rotated = ca.rotate(DAY, Wall(60_000_000)).expect("rotation succeeds");
+    assert_eq!(rotated.root.not_after, not_after);
+}
+
+#[test]
+fn enrolment_with_the_clock_behind_can_be_repeated_while_the_invite_is_open() {
+    let (_dir, ca) = temp_ca();
+    let key = generate_key();
+    let invite = ca.invite_with("ca:1", 1, HOUR, &Grant::default(), NOW).expect("grant is valid");
+    let behind = Wall(NOW.0 - (DAY * 400).as_millis() as u64);
+    enrol(&ca, &invite, &key, behind).expect("enrolment succeeds");
+
+    assert!(matches!(enrol(&ca, &invite, &key, NOW + DAY), Err(Refusal::ExpiredInvite)));
+    assert!(matches!(enrol(&ca, &invite, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
+    let repeated = enrol(&ca, &invite, &key, NOW).expect("the key has consumed the use");
+    assert!(parse(&ca, &repeated.certificate).not_after > NOW);
+}
+
+#[test]
+fn r14_no_certificate_outlasts_one_from_the_future_that_supersedes_it() {
+    let (_dir, ca) = temp_ca();
+    ca.set_lifetime(HOUR).expect("the lifetime is long enough");
+    let holder = member(&ca, &Grant::default(), NOW + HOUR);
+    let (_, postdated) = &holder;
+
+    ca.set_lifetime(DAY).expect("the lifetime is long enough");
+    assert_eq!(renew(&ca, &holder, NOW).expect("renewal succeeds").not_after, postdated.not_after);
+
+    let renewed = renew(&ca, &holder, NOW + HOUR).expect("renewal succeeds");
+    assert!(renewed.supersedes(postdated) && renewed.not_after > postdated.not_after);
+}
