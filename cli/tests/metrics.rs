@@ -256,6 +256,25 @@ fn address_in_use_is_reported_before_startup() {
 }
 
 #[test]
+fn start_and_end_of_a_problem_count_as_events() {
+    let world = World::new();
+    let mut ca = Ca::init(&world, "ca").serve(&world);
+    let port = free_port();
+    let invite = ca.invite(&world, &[]);
+    let _agent = world.agent("one", &["--join", &invite, "--metrics", &port.to_string()]).started();
+    let wait_for_event = |kind: &str| {
+        let name = format!("ifrit_events_total{{kind=\"{kind}\"}}");
+        wait_for(&name, || scrape(port).into_iter().find(|(metric, _)| *metric == name));
+    };
+
+    ca.process.take().unwrap().kill();
+    wait_for_event("ca_unreachable");
+
+    let _ca = ca.serve(&world);
+    wait_for_event("resolved");
+}
+
+#[test]
 fn idle_cluster_logs_nothing_at_info_level() {
     let world = World::new();
     let agents = network(&world, 3);

@@ -243,6 +243,8 @@ counts! {
         pub stalled: u64,
         pub overloaded: u64,
         pub flapping: u64,
+        pub unreachable: u64,
+        pub values_missing: u64,
     }
 }
 
@@ -277,10 +279,10 @@ impl NotificationCounts {
             Notification::Stalled { .. } => &mut self.stalled,
             Notification::Overloaded { .. } => &mut self.overloaded,
             Notification::Flapping { .. } => &mut self.flapping,
+            Notification::Unreachable { .. } => &mut self.unreachable,
+            Notification::ValuesMissing { .. } => &mut self.values_missing,
             Notification::Message { .. }
             | Notification::Sent { .. }
-            | Notification::Unreachable { .. }
-            | Notification::ValuesMissing { .. }
             | Notification::LaneStalled { .. }
             | Notification::Unreported(_) => return,
         };

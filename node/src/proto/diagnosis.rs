@@ -10,6 +10,11 @@ impl Node {
         &self.problems
     }
 
+    /// Returns how often each [kind](Event::kind) of [`NodeEvent::Diagnosis`] has occurred, if at all.
+    pub fn diagnosis_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.diagnoses.iter().map(|(kind, count)| (*kind, *count))
+    }
+
     /// Explains a member's state in words, from the view and the [history](Node::history).
     pub fn summary(&self, id: MemberId) -> Summary {
         let view = self.view();
@@ -40,6 +45,7 @@ impl Node {
     }
 
     pub(super) fn emit(&mut self, event: Event) {
+        *self.diagnoses.entry(event.kind()).or_default() += 1;
         self.pending.push_back(PendingOutput::Notify(NodeEvent::Diagnosis(Box::new(event))));
     }
 

@@ -107,6 +107,8 @@ pub struct Node {
     history: History,
     offenders: Offenders,
     problems: Problems,
+    /// Number of diagnoses so far, by their kind of event.
+    diagnoses: BTreeMap<&'static str, u64>,
     /// Time of the last response from the CA.
     ca_heard: Option<Wall>,
     pending: VecDeque<PendingOutput>,
@@ -254,6 +256,7 @@ impl Node {
             transport,
             offenders: Offenders::default(),
             problems: Problems::default(),
+            diagnoses: BTreeMap::new(),
             ca_heard: None,
             app,
             seeds,

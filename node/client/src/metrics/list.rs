@@ -283,7 +283,7 @@ pub const METRICS: &[Metric] = &[
         },
     ),
     counter("events", "kind", "Events, as printed by `ifrit monitor`", |sample| {
-        labelled(sample.core.notifications.each())
+        labelled(sample.events.iter().map(|(kind, count)| (kind.as_str(), *count)))
     }),
     counter("links_closed", "reason", "Links closed by this member", |sample| {
         labelled(sample.core.disconnects.each())

@@ -44,6 +44,8 @@ pub struct MetricsSample {
     pub certificate_expiry_s: u64,
     /// Protocol counters.
     pub core: CoreCounters,
+    /// Number of events so far, by kind.
+    pub events: BTreeMap<String, u64>,
     /// Link and request counters.
     pub node: Counters,
     /// Depth and limit of each queue.
@@ -97,6 +99,7 @@ impl MetricsSample {
             slowdown: view.params().slowdown,
             certificate_expiry_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
             core: node.core_counters(),
+            events: events(node),
             node: node.counters(),
             queues: node.queues(),
             offences: node
@@ -124,6 +127,17 @@ fn latest_down(view: &View<'_>, now: Mono) -> Vec<(Member, Duration)> {
         (Member::new(member), age)
     };
     down.into_iter().take(NAMED_MAX).map(with_age).collect()
+}
+
+/// Counts the core's notifications and the node's diagnoses.
+fn events(node: &Node) -> BTreeMap<String, u64> {
+    let notifications = node.core_counters().notifications.each();
+
+    let mut events = BTreeMap::new();
+    for (kind, count) in notifications.into_iter().chain(node.diagnosis_counts()) {
+        *events.entry(kind.replace('-', "_")).or_default() += count;
+    }
+    events
 }
 
 /// Returns the kind of each open problem, and the name of the member that it concerns.
