@@ -436,16 +436,16 @@ impl Ca {
             not_before = not_before.max(now.min(previous.not_before + Duration::from_secs(1)));
         }
 
-        // So must any certificate supersede one from the future, as soon as that is valid.
-        let mut postdated = last.and_then(|last| last.postdated_ms).map(Wall);
-        let start = previous.map(|previous| previous.not_before);
-        postdated = postdated.max(start.filter(|start| *start > now));
-        if let Some(start) = postdated.take_if(|start| !self.is_in_future(*start, now)) {
-            not_before = not_before.max(start + Duration::from_secs(1));
-        }
-        if postdated.is_some() {
-            // That one will win if it is replayed, and must not expire the member early.
-            not_after = not_after.min(last_expiry);
+        // A postdated certificate wins once it is valid, and anybody may replay it then.
+        let mut postdated = postdated_start(last.as_ref(), previous.as_ref(), now);
+        match postdated {
+            // It cannot be superseded yet, so its replay must not shorten the member's validity.
+            Some(start) if self.is_in_future(start, now) => not_after = not_after.min(last_expiry),
+            Some(start) => {
+                not_before = not_before.max(start + Duration::from_secs(1));
+                postdated = None;
+            }
+            None => {}
         }
 
         let der = authority
@@ -490,6 +490,18 @@ pub(super) struct Subject<'a> {
     pub(super) key: &'a PublicKey,
     pub(super) invite: Option<String>,
     pub(super) grant: Grant,
+}
+
+/// Returns the start of a member's postdated certificate, unless a later one has superseded it.
+/// `last` is the member's latest record, and `certificate` the one in that record.
+fn postdated_start(
+    last: Option<&CertificateRecord>,
+    certificate: Option<&Certificate>,
+    now: Wall,
+) -> Option<Wall> {
+    let recorded = last.and_then(|last| last.postdated_ms).map(Wall);
+    let latest = certificate.map(|certificate| certificate.not_before).filter(|start| *start > now);
+    recorded.max(latest)
 }
 
 /// Commits only if something has changed, so that repeated requests do not keep the disk busy.

@@ -3,8 +3,9 @@
 use ifrit_core::{Mono, Now};
 use std::time::Duration;
 
-/// Suspends forgetting after the wall clock has jumped forward, which it may also have done before the start. If the jump is an error, the members that seem to
-/// have ended are still running, and a revocation of their rule or invite must find them.
+/// Suspends forgetting after the CA starts, and after the wall clock jumps forward. If the clock is
+/// wrong, the members that seem to have ended are still running, and a revocation of their rule or
+/// invite must find them.
 #[derive(Debug, Default)]
 pub(super) struct StepGuard {
     last: Option<Now>,

@@ -27,8 +27,8 @@ pub(super) fn server_config(
     let mut serial = [0; 8];
     fill_random(&mut serial);
 
-    // The leaf expires with the root. Its key is never persisted, so it does not outlive
-    // this process.
+    // The leaf expires with the root. Its key is never persisted, so it does not outlive this
+    // process.
     let leaf = authority.issue_service(
         &key.public_key(),
         not_before,

@@ -20,9 +20,9 @@
 //! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on
 //! this to tell a running cluster from a stopped one.
 //!
-//! **Recovery.** A member whose certificate is not valid checks in often, and renews as soon as the CA responds. Lists
-//! that a restored CA lacks are returned to it after a check-in. A failed check-in is repeated, so
-//! that the member notices the end of an outage.
+//! **Recovery.** A member whose certificate is not valid checks in often, and renews as soon as the
+//! CA responds. Lists that a restored CA lacks are returned to it after a check-in. A failed
+//! check-in is repeated, so that the member notices the end of an outage.
 
 #[cfg(test)]
 mod tests;

@@ -330,8 +330,8 @@ impl Link {
     /// sent. Returns `true` if there is a packet to send as a result.
     ///
     /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. Any
-    /// reply to these is sent in the same turn, so the delay would only cause an extra wakeup, and the peer's loss
-    /// detection timer might fire first.
+    /// reply to these is sent in the same turn, so the delay would only cause an extra wakeup, and
+    /// the peer's loss detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
         let needs_prompt_ack = std::mem::take(&mut self.needs_prompt_ack);
         let due = self.last_received + ACK_DELAY;
