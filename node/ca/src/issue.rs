@@ -499,8 +499,11 @@ fn postdated_start(
     certificate: Option<&Certificate>,
     now: Wall,
 ) -> Option<Wall> {
+    // Any certificate from the current root supersedes those from earlier roots.
+    let certificate = certificate.filter(|certificate| !certificate.is_issued_by_former())?;
+
     let recorded = last.and_then(|last| last.postdated_ms).map(Wall);
-    let latest = certificate.map(|certificate| certificate.not_before).filter(|start| *start > now);
+    let latest = Some(certificate.not_before).filter(|start| *start > now);
     recorded.max(latest)
 }
 

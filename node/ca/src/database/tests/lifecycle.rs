@@ -439,3 +439,16 @@ fn r14_no_certificate_outlasts_one_from_the_future_that_supersedes_it() {
     let renewed = renew(&ca, &holder, NOW + HOUR).expect("renewal succeeds");
     assert!(renewed.supersedes(postdated) && renewed.not_after > postdated.not_after);
 }
+
+#[test]
+fn r14_certificate_from_the_future_does_not_limit_those_from_the_next_root() {
+    let (_dir, ca) = temp_ca();
+    let holder = member(&ca, &Grant::default(), NOW + DAY * 60);
+    let (_, postdated) = &holder;
+    renew(&ca, &holder, NOW).expect("renewal succeeds");
+
+    ca.rotate(DAY * 7, NOW).expect("rotation succeeds");
+    let renewed = renew(&ca, &holder, NOW + HOUR).expect("renewal succeeds");
+    assert!(renewed.supersedes(&parse(&ca, postdated.der())));
+    assert!(renewed.not_after > NOW + DAY * 8, "the certificate should outlast the overlap");
+}
