@@ -15,7 +15,8 @@ use crate::{
 use bytes::Bytes;
 use ifrit_core::{
     Action, Command, DisconnectReason, Input as CoreInput, Lane, MemberId, Mono, Notification, Now,
-    Persist, Refused, Unreported, internals::FRAME_WORK, records::Note, view::Readiness,
+    Persist, Refused, Unreported, WaitReason, internals::FRAME_WORK, records::Note,
+    view::Readiness,
 };
 use std::net::SocketAddr;
 
@@ -54,11 +55,15 @@ impl Node {
     }
 
     /// Fires the core's expired timers, at most once per turn. This follows the input, so that an
-    /// answer that has already arrived counts (R28). A timer that has expired since then waits for the
-    /// next turn.
+    /// answer that has already arrived counts (R28). For the same reason, a timer that has expired
+    /// since the input is no cause to wake the core.
     fn wake_core(&mut self, now: Now) -> bool {
         let Some(input_at) = self.wake_until.take() else { return false };
-        if self.core_deadline.is_none_or(|deadline| deadline > input_at) {
+
+        // A backlog's deadline is the time of the core's latest input, which may be a link event
+        // later in this turn.
+        let is_due = |deadline| deadline <= input_at || self.core_reason == WaitReason::Backlog;
+        if !self.core_deadline.is_some_and(is_due) {
             return false;
         }
 

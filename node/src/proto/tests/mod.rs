@@ -450,6 +450,22 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
 }
 
 #[test]
+fn backlog_is_processed_in_a_turn_during_which_time_passes() {
+    let mut world = World::joined(2);
+    let began = world.at();
+    let later = Now { mono: began.mono + Duration::from_millis(1), ..began };
+    let node = &mut world.end(1).node;
+    node.handle(began, Input::Wake).expect("only commands can be rejected");
+
+    // The state after a link event has reached a core with a backlog.
+    node.core_deadline = Some(later.mono);
+    node.core_reason = WaitReason::Backlog;
+
+    while !matches!(node.poll(later), Output::Wait { .. }) {}
+    assert_ne!(node.core_reason, WaitReason::Backlog);
+}
+
+#[test]
 fn eight_idle_members_stay_within_budget_and_detect_crash() {
     let mut world = World::joined(8);
     world.until(|world| world.ends.values().all(|node| node.view().joined()));
