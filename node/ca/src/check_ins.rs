@@ -39,8 +39,8 @@ impl Ca {
         now: Wall,
     ) -> Result<Contacts, CaError> {
         let started_at = *self.started_at.get_or_init(|| now);
-        if !self.step_guard().is_suspended() {
-            ephemeral::forget_due(write, now)?;
+        if let Some(checked) = self.checked_time() {
+            ephemeral::forget_due(write, checked)?;
         }
         let is_complete = self.settle(write, started_at, now)?;
 

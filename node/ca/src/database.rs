@@ -239,7 +239,7 @@ impl Ca {
         read_meta(&self.storage()?.db, name)
     }
 
-    pub(super) fn step_guard(&self) -> MutexGuard<'_, StepGuard> {
+    fn step_guard(&self) -> MutexGuard<'_, StepGuard> {
         self.step_guard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -247,6 +247,11 @@ impl Ca {
     pub(super) fn on_request(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
         self.step_guard().on_request(now, skew, ephemeral_lifetime(skew));
+    }
+
+    /// Returns the time up to which records that have ended may be deleted, if any.
+    pub(super) fn checked_time(&self) -> Option<Wall> {
+        self.step_guard().checked_time()
     }
 
     /// Returns the network's root. After a rotation, the result includes the previous root.

@@ -109,7 +109,12 @@ impl Ca {
         if grant.name.is_some() {
             self.check_settled(&write, now)?;
         }
-        prune_invites(&write, now)?;
+
+        // A CA that never runs for long must still be able to make room.
+        let is_full = write.open_table(INVITES)?.len()? >= INVITES_MAX;
+        if let Some(until) = if is_full { Some(now) } else { self.checked_time() } {
+            prune_invites(&write, until)?;
+        }
         self.check_grant(&write, grant, None, now)?;
 
         let record = InviteRecord {

@@ -7,7 +7,7 @@ use crate::{
 };
 use ifrit_client::store::{ROOT_FILE, load_root};
 use ifrit_core::{
-    MemberId,
+    MemberId, Mono,
     certificate::{Certificate, CertificateError},
     crypto::{P256Verifier, Signer},
     params::Params,
@@ -40,6 +40,13 @@ fn parse(ca: &Ca, der: &[u8]) -> Certificate {
     let certificate = Certificate::parse(der, &ca.root()).expect("certificate matches the profile");
     assert!(certificate.verify(&ca.root(), &P256Verifier));
     certificate
+}
+
+/// Tells the CA of a request at `now`, by a clock that has run without a step since [`NOW`].
+fn run_until(ca: &Ca, now: Wall) {
+    for wall in [NOW, now] {
+        ca.on_request(Now { mono: Mono(0) + wall.since(NOW), wall });
+    }
 }
 
 fn addr(port: u16) -> SocketAddr {
@@ -151,6 +158,7 @@ fn invalid_invites_are_rejected_and_pruned() {
     enrol(&ca, &invite, &generate_key(), NOW + HOUR)
         .expect("rejected requests consume no uses, and the expiry time is inclusive");
     assert!(matches!(enrol(&ca, &invite, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
+    run_until(&ca, late + INVITE_RETENTION * 2);
     ca.invite("x:1", 1, HOUR, late + INVITE_RETENTION * 2).expect("invite is created");
     assert!(matches!(enrol(&ca, &invite, &generate_key(), late), Err(Refusal::UnknownInvite)));
 }

@@ -62,6 +62,17 @@ impl Site {
         self.now = Now { mono: self.now.mono + time, wall: self.now.wall + time };
     }
 
+    /// Has the CA forget the certificates that have ended, as any request does.
+    fn forget_ended(&self) -> TestResult {
+        let ca = self.service.ca();
+        ca.on_request(self.now);
+        ca.invite("x:1", 1, Duration::ZERO, self.now.wall)?;
+
+        let rows = ca.certificates(0, 99, self.now.wall)?;
+        assert!(rows.iter().all(|row| row.not_after_ms >= self.now.wall.0), "{rows:?}");
+        Ok(())
+    }
+
     fn claims(&self, uid: &str) -> Value {
         let now = self.now.wall.0 / 1000;
         json!({
@@ -119,8 +130,7 @@ fn workload_keeps_one_identity_even_after_it_expired() -> TestResult {
     assert_eq!((&site.enrol(&site.token("a"), &key)?, grant), (&first, first.grant()));
     for minutes in [30, 6000] {
         site.wait(minutes);
-        // Any request makes the CA forget the certificates that have ended.
-        site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+        site.forget_ended()?;
         site.assert_refused(&site.token("a"), &generate_key(), "other-key");
         let renewed = site.enrol(&site.token("a"), &key)?;
         assert!(renewed.id == first.id && renewed.not_after > site.now.wall);
@@ -187,7 +197,7 @@ fn rule_does_not_restore_a_withdrawn_role() -> TestResult {
     site.service.ca().change_roles(&id, &[], &["web".into()], NOW.wall)?;
     for minutes in [0, 6000] {
         site.wait(minutes);
-        site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+        site.forget_ended()?;
         assert!(site.enrol(&site.token("a"), &key)?.grant().roles.is_empty());
     }
     Ok(())
@@ -373,7 +383,7 @@ fn changed_roles_do_not_follow_a_workload_into_another_rule() -> TestResult {
     let old = site.enrol(&site.token("a"), &key)?;
     assert!(old.grant().has_role("admin"));
     site.wait(6000);
-    site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+    site.forget_ended()?;
     assert!(
         !site
             .renew(&site.token_with("a", "/sub", "db"), &key, Some(&old))?
@@ -388,7 +398,7 @@ fn stolen_token_does_not_starve_a_workload_whose_certificate_is_forgotten() -> T
     let (mut site, key) = (Site::new(), generate_key());
     let old = site.enrol(&site.token("a"), &key)?;
     site.wait(6000);
-    site.service.ca().invite("x:1", 1, Duration::ZERO, site.now.wall)?;
+    site.forget_ended()?;
     (0..BURST).for_each(|_| _ = site.enrol(&site.token("a"), &generate_key()));
     site.assert_refused(&site.token("a"), &generate_key(), "too-many");
     Ok(site.renew(&site.token("a"), &key, Some(&old)).map(drop)?)

@@ -266,11 +266,32 @@ fn ephemeral_members_are_forgotten_and_idle_certificates_are_listed() {
         .invite_with("ca:1", 999, DAY, &Grant::default().ephemeral(), NOW)
         .expect("grant is valid");
     for n in 0..40 {
-        join(&ca, &invite, 1 + n, NOW + MINUTE * 10 * n.into());
+        let now = NOW + MINUTE * 10 * n.into();
+        run_until(&ca, now);
+        join(&ca, &invite, 1 + n, now);
     }
     let rows = ca.certificates(0, 99, NOW + MINUTE * 390).expect("read succeeds");
     let in_use: Vec<_> = rows.iter().map(|row| row.in_use).collect();
     assert_eq!(in_use, [false, false, false, false, false, false, true], "one hour of members");
+}
+
+#[test]
+fn command_with_the_clock_ahead_deletes_no_invite_or_ephemeral_member() -> Result<(), Refusal> {
+    for has_run in [false, true] {
+        let (_dir, ca) = temp_ca();
+        let now = NOW + DAY;
+        if has_run {
+            run_until(&ca, now);
+        }
+        let open = ca.invite_with("ca:1", 2, DAY, &Grant::default().ephemeral(), now)?;
+        enrol(&ca, &open, &generate_key(), now)?;
+
+        ca.invite("ca:1", 1, HOUR, now + DAY * 400)?;
+
+        enrol(&ca, &open, &generate_key(), now)?;
+        assert_eq!(ca.revoke_invite(&invite_id(&open), "", now)?.len(), 2);
+    }
+    Ok(())
 }
 
 #[test]
