@@ -110,7 +110,7 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             description: if network.audits {
                 "members audit each other, so attackers cannot hide a crash"
             } else {
-                "enable them with `ifrit ca rotate --audits on` once no member runs version 0.2.0"
+                "enable them with `ifrit ca rotate --dir CA_DIR --audits on` once no member runs version 0.2.0"
             },
         },
         time(

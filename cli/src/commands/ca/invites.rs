@@ -81,8 +81,9 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
 
     if args.uses > 1 {
         eprintln!(
-            "warning: whoever holds this invite can add {} members; if it leaks, run `ifrit ca revoke --invite {id}`",
-            args.uses
+            "warning: whoever holds this invite can add {} members; if it leaks, run `ifrit ca revoke --dir {} --invite {id}`",
+            args.uses,
+            args.dir.display()
         );
     }
 
