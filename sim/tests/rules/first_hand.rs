@@ -6,7 +6,7 @@ use ifrit_core::{
 };
 use ifrit_sim::{
     Setup, World,
-    wire::Bundle,
+    wire::{Bundle, PROBE_LEN},
     world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
@@ -210,8 +210,11 @@ fn r27_replayed_answer_passes_no_later_test() {
 
 /// Returns the bytes per second that a host receives because a member advertises it, while that
 /// member signs a note per second and is accused after each.
-fn reflected(members: usize) -> u64 {
-    let mut world = converged(members, 35, 1);
+fn reflected(members: usize, has_audits: bool) -> u64 {
+    let mut setup = Setup::new(members, 1).rings(35);
+    setup.spec.audits = has_audits;
+
+    let mut world = World::converged(setup);
     let attacker = 0;
     let victim = SocketAddr::from(([192, 0, 2, 1], 53));
     world.mark_byzantine(attacker);
@@ -231,16 +234,33 @@ fn reflected(members: usize) -> u64 {
 
     let bytes = world.journal().packet_bytes_to(victim);
     let elapsed = world.now().since(start);
-    // One test for each observer and interval, and the one at the start. A probe has 203 bytes.
-    let tests = members as f64 * (elapsed.as_secs_f64() / interval.as_secs_f64() + 1.0);
-    assert!(bytes > 0 && bytes as f64 <= tests * (2 * VOLLEY * 203) as f64, "{bytes} bytes");
+
+    // Each observer runs one test per interval, and the one at the start.
+    let tests = elapsed.div_duration_f64(interval) + 1.0;
+    let mut probes = tests * (2 * VOLLEY) as f64;
+    if has_audits {
+        // An alarm adds one check per rest: a probe, a test and a search.
+        let checks = elapsed.div_duration_f64(world.params().alarm_rest(members, true)) + 1.0;
+        probes += checks * (1 + 4 * VOLLEY) as f64;
+    }
+
+    let limit = probes as u64 * (members * PROBE_LEN) as u64;
+    assert!((1..=limit).contains(&bytes), "{bytes} bytes; the limit is {limit}");
     bytes / elapsed.as_secs()
+}
+
+fn third_host_observers() -> usize {
+    std::env::var("MEMBERS").map_or(40, |members| members.parse().unwrap())
 }
 
 #[test]
 fn r28_advertised_third_host_gets_one_test_per_observer_and_interval() {
-    let members = std::env::var("MEMBERS").map_or(40, |members| members.parse().unwrap());
-    println!("{} B/s", reflected(members));
+    println!("{} B/s without audits", reflected(third_host_observers(), false));
+}
+
+#[test]
+fn r28_advertised_third_host_also_gets_one_check_per_observer_and_rest() {
+    println!("{} B/s with audits", reflected(third_host_observers(), true));
 }
 
 #[test]
