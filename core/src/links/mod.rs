@@ -53,6 +53,8 @@ struct LinkState {
     last_received: Mono,
     /// Time at which anything was last received from the peer, including acknowledgements.
     last_heard: Mono,
+    /// Whether the peer was reported up without help from this link, which has been silent since.
+    is_unproven: bool,
     /// The peer's run, once it has sent its own note.
     run: Option<u64>,
     /// Time of the last application traffic, if any.
@@ -86,6 +88,7 @@ impl LinkTable {
             last_useful: opened,
             last_received: opened,
             last_heard: opened,
+            is_unproven: false,
             run: None,
             last_message: None,
         };
@@ -129,7 +132,16 @@ impl LinkTable {
     pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
         let Some(link) = self.links.get_mut(member) else { return false };
         link.last_heard = now;
+        link.is_unproven = false;
         true
+    }
+
+    /// Records that the peer was reported up. Unless that evidence has just arrived on the link, the
+    /// link may have died while the peer was down, and is stale until it delivers something.
+    pub(crate) fn on_reported_up(&mut self, member: &MemberId, now: Mono) {
+        if let Some(link) = self.links.get_mut(member) {
+            link.is_unproven = link.last_heard < now;
+        }
     }
 
     /// Returns the time at which anything last arrived on the link to the peer, if there is one.
@@ -139,12 +151,12 @@ impl LinkTable {
 
     /// Returns `true` if the peer is connected, and the link must be checked before it is used (R38).
     pub(crate) fn is_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
-        self.is_silent(member, delta * STALE_DELTAS, now)
+        self.is_unproven(member) || self.is_silent(member, delta * STALE_DELTAS, now)
     }
 
     /// Returns `true` if a link that is in use should be checked, so that it never becomes stale.
     pub(crate) fn is_half_stale(&self, member: &MemberId, delta: Duration, now: Mono) -> bool {
-        self.is_silent(member, delta * STALE_DELTAS / 2, now)
+        self.is_unproven(member) || self.is_silent(member, delta * STALE_DELTAS / 2, now)
     }
 
     /// Returns `true` if even an unused link should be checked.
@@ -154,6 +166,10 @@ impl LinkTable {
 
     fn is_silent(&self, member: &MemberId, span: Duration, now: Mono) -> bool {
         self.links.get(member).is_some_and(|link| link.last_heard + span <= now)
+    }
+
+    fn is_unproven(&self, member: &MemberId) -> bool {
+        self.links.get(member).is_some_and(|link| link.is_unproven)
     }
 
     /// Returns the run of the process at the other end, if the peer is connected and has named it.

@@ -75,15 +75,20 @@ impl Protocol {
         self.disconnect_all(due.failed, DisconnectReason::Unresponsive);
     }
 
-    /// Ends the link to a member that has just been reported down.
-    pub(super) fn end_link_if_down(&mut self, notification: &Notification) {
-        if let Notification::Down { member, .. } = notification {
+    /// Applies a change of a member's state to its link.
+    pub(super) fn update_link(&mut self, notification: &Notification) {
+        match *notification {
+            Notification::Up { member, .. } => self.links.on_reported_up(&member, self.now.mono),
             // The test has probed the link too.
-            self.disconnect(*member, DisconnectReason::Unresponsive);
-        } else if let Notification::Died { member, .. } = notification {
+            Notification::Down { member, .. } => {
+                self.disconnect(member, DisconnectReason::Unresponsive);
+            }
             // An owner that is still alive needs the link to receive its will and rebut it (R25).
-            self.messages.outgoing().fail_in_flight(*member, &mut self.out);
-            self.check_link(*member, self.now.mono);
+            Notification::Died { member, .. } => {
+                self.messages.outgoing().fail_in_flight(member, &mut self.out);
+                self.check_link(member, self.now.mono);
+            }
+            _ => {}
         }
     }
 

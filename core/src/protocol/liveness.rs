@@ -201,7 +201,7 @@ impl Protocol {
                 self.out.notify(Notification::ValuesMissing { member });
             }
 
-            self.end_link_if_down(&notification);
+            self.update_link(&notification);
         }
     }
 }

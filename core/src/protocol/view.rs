@@ -559,7 +559,9 @@ impl View<'_> {
         }
     }
 
-    /// Returns `true` if the link to a member has been silent for so long that it may be dead (R38).
+    /// Returns `true` if the link to a member may be dead (R38): it has been silent for long, or
+    /// ever since the member was reported up.
+    ///
     /// After [`Input::LinkUsed`](crate::Input::LinkUsed), it either stops being stale or is closed.
     pub fn is_link_stale(&self, id: &MemberId) -> bool {
         self.0.is_link_stale(id)

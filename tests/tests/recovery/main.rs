@@ -62,6 +62,15 @@ fn cores_without_packets_recover() {
     assert_recovery(0..20, &[2, 3, 5, 8], |history| check(Cores::new(history, false), history));
 }
 
+/// In these histories, a link dies while its peer is down, and a relay then gets the peer reported up.
+#[test]
+fn first_message_avoids_a_link_that_died_while_its_peer_was_down() {
+    for seed in [1_000_214, 1_000_422] {
+        let history = History::generate(seed, &[2, 3, 5, 8]);
+        check(Cores::new(&history, false), &history).unwrap();
+    }
+}
+
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn large_clusters_of_cores_recover() {
