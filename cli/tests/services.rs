@@ -240,7 +240,9 @@ fn registrations_survive_restarts_and_follow_the_config_file() {
     agent.process.kill();
     front.wait_for_state(world, &agent.id, "down");
 
+    // While its only peer is down, the front agent may list the old instance as stale.
     let mut agent = world.agent("node", &[]).started();
+    front.wait_for_state(world, &agent.id, "live");
     front.wait_for_ports("web", &[80]);
     assert_eq!(
         front.api("GET services/db?all=true&tag=primary", "").json()[0]["health"],
