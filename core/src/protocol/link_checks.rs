@@ -77,18 +77,15 @@ impl Protocol {
 
     /// Applies a change of a member's state to its link.
     pub(super) fn update_link(&mut self, notification: &Notification) {
-        match *notification {
-            Notification::Up { member, .. } => self.links.on_reported_up(&member, self.now.mono),
+        if let Notification::Up { member, .. } = notification {
+            self.links.on_reported_up(member, self.now.mono);
+        } else if let Notification::Down { member, .. } = notification {
             // The test has probed the link too.
-            Notification::Down { member, .. } => {
-                self.disconnect(member, DisconnectReason::Unresponsive);
-            }
+            self.disconnect(*member, DisconnectReason::Unresponsive);
+        } else if let Notification::Died { member, .. } = notification {
             // An owner that is still alive needs the link to receive its will and rebut it (R25).
-            Notification::Died { member, .. } => {
-                self.messages.outgoing().fail_in_flight(member, &mut self.out);
-                self.check_link(member, self.now.mono);
-            }
-            _ => {}
+            self.messages.outgoing().fail_in_flight(*member, &mut self.out);
+            self.check_link(*member, self.now.mono);
         }
     }
 
