@@ -50,8 +50,10 @@ pub enum CaError {
     Authority(#[from] AuthorityError),
     /// The maximum number of invites has been reached.
     #[error(
-        "limit of {} invites reached: wait for some to expire, or create invites with more uses",
-        super::INVITES_MAX
+        "limit of {} invites reached, and each is kept for {} days after it expires: wait for that, \
+         and create fewer invites with more uses",
+        super::INVITES_MAX,
+        super::invites::INVITE_RETENTION.as_secs() / 86_400
     )]
     TooManyInvites,
     /// The CA has never issued a certificate to this member.

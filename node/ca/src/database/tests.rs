@@ -3,7 +3,8 @@ mod lifecycle;
 
 use super::*;
 use crate::{
-    CertificateState, Enrolled, InviteState, Refusal, invite_id, invites::INVITE_RETENTION,
+    CertificateState, Enrolled, INVITES_MAX, InviteState, Refusal, invite_id,
+    invites::INVITE_RETENTION,
 };
 use ifrit_client::store::{ROOT_FILE, load_root};
 use ifrit_core::{
@@ -161,6 +162,31 @@ fn invalid_invites_are_rejected_and_pruned() {
     run_until(&ca, late + INVITE_RETENTION * 2);
     ca.invite("x:1", 1, HOUR, late + INVITE_RETENTION * 2).expect("invite is created");
     assert!(matches!(enrol(&ca, &invite, &generate_key(), late), Err(Refusal::UnknownInvite)));
+}
+
+/// The CA has served no request here, so it has no checked time to prune by.
+#[test]
+fn full_invite_table_makes_room_after_the_retention_period() {
+    let (_dir, ca) = temp_ca();
+    invite(&ca, 1);
+
+    let write = ca.begin().expect("transaction begins");
+    let mut invites = write.open_table(INVITES).expect("table exists");
+    let record = invites.first().expect("read succeeds").expect("invite exists").1.value().to_vec();
+    for number in 1..INVITES_MAX {
+        let hash = number.to_be_bytes().repeat(4);
+        invites.insert(&hash[..], &record[..]).expect("table is writable");
+    }
+    drop(invites);
+    write.commit().expect("transaction commits");
+
+    let retained_until = NOW + HOUR + INVITE_RETENTION;
+    let error = ca.invite("x:1", 1, HOUR, retained_until).expect_err("table is full");
+    assert!(error.to_string().contains("kept for 7 days after it expires"), "{error}");
+
+    let later = retained_until + Duration::from_millis(1);
+    ca.invite("x:1", 1, HOUR, later).expect("invite is created");
+    assert_eq!(ca.invites(0, 10, later).expect("read succeeds").len(), 1);
 }
 
 #[test]
