@@ -13,7 +13,12 @@ mod on_core;
 mod service;
 mod with_ca;
 
-use self::{check::check, history::History, on_app::Apps, on_core::Cores};
+use self::{
+    check::check,
+    history::{Episode, Fault, History},
+    on_app::Apps,
+    on_core::Cores,
+};
 use std::{ops::Range, time::Duration};
 
 /// Returns the range in `SEEDS`, or else `default`.
@@ -65,8 +70,23 @@ fn cores_without_packets_recover() {
 /// In these histories, a link dies while its peer is down, and a relay then gets the peer reported up.
 #[test]
 fn first_message_avoids_a_link_that_died_while_its_peer_was_down() {
-    for seed in [1_000_214, 1_000_422] {
-        let history = History::generate(seed, &[2, 3, 5, 8]);
+    let episode = |fault, members: &[usize], ms: Range<u64>| Episode {
+        fault,
+        members: members.to_vec(),
+        period: Duration::from_millis(ms.start)..Duration::from_millis(ms.end),
+    };
+    let after_pause = vec![
+        episode(Fault::Pause, &[0, 1, 2, 3, 4, 5, 6, 7], 0..1_304),
+        episode(Fault::Sever, &[0, 4, 5, 6], 3_488..11_178),
+    ];
+    let repeated = vec![
+        episode(Fault::Sever, &[0, 2, 4, 6], 0..3_787),
+        episode(Fault::Sever, &[0, 2, 4, 6], 5_190..7_406),
+        episode(Fault::Sever, &[0, 2, 4, 6], 8_341..12_901),
+    ];
+
+    for (seed, episodes) in [(1_000_214, after_pause), (1_000_422, repeated)] {
+        let history = History { seed, members: 8, episodes };
         check(Cores::new(&history, false), &history).unwrap();
     }
 }
