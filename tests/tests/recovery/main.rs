@@ -97,9 +97,10 @@ fn large_clusters_of_cores_recover() {
     assert_recovery(0..2, &[50, 100], |history| check(Cores::new(history, true), history));
 }
 
+/// Each history takes seconds, so the stage `slow` of `.ci/run` checks the seeds that follow.
 #[test]
 fn applications_recover() {
-    assert_recovery(0..8, &[2, 3, 4, 6, 8], |history| check(Apps::new(history), history));
+    assert_recovery(0..2, &[2, 3, 4, 6, 8], |history| check(Apps::new(history), history));
 }
 
 #[tokio::test]
