@@ -290,7 +290,8 @@ impl Node {
                 self.on_notification(now, Notification::IdentityInUse { epoch });
                 return Ok(());
             }
-            LinkEvent::Opened { .. }
+            LinkEvent::Stalled { .. }
+            | LinkEvent::Opened { .. }
             | LinkEvent::Readable { .. }
             | LinkEvent::Writable { .. }
             | LinkEvent::Finished { .. }

@@ -55,6 +55,18 @@ fn assert_recovery(
     assert!(failed.is_empty(), "{} histories failed: {failed:?}", failed.len());
 }
 
+fn episode(fault: Fault, members: &[usize], ms: Range<u64>) -> Episode {
+    let period = Duration::from_millis(ms.start)..Duration::from_millis(ms.end);
+    Episode { fault, members: members.to_vec(), period }
+}
+
+/// A generated history that has found two faults.
+fn repeatedly_severed() -> History {
+    let periods = [0..3_787, 5_190..7_406, 8_341..12_901];
+    let episodes = periods.map(|ms| episode(Fault::Sever, &[0, 2, 4, 6], ms));
+    History { seed: 1_000_422, members: 8, episodes: episodes.into() }
+}
+
 #[test]
 fn cores_recover() {
     assert_recovery(0..40, &[2, 3, 4, 5, 8, 12, 20], |history| {
@@ -70,23 +82,13 @@ fn cores_without_packets_recover() {
 /// In these histories, a link dies while its peer is down, and a relay then gets the peer reported up.
 #[test]
 fn first_message_avoids_a_link_that_died_while_its_peer_was_down() {
-    let episode = |fault, members: &[usize], ms: Range<u64>| Episode {
-        fault,
-        members: members.to_vec(),
-        period: Duration::from_millis(ms.start)..Duration::from_millis(ms.end),
-    };
-    let after_pause = vec![
+    let episodes = vec![
         episode(Fault::Pause, &[0, 1, 2, 3, 4, 5, 6, 7], 0..1_304),
         episode(Fault::Sever, &[0, 4, 5, 6], 3_488..11_178),
     ];
-    let repeated = vec![
-        episode(Fault::Sever, &[0, 2, 4, 6], 0..3_787),
-        episode(Fault::Sever, &[0, 2, 4, 6], 5_190..7_406),
-        episode(Fault::Sever, &[0, 2, 4, 6], 8_341..12_901),
-    ];
+    let after_pause = History { seed: 1_000_214, members: 8, episodes };
 
-    for (seed, episodes) in [(1_000_214, after_pause), (1_000_422, repeated)] {
-        let history = History { seed, members: 8, episodes };
+    for history in [after_pause, repeatedly_severed()] {
         check(Cores::new(&history, false), &history).unwrap();
     }
 }
@@ -101,6 +103,13 @@ fn large_clusters_of_cores_recover() {
 #[test]
 fn applications_recover() {
     assert_recovery(0..2, &[2, 3, 4, 6, 8], |history| check(Apps::new(history), history));
+}
+
+/// The last fault hits a handshake, which times out just after the first request has joined it.
+#[test]
+fn first_request_survives_a_severed_handshake() {
+    let history = repeatedly_severed();
+    check(Apps::new(&history), &history).unwrap();
 }
 
 #[tokio::test]

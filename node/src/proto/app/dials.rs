@@ -29,6 +29,8 @@ pub(crate) struct Waiters {
     pub(super) streams: BTreeSet<StreamId>,
     /// Addresses left to try, or `None` if no lookup was needed because a link already existed.
     addrs: Option<VecDeque<SocketAddr>>,
+    /// Whether the waiters have already started over after a stalled handshake.
+    has_stalled: bool,
 }
 
 /// Reason why a member cannot be dialled.
@@ -233,6 +235,19 @@ impl Dials {
     /// Makes the waiters for a member start over with its current addresses.
     pub(super) fn forget_addrs(&mut self, to: &MemberId) {
         if let Some(waiting) = self.waiting.get_mut(to) {
+            waiting.addrs = None;
+        }
+    }
+
+    /// Makes the waiters for a member start over after a stalled handshake. The member has responded,
+    /// so only that connection may have died, perhaps long before the waiters arrived.
+    ///
+    /// This happens once, so that a member that stalls every handshake is still reported unreachable.
+    pub(super) fn on_stalled(&mut self, to: &MemberId) {
+        if let Some(waiting) = self.waiting.get_mut(to)
+            && !waiting.has_stalled
+        {
+            waiting.has_stalled = true;
             waiting.addrs = None;
         }
     }

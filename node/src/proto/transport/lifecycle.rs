@@ -184,6 +184,11 @@ impl Transport {
         let Some(link) = self.connections.get(slot) else { return };
         match link.stage() {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
+                if let Some(member) = link.target()
+                    && link.has_received()
+                {
+                    self.events.push(LinkEvent::Stalled { member });
+                }
                 self.abort(slot, at, CloseReason::Timeout)
             }
             Stage::Handshake | Stage::Unconfirmed if at >= link.permit_deadline() => {

@@ -222,6 +222,44 @@ fn requests_to_unreachable_member_fail() {
     assert_eq!(world.end(1).transport.counters().dials, dials);
 }
 
+/// Has member 1 dial member 2, unless it already does, and loses all packets after the first
+/// response. Returns just before the dial times out.
+fn stall_dial(world: &mut World) {
+    let received = world.end(1).transport.counters().datagrams_in;
+    let timeout = world.now + HANDSHAKE_TIMEOUT;
+    world.dial(1, 2);
+    world.until(|world| world.wire.values().any(|(from, _, _)| *from == addr(2)));
+
+    world.blackholed.insert(2);
+    world.run(timeout.since(world.now) - Duration::from_millis(1));
+    world.blackholed.clear();
+    assert!(world.end(1).transport.counters().datagrams_in > received);
+    assert!(world.end(1).transport.is_dialing(&id(2)));
+}
+
+#[test]
+fn request_survives_a_handshake_that_stalled_before_it_was_sent() {
+    let mut world = World::new(2);
+    stall_dial(&mut world);
+
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![]));
+    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![]));
+}
+
+#[test]
+fn request_fails_if_a_second_handshake_stalls_too() {
+    let mut world = World::new(2);
+    stall_dial(&mut world);
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+
+    world.until(|world| world.end(1).transport.counters().dials == 2);
+    stall_dial(&mut world);
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Unreachable));
+    assert_eq!(world.end(1).transport.counters().dials, 2);
+}
+
 #[test]
 fn dial_falls_back_to_next_address() {
     let mut world = World::new(2);
