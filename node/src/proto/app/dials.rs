@@ -29,7 +29,7 @@ pub(crate) struct Waiters {
     pub(super) streams: BTreeSet<StreamId>,
     /// Addresses left to try, or `None` if no lookup was needed because a link already existed.
     addrs: Option<VecDeque<SocketAddr>>,
-    /// Whether the waiters have already started over after a stalled handshake.
+    /// Whether a handshake has timed out after the member had responded to it.
     has_stalled: bool,
 }
 
@@ -161,7 +161,8 @@ impl Dials {
             return None;
         }
 
-        if self.unreachable.len() < UNREACHABLE_MEMBERS_MAX {
+        // A member that has responded may accept the very next dial.
+        if !waiting.has_stalled && self.unreachable.len() < UNREACHABLE_MEMBERS_MAX {
             self.unreachable.insert(to, now.mono + REDIAL_BACKOFF);
         }
         self.waiting.remove(&to)
@@ -239,17 +240,18 @@ impl Dials {
         }
     }
 
-    /// Makes the waiters for a member start over after a stalled handshake. The member has responded,
+    /// Adds the address of a stalled handshake to those left to try. The member has responded there,
     /// so only that connection may have died, perhaps long before the waiters arrived.
     ///
-    /// This happens once, so that a member that stalls every handshake is still reported unreachable.
-    pub(super) fn on_stalled(&mut self, to: &MemberId) {
-        if let Some(waiting) = self.waiting.get_mut(to)
+    /// This happens once, so that the waiters fail if every handshake stalls.
+    pub(super) fn on_stalled(&mut self, to: &MemberId, addr: SocketAddr) {
+        let Some(waiting) = self.waiting.get_mut(to) else { return };
+        if let Some(addrs) = &mut waiting.addrs
             && !waiting.has_stalled
         {
-            waiting.has_stalled = true;
-            waiting.addrs = None;
+            addrs.push_back(addr);
         }
+        waiting.has_stalled = true;
     }
 
     /// Clears a member's redial backoff, because it has turned out to be reachable.

@@ -249,15 +249,36 @@ fn request_survives_a_handshake_that_stalled_before_it_was_sent() {
 }
 
 #[test]
-fn request_fails_if_a_second_handshake_stalls_too() {
+fn second_stalled_handshake_fails_the_request_but_not_the_next_one() {
     let mut world = World::new(2);
     stall_dial(&mut world);
     let request = send_request(&mut world, 1, 2, b"?", LONG);
 
     world.until(|world| world.end(1).transport.counters().dials == 2);
     stall_dial(&mut world);
-    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Unreachable));
+    world.until(|world| !results(world, 1, request).is_empty());
+    assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
     assert_eq!(world.end(1).transport.counters().dials, 2);
+
+    send_request(&mut world, 1, 2, b"?", LONG);
+    wait_for_request(&mut world, 2);
+}
+
+#[test]
+fn other_addresses_are_tried_before_a_stalled_one_is_dialled_again() {
+    let mut world = World::new(3);
+    world.end(1).view.stale = vec![addr(3)];
+    let start = world.now;
+    // The host at the first address responds with a Retry packet, and then ignores the handshake.
+    world.require_validation(3);
+
+    send_request(&mut world, 1, 2, b"?", LONG);
+    world.until(|world| world.end(3).transport.counters().retries == 1);
+    world.deaf.insert(3);
+
+    wait_for_request(&mut world, 2);
+    let elapsed = world.now.since(start);
+    assert!((HANDSHAKE_TIMEOUT..HANDSHAKE_TIMEOUT * 2).contains(&elapsed), "{elapsed:?}");
 }
 
 #[test]

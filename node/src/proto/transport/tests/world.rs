@@ -218,6 +218,12 @@ impl World {
         self.end(from).transport.dial(now, id(to), addr(to));
     }
 
+    /// Makes member `n` respond to new handshakes with a Retry packet.
+    pub(crate) fn require_validation(&mut self, n: u8) {
+        let now = self.now;
+        self.end(n).transport.acceptor().require_validation(now);
+    }
+
     pub(crate) fn frame(&mut self, from: u8, to: u8, lane: Lane, bytes: &[u8]) {
         let now = self.at();
         assert!(self.end(from).transport.send_frame(now, id(to), lane, bytes), "link should be up");
