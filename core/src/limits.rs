@@ -149,9 +149,14 @@ pub(crate) const ANSWER_BATCH_WINDOW: Duration = Duration::from_millis(10);
 /// Age up to which a run that began after the observer's is listed without a test (R30).
 pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 
-/// Number of consecutive answers that a member needs in order to return in the same run (R31). At
-/// 80 % packet loss, this happens in one test in 400,000.
-pub(crate) const RETURN_ANSWERS: u8 = 5;
+/// Number of consecutive answers with which a member returns in the same run (R31). At 80 % packet
+/// loss, this happens in one test in 400,000.
+pub(crate) const RETURN_STREAK: u8 = 5;
+
+/// Number of answers in one test with which a member returns even without a streak (R31). At 20 %
+/// packet loss, three tests in ten have no streak, but 99 % have this many answers. At 80 %, fewer
+/// than one in 10⁹ do.
+pub(crate) const RETURN_ANSWERS: u32 = 12;
 
 /// Interval between the retests of an unlisted member that is not skippable (R30). Each is one probe per
 /// route, about 100 B/s in all.

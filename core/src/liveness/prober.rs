@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     MemberId, Mono,
-    limits::{RETURN_ANSWERS, VOLLEY},
+    limits::{RETURN_ANSWERS, RETURN_STREAK, VOLLEY},
     params::Params,
     records::{accusation::Accusation, note::Note},
     util::rate_limit::{RateLimit, TokenBucket},
@@ -51,14 +51,15 @@ struct Test {
 }
 
 impl Test {
-    /// Returns `true` if `needed` consecutive rounds have been answered on `route`.
-    fn has_streak(&self, route: Route, needed: u8) -> bool {
+    /// Returns `true` if the answers on `route` show that it does not lose most packets (R31).
+    fn is_reliable(&self, route: Route) -> bool {
         let on_route = self.answered.iter().filter(|matched| matched.probe.route == route);
         let rounds = on_route.fold(0u64, |rounds, matched| rounds | (1 << matched.round));
 
         // Bit n remains set only if round n begins a streak.
-        let streaks = (0..needed).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift));
-        streaks != 0
+        let streaks =
+            (0..RETURN_STREAK).fold(u64::MAX, |streaks, shift| streaks & (rounds >> shift));
+        streaks != 0 || rounds.count_ones() >= RETURN_ANSWERS
     }
 }
 
@@ -83,7 +84,7 @@ impl Prober {
     /// waits until all its rounds are covered, so a budget delays a verdict but never weakens it.
     pub(super) fn ready_at(&self, is_decisive: bool, note: &Note, ctx: &Context<'_>) -> Mono {
         let params = ctx.members.params();
-        let needed = if is_decisive { ROUNDS } else { RETURN_ANSWERS.into() };
+        let needed = if is_decisive { ROUNDS } else { RETURN_STREAK.into() };
         let ready = self.rounds.ready_at(needed, limit(2, params));
 
         let has_validated_route = if is_decisive {
@@ -249,13 +250,13 @@ impl Prober {
         }
     }
 
-    /// Records a verified answer. Ends the test and returns `true` once `needed` consecutive rounds
-    /// have been answered on one route.
-    pub(super) fn on_answer(&mut self, matched: Matched, needed: u8) -> bool {
+    /// Records a verified answer. Ends the test and returns `true` if it has passed, which takes
+    /// more than one answer if the member `may_be_lossy`.
+    pub(super) fn on_answer(&mut self, matched: Matched, may_be_lossy: bool) -> bool {
         let Some(test) = &mut self.test else { return false };
         test.answered.push(matched);
 
-        let has_passed = test.has_streak(matched.probe.route, needed);
+        let has_passed = !may_be_lossy || test.is_reliable(matched.probe.route);
         if has_passed {
             self.test = None;
         }

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     MemberId, Mono,
     api::action::Notification,
-    limits::{DIRECT_RETEST_DELAY, FLAP_MEMORY, RETEST_DELAY, RETURN_ANSWERS},
+    limits::{DIRECT_RETEST_DELAY, FLAP_MEMORY, RETEST_DELAY},
     membership::Ix,
     params::Params,
     records::{accusation::Accusation, note::Note},
@@ -535,9 +535,9 @@ impl Subject {
                 self.on_contact(ctx.now.mono);
             }
             Answered::Test(matched) => {
-                let needed = if self.may_be_lossy() { RETURN_ANSWERS } else { 1 };
-                planted!(OneAnswerReturns => let needed = 1);
-                if self.prober.on_answer(matched, needed) {
+                let may_be_lossy = self.may_be_lossy();
+                planted!(OneAnswerReturns => let may_be_lossy = false);
+                if self.prober.on_answer(matched, may_be_lossy) {
                     mark!(R28Passed);
                     self.on_alive(ix, shared, ctx);
                 }

@@ -22,6 +22,8 @@ struct Observer {
     rng: Rng,
     ms: u64,
     silent: BTreeSet<MemberId>,
+    /// Which of its next probes member 1 answers, unless it is silent. The pattern repeats.
+    pattern: Vec<bool>,
     probes: usize,
 }
 
@@ -33,7 +35,17 @@ impl Observer {
         (0..MEMBERS).for_each(|member| out.link_up(id(member)));
         let mut rng = RngSeed([1; 32]).rng();
         let liveness = Liveness::new(members.params().audit_period(true), &mut rng, now(0));
-        Self { liveness, members, network, out, rng, ms: 0, silent: BTreeSet::new(), probes: 0 }
+        Self {
+            liveness,
+            members,
+            network,
+            out,
+            rng,
+            ms: 0,
+            silent: BTreeSet::new(),
+            pattern: alloc::vec![true],
+            probes: 0,
+        }
     }
 
     fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
@@ -71,7 +83,11 @@ impl Observer {
                 };
 
                 self.probes += 1;
-                if !self.silent.contains(&to) {
+                if to == id(1) {
+                    self.pattern.rotate_left(1);
+                }
+                let is_lost = self.silent.contains(&to) || (to == id(1) && !self.pattern[0]);
+                if !is_lost {
                     self.answer(to, &challenge.nonce);
                 }
             }
@@ -171,7 +187,7 @@ fn r28_decisive_test_sends_every_round_to_every_address() {
 
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
         prober.on_reached(probe.probe.route);
-        assert!(prober.on_answer(probe, 1));
+        assert!(prober.on_answer(probe, false));
     }
 }
 
@@ -252,4 +268,20 @@ fn r31_flapping_member_is_reported_and_returns_at_once() {
         observer.run(6);
         assert_eq!(observer.verdict(1), Verdict::Up);
     }
+}
+
+#[test]
+fn r31_member_returns_without_a_streak_if_it_answers_most_probes() {
+    let mut observer = Observer::new();
+    observer.accuse(1, 0);
+    observer.wait_for(1, |verdict| verdict == Verdict::Down);
+    observer.silent.clear();
+
+    observer.pattern = alloc::vec![true, false, false];
+    observer.run(60);
+    assert_eq!(observer.verdict(1), Verdict::Down);
+
+    // This is the share of probes that are answered at 20 % loss in each direction.
+    observer.pattern = alloc::vec![true, true, false];
+    observer.wait_for(1, |verdict| verdict == Verdict::Up);
 }
