@@ -53,7 +53,7 @@ pub enum CaError {
         "limit of {} invites reached, and each is kept for {} days after it expires: wait for that, \
          and create fewer invites with more uses",
         super::INVITES_MAX,
-        super::invites::INVITE_RETENTION.as_secs() / 86_400
+        super::INVITE_RETENTION.as_secs() / 86_400
     )]
     TooManyInvites,
     /// The CA has never issued a certificate to this member.

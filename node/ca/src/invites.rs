@@ -1,7 +1,7 @@
 //! Invite management. The CA stores only the hashes of invite secrets.
 
 use super::{
-    INVITES_MAX,
+    INVITE_RETENTION, INVITES_MAX,
     database::{Ca, INVITES, ISSUED, OPERATOR, log},
     error::{CaError, Refusal},
     revoke::is_revoked,
@@ -21,10 +21,6 @@ use ifrit_node::{
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
-
-/// Retention period for expired or used-up invites, so that errors can report why an invite was
-/// rejected.
-pub(crate) const INVITE_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
 

@@ -3,8 +3,7 @@ mod lifecycle;
 
 use super::*;
 use crate::{
-    CertificateState, Enrolled, INVITES_MAX, InviteState, Refusal, invite_id,
-    invites::INVITE_RETENTION,
+    CertificateState, Enrolled, INVITE_RETENTION, INVITES_MAX, InviteState, Refusal, invite_id,
 };
 use ifrit_client::store::{ROOT_FILE, load_root};
 use ifrit_core::{
