@@ -278,7 +278,8 @@ fn other_addresses_are_tried_before_a_stalled_one_is_dialled_again() {
 
     wait_for_request(&mut world, 2);
     let elapsed = world.now.since(start);
-    assert!((HANDSHAKE_TIMEOUT..HANDSHAKE_TIMEOUT * 2).contains(&elapsed), "{elapsed:?}");
+    let after_first_timeout = HANDSHAKE_TIMEOUT..HANDSHAKE_TIMEOUT + Duration::from_millis(200);
+    assert!(after_first_timeout.contains(&elapsed), "{elapsed:?}");
 }
 
 #[test]
