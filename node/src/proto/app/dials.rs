@@ -29,7 +29,7 @@ pub(crate) struct Waiters {
     pub(super) streams: BTreeSet<StreamId>,
     /// Addresses left to try, or `None` if no lookup was needed because a link already existed.
     addrs: Option<VecDeque<SocketAddr>>,
-    /// Whether a handshake has timed out after the member had responded to it.
+    /// Whether a handshake has timed out after a response, which need not be authentic.
     has_stalled: bool,
 }
 
@@ -161,7 +161,7 @@ impl Dials {
             return None;
         }
 
-        // A member that has responded may accept the very next dial.
+        // After a stall, the member may well be reachable, and the timeout has spaced the dials.
         if !waiting.has_stalled && self.unreachable.len() < UNREACHABLE_MEMBERS_MAX {
             self.unreachable.insert(to, now.mono + REDIAL_BACKOFF);
         }
@@ -240,7 +240,7 @@ impl Dials {
         }
     }
 
-    /// Adds the address of a stalled handshake to those left to try. The member has responded there,
+    /// Adds the address of a stalled handshake to those left to try. A host has responded there,
     /// so only that connection may have died, perhaps long before the waiters arrived.
     ///
     /// This happens once, so that the waiters fail if every handshake stalls.
