@@ -27,7 +27,7 @@ pub(crate) enum Waiter {
 pub(crate) struct Waiters {
     pub(super) requests: BTreeSet<RequestId>,
     pub(super) streams: BTreeSet<StreamId>,
-    /// Addresses left to try, or `None` if no lookup was needed because a link already existed.
+    /// Addresses left to try, or `None` if the next failure starts over with all of them.
     addrs: Option<VecDeque<SocketAddr>>,
     /// Whether a handshake has timed out after a response, which need not be authentic.
     has_stalled: bool,
@@ -237,6 +237,7 @@ impl Dials {
     pub(super) fn forget_addrs(&mut self, to: &MemberId) {
         if let Some(waiting) = self.waiting.get_mut(to) {
             waiting.addrs = None;
+            waiting.has_stalled = false;
         }
     }
 
@@ -254,9 +255,10 @@ impl Dials {
         waiting.has_stalled = true;
     }
 
-    /// Clears a member's redial backoff, because it has turned out to be reachable.
+    /// Forgets the earlier dials to a member, because it has turned out to be reachable.
     pub(super) fn set_reachable(&mut self, member: &MemberId) {
         self.unreachable.remove(member);
+        self.forget_addrs(member);
     }
 
     /// Returns the next waiter that may open a stream on the link to `to`.

@@ -339,7 +339,6 @@ impl<'a> Session<'a> {
     /// Forgets the failed dials to a member that is up, has restarted or has moved.
     pub(crate) fn on_member_changed(&mut self, member: MemberId) {
         self.io.dials.set_reachable(&member);
-        self.io.dials.forget_addrs(&member);
     }
 
     /// Dials a member again for the requests and streams that have not started, because the core
@@ -417,6 +416,9 @@ impl<'a> Session<'a> {
                 if !is_opened {
                     break;
                 }
+
+                // A handshake alone would not do: a peer that closes every link at once could
+                // then keep the waiters dialling forever.
                 io.dials.set_reachable(&to);
             }
         }

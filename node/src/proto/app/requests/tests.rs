@@ -412,6 +412,57 @@ fn unsent_requests_survive_link_loss() {
     assert!(lost > 0 && lost < total, "{lost} of {total} requests were in flight");
 }
 
+/// Sends more requests than a link carries at once, and returns the last one.
+fn queue_requests(world: &mut World) -> RequestId {
+    for _ in 0..REQUESTS_PER_PEER {
+        send_request(world, 1, 2, b"?", LONG * 10);
+    }
+    send_request(world, 1, 2, b"last", LONG * 10)
+}
+
+/// Closes the link once it is in use, and waits until member 1 has dialled again or given up.
+fn lose_link(world: &mut World, last: RequestId) {
+    wait_for_request(world, 2);
+    let dials = world.end(1).transport.counters().dials;
+
+    let now = world.at();
+    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
+    world.until(|world| {
+        world.end(1).transport.counters().dials > dials || !results(world, 1, last).is_empty()
+    });
+}
+
+/// Waits until the last queued request has arrived, and asserts that it has not failed instead.
+fn assert_arrives(world: &mut World, last: RequestId) {
+    world.until(|world| {
+        let has_arrived = received(world, 2).iter().any(|(_, _, body)| body == b"last");
+        has_arrived || !results(world, 1, last).is_empty()
+    });
+    assert_eq!(results(world, 1, last), []);
+}
+
+#[test]
+fn unsent_requests_survive_the_loss_of_the_link_dialled_for_them() {
+    let mut world = World::new(2);
+    let last = queue_requests(&mut world);
+
+    lose_link(&mut world, last);
+    assert_arrives(&mut world, last);
+}
+
+#[test]
+fn unsent_requests_survive_another_stalled_handshake_after_a_working_link() {
+    let mut world = World::new(2);
+    stall_dial(&mut world);
+    let last = queue_requests(&mut world);
+
+    lose_link(&mut world, last);
+    assert_eq!(results(&mut world, 1, last), []);
+
+    stall_dial(&mut world);
+    assert_arrives(&mut world, last);
+}
+
 #[test]
 fn urgent_frames_overtake_requests() {
     let mut world = World::pair();
