@@ -241,16 +241,16 @@ impl Dials {
         }
     }
 
-    /// Adds the address of a stalled handshake to those left to try. A host has responded there,
-    /// so only that connection may have died, perhaps long before the waiters arrived.
+    /// Gives all of a member's addresses another try after a stalled handshake. It may have begun
+    /// long before the waiters arrived, and at an address that the member has since left.
     ///
     /// This happens once, so that the waiters fail if every handshake stalls.
-    pub(super) fn on_stalled(&mut self, to: &MemberId, addr: SocketAddr) {
+    pub(super) fn on_stalled(&mut self, to: &MemberId, view: &dyn Directory) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
         if let Some(addrs) = &mut waiting.addrs
             && !waiting.has_stalled
         {
-            addrs.push_back(addr);
+            addrs.extend(view.addrs(to).unwrap_or_default());
         }
         waiting.has_stalled = true;
     }

@@ -444,7 +444,7 @@ impl<'a> Session<'a> {
                 self.open_ready();
                 self.parts.relay.flush_to(member, &mut self.io);
             }
-            LinkEvent::Stalled { member, addr } => io.dials.on_stalled(&member, addr),
+            LinkEvent::Stalled { member } => io.dials.on_stalled(&member, io.view),
             LinkEvent::Down { member } | LinkEvent::Retired { member, .. } => {
                 if let LinkEvent::Retired { link, .. } = *event {
                     parts.relay.on_link_lost(link, io);

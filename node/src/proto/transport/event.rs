@@ -19,7 +19,7 @@ pub(crate) enum LinkEvent {
     Dialing { member: MemberId },
     /// A dial to a member is timing out although it has had a response. [`LinkEvent::Down`] follows,
     /// unless there is another link.
-    Stalled { member: MemberId, addr: SocketAddr },
+    Stalled { member: MemberId },
     /// The link is gone, or the dial has failed.
     Down { member: MemberId },
     /// The address dialled with this token belongs to `member`, and a link to that member is up.

@@ -187,7 +187,7 @@ impl Transport {
                 if let Some(member) = link.target()
                     && link.has_received()
                 {
-                    self.events.push(LinkEvent::Stalled { member, addr: link.remote_addr() });
+                    self.events.push(LinkEvent::Stalled { member });
                 }
                 self.abort(slot, at, CloseReason::Timeout)
             }

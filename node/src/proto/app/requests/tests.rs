@@ -283,6 +283,20 @@ fn other_addresses_are_tried_before_a_stalled_one_is_dialled_again() {
 }
 
 #[test]
+fn request_survives_a_handshake_that_stalled_at_a_previous_address() {
+    let mut world = World::new(3);
+    world.require_validation(3);
+    let now = world.at();
+    world.end(1).transport.dial(now, id(2), addr(3));
+    world.until(|world| world.end(3).transport.counters().retries == 1);
+    world.deaf.insert(3);
+    world.until(|world| world.end(1).transport.counters().datagrams_in > 0);
+
+    let request = send_request(&mut world, 1, 2, b"last", LONG);
+    assert_arrives(&mut world, request);
+}
+
+#[test]
 fn dial_falls_back_to_next_address() {
     let mut world = World::new(2);
     world.end(1).view.stale = vec![addr(77)];
@@ -432,7 +446,7 @@ fn lose_link(world: &mut World, last: RequestId) {
     });
 }
 
-/// Waits until the last queued request has arrived, and asserts that it has not failed instead.
+/// Waits until the request with the body `last` has arrived, and asserts that it has not failed instead.
 fn assert_arrives(world: &mut World, last: RequestId) {
     world.until(|world| {
         let has_arrived = received(world, 2).iter().any(|(_, _, body)| body == b"last");
