@@ -154,8 +154,8 @@ pub const YOUNG_RUN: Duration = Duration::from_secs(60);
 pub(crate) const RETURN_STREAK: u8 = 5;
 
 /// Number of answers in one test with which a member returns even without a streak (R31). At 20 %
-/// packet loss in each direction, three tests in ten have no streak, but 99 % have this many
-/// answers. At 80 % in each direction, fewer than one in 10⁹ do.
+/// packet loss in each direction, 30 % of tests with 28 rounds have no streak, but 99 % have this
+/// many answers. At 80 % in each direction, fewer than one in 10⁹ do.
 pub(crate) const RETURN_ANSWERS: u32 = 12;
 
 /// Interval between the retests of an unlisted member that is not skippable (R30). Each is one probe per
