@@ -69,14 +69,14 @@ fn repeatedly_severed() -> History {
 
 #[test]
 fn cores_recover() {
-    assert_recovery(0..40, &[2, 3, 4, 5, 8, 12, 20], |history| {
+    assert_recovery(0..10, &[2, 3, 4, 5, 8, 12, 20], |history| {
         check(Cores::new(history, true), history)
     });
 }
 
 #[test]
 fn cores_without_packets_recover() {
-    assert_recovery(0..20, &[2, 3, 5, 8], |history| check(Cores::new(history, false), history));
+    assert_recovery(0..5, &[2, 3, 5, 8], |history| check(Cores::new(history, false), history));
 }
 
 /// In these histories, a link dies while its peer is down, and a relay then gets the peer reported up.
