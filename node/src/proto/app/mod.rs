@@ -417,8 +417,8 @@ impl<'a> Session<'a> {
                     break;
                 }
 
-                // A handshake alone would not do: a peer that closes every link at once could
-                // then keep the waiters dialling forever.
+                // Only a served waiter counts as progress. If a new link did, a peer that closes
+                // each link at once could keep the waiters dialling until they time out.
                 io.dials.set_reachable(&to);
             }
         }
