@@ -234,7 +234,7 @@ impl Dials {
     }
 
     /// Makes the waiters for a member start over with its current addresses.
-    pub(super) fn forget_addrs(&mut self, to: &MemberId) {
+    pub(super) fn start_over(&mut self, to: &MemberId) {
         if let Some(waiting) = self.waiting.get_mut(to) {
             waiting.addrs = None;
             waiting.has_stalled = false;
@@ -258,7 +258,7 @@ impl Dials {
     /// Forgets the earlier dials to a member, because it has turned out to be reachable.
     pub(super) fn set_reachable(&mut self, member: &MemberId) {
         self.unreachable.remove(member);
-        self.forget_addrs(member);
+        self.start_over(member);
     }
 
     /// Returns the next waiter that may open a stream on the link to `to`.

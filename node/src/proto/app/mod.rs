@@ -344,7 +344,7 @@ impl<'a> Session<'a> {
     /// Dials a member again for the requests and streams that have not started, because the core
     /// has closed the link or cancelled the dial that they were waiting for.
     pub(crate) fn on_disconnected(&mut self, member: MemberId) {
-        self.io.dials.forget_addrs(&member);
+        self.io.dials.start_over(&member);
         self.on_link_event(&LinkEvent::Down { member });
     }
 
