@@ -244,7 +244,8 @@ impl Dials {
     /// Gives all of a member's addresses another try after a stalled handshake. It may have begun
     /// long before the waiters arrived, and at an address that the member has since left.
     ///
-    /// This happens once, so that the waiters fail if every handshake stalls.
+    /// This happens only once until the waiters start over, so that they fail if every handshake
+    /// stalls.
     pub(super) fn on_stalled(&mut self, to: &MemberId, view: &dyn Directory) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
         if let Some(addrs) = &mut waiting.addrs
