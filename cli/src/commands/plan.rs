@@ -278,7 +278,7 @@ impl Plan {
             parts.push(self.tolerance_table(&smaller_sizes));
         }
 
-        let accuracy = "No number of Byzantine members can hide a crash (completeness), or remove a correct member \
+        let accuracy = "No number of Byzantine members can hide a crash (completeness), or get a correct member reported down \
                         (accuracy) if round trips stay within the ping timeout and loss within 20 %. More than \
                         the limits above can delay a detection, and force members to keep rebutting.";
         parts.push(accuracy.to_owned());

@@ -199,9 +199,12 @@ pub(crate) struct AgentSettings {
     pub(crate) log_format: LogFormat,
     /// Record all input to a file, for `ifrit-sim replay`
     ///
-    /// Recordings of earlier runs become FILE.1, FILE.2 and so on, up to 1 GiB in total. They
-    /// contain the payloads of one-way messages, but not the private key. If the disk is full or
-    /// too slow, recording stops and the agent keeps running.
+    /// Recordings of earlier runs become FILE.1, FILE.2 and so on, up to 1 GiB in total. If the disk
+    /// is full or too slow, recording stops and the agent keeps running.
+    ///
+    /// Keep a recording secret. It has no private key, but contains the payloads of one-way messages.
+    /// Its holder can hide a crash from this agent until the recorded run ends, and can join an open
+    /// network.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 

@@ -10,10 +10,15 @@
 //! [`replay_with`] also shows each step, which a [`Decoder`] turns into text.
 //! `ifrit-sim replay FILE --timeline` is built on them.
 //!
+//! # Secrets
+//!
 //! A trace never contains the private key. It stores the signatures instead, which the replay
-//! verifies against the certificate's key and passes to the member. All other content comes from
-//! the member's peers and disk. The seed is not secret. **A trace contains the payload of
-//! every application message sent or received, and all values**, so protect it like that data.
+//! verifies against the certificate's key and passes to the member. **Keep it secret nonetheless:**
+//!
+//! - It contains the seed, which determines the nonces of the member's probes. Its holder can collect
+//!   answers in advance, and so hide a crash from the member until the recorded run ends.
+//! - It contains the root certificate, with which anyone can join an open network.
+//! - It contains the payload of every application message sent or received, and all values.
 //!
 //! # Format
 //!

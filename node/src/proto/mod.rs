@@ -179,6 +179,9 @@ impl Node {
     /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
     /// 4 MiB accumulate, the recording ends with a gap.
     ///
+    /// **Keep the recording secret.** Its holder can hide a crash from this member until the run ends,
+    /// and can join an open network.
+    ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
     pub fn recorded(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {

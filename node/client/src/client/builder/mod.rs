@@ -265,6 +265,9 @@ impl<R: Runtime> Builder<R> {
     /// replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates,
     /// addresses, tags, values and **the payloads of one-way messages**, but no private key.
     ///
+    /// **Keep the file secret.** Its holder can hide a crash from this member until the recorded run
+    /// ends, and can join an open network.
+    ///
     /// Each run has its own file. The traces of earlier runs are renamed to `PATH.1`, `PATH.2` and
     /// so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. A replay needs
     /// the start of its run, so a recording that fills half of that limit stops.
