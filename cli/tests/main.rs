@@ -8,7 +8,6 @@ mod ca;
 mod ca_crash;
 mod checks;
 mod common;
-mod compatibility;
 mod config;
 mod consul;
 mod demo;

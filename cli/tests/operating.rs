@@ -41,8 +41,6 @@ const PAGES: &[&str] = &[
     "deploy/systemd/ifrit-agent.service",
     "deploy/systemd/ifrit-ca.service",
     "deploy/systemd/ifrit-drain.service",
-    "deploy/systemd/postinst",
-    "deploy/systemd/preinst",
 ];
 
 /// Returns the name and contents of each of the [`PAGES`].

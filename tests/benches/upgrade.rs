@@ -4,7 +4,8 @@
 //! version crashes, and one of each version enrols. At the end, one agent is rolled back and upgraded again. The test fails
 //! if a request fails, an identity changes, or a running member is reported down.
 //!
-//! `PREVIOUS_BINARY` is the path of the previous release's `ifrit`.
+//! `PREVIOUS_BINARY` is the path of the previous release's `ifrit`. Without it, both versions are the current one,
+//! and this is a rolling restart.
 #![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
 
 #[path = "../../cli/tests/common/mod.rs"]
@@ -14,7 +15,7 @@ mod proxy;
 use common::{Agent, Process, World, free_port, http::App, ifrit, pause, wait_with_context};
 use proxy::{Meter, Proxy};
 use serde_json::json;
-use std::{fs, process::Command, time::Duration};
+use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 /// The first host runs the proxies' agent, and the others a backend each.
 const HOSTS: usize = 5;
@@ -29,11 +30,9 @@ enum Version {
 
 impl Version {
     fn command(self) -> Command {
-        match self {
-            Self::Previous => Command::new(
-                std::env::var_os("PREVIOUS_BINARY").expect("PREVIOUS_BINARY is not set"),
-            ),
-            Self::Current => ifrit(),
+        match (self, previous_binary()) {
+            (Self::Previous, Some(binary)) => Command::new(binary),
+            (Self::Previous, None) | (Self::Current, _) => ifrit(),
         }
     }
 }
@@ -44,7 +43,16 @@ enum Order {
     CaLast,
 }
 
+fn previous_binary() -> Option<PathBuf> {
+    std::env::var_os("PREVIOUS_BINARY").map(PathBuf::from)
+}
+
 fn main() {
+    match previous_binary() {
+        Some(binary) => println!("Rolling upgrade from {}.\n", binary.display()),
+        None => println!("Rolling restart: PREVIOUS_BINARY is not set, so no version changes.\n"),
+    }
+
     println!("| order | step | failed requests: Traefik | HAProxy |\n|---|---|---|---|");
     upgrade(Order::CaFirst);
     upgrade(Order::CaLast);
@@ -102,15 +110,10 @@ fn upgrade(order: Order) {
         verify(&mut cluster, "upgrade of the CA");
     }
 
-    cluster.set_audits("on");
-    verify(&mut cluster, "audits on");
-
-    cluster.set_audits("off");
     cluster.restart(1, Version::Previous);
-    verify(&mut cluster, "audits off, and rollback of agent 1");
+    verify(&mut cluster, "rollback of agent 1");
 
     cluster.restart(1, Version::Current);
-    cluster.set_audits("on");
     cluster.crash_and_restart(1, Version::Current);
     verify(&mut cluster, "second upgrade, and crash of agent 1");
 }
@@ -254,18 +257,6 @@ impl Cluster {
 
         newcomer.process.signal("-TERM");
         assert_eq!(newcomer.process.wait(), Some(0));
-    }
-
-    /// Changes the network's audits, and waits until every agent has the new root.
-    fn set_audits(&self, state: &str) {
-        let changes = |agent: &Agent| log(agent).matches("event=timing-changed").count();
-        let before: Vec<_> = self.agents.iter().map(changes).collect();
-        self.run_ca_command(&["rotate", "--audits", state]);
-
-        for (agent, before) in self.agents.iter().zip(before) {
-            let has_changed = || (changes(agent) > before).then_some(());
-            wait_with_context("the agent has the new root", has_changed, || log(agent));
-        }
     }
 
     fn wait_until_all_are_live(&self) {

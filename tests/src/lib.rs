@@ -6,7 +6,6 @@
 //!   golden        a transcript of a small network for each rule; see tests/golden/*.txt
 //!   vectors       byte-exact test vectors for CA-issued certificates
 //!   attacks       hostile input to one core
-//!   compatibility the files and wire examples of earlier releases (COMPATIBILITY.md)
 //!   docs          documentation checks: the README example, links, tests named in the rule table
 //!   lint          import cycles, and the dependencies allowed in each crate; not run by default
 //! ```

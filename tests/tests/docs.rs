@@ -69,7 +69,7 @@ fn documentation_links_resolve() {
 
 /// Parses the examples in core/WIRE.md or in the decoder's output into their names and
 /// whitespace-separated fields.
-pub(crate) fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
+fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks = page
         .split("```vector ")
         .skip(1)

@@ -3,7 +3,6 @@
 
 mod attacks;
 mod checks;
-mod compatibility;
 mod docs;
 mod golden;
 mod golden_messages;

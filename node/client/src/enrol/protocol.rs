@@ -169,9 +169,9 @@ mod tests {
         }
     }
 
-    /// Never edit these messages: see COMPATIBILITY.md.
+    /// Members and the CA are upgraded separately, so these keys must keep their names.
     #[test]
-    fn messages_of_version_0_1_0_are_understood() {
+    fn messages_keep_their_keys() {
         assert_eq!(
             [ENROL_PATH, RENEW_PATH, CHECK_IN_PATH, RETURN_PATH],
             ["/v1/enrol", "/v1/renew", "/v1/call", "/v1/revocations"]
