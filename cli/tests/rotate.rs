@@ -47,7 +47,7 @@ fn r14_root_can_be_rotated_without_downtime() {
     world
         .run(&rings)
         .expect_code(2)
-        .expect_stderr(&["only --patience, --preset and --audits can change", "ifrit ca init"]);
+        .expect_stderr(&["only --patience and --preset can change", "ifrit ca init"]);
     // Agents renew in the first half of the overlap period. The second half leaves time for the
     // rest of the test on a busy machine.
     let output = world.ok(&[

@@ -59,8 +59,8 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
         (Ca::with_short_certificates(&world, "ca"), start_issuer(&world, current.clone()));
     let init =
         ["ca", "init", "--if-missing", "--dir", &ca.dir, "--lease", "32s", "--preset", "local"];
-    // A network from version 0.2.0 has no audits.
-    world.ok(&["ca", "rotate", "--dir", &ca.dir, "--audits", "off"]);
+    // What `ca rotate` has changed does not count as another parameter.
+    world.ok(&["ca", "rotate", "--dir", &ca.dir, "--patience", "1500ms"]);
     world.ok(&[&init[..], &["--members", "8"]].concat());
     world.run(&init).expect_code(2).expect_stderr(&["other parameters"]);
     let rule = format!(

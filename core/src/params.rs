@@ -51,9 +51,6 @@ pub struct NetworkParams {
     /// Traffic in bytes per second that all tolerated attackers combined may cause at each member by
     /// changing their values (R21). It determines how often every member may change its own.
     pub values_rate: u32,
-    /// Whether members audit each other and raise alarms (R35, R36). Networks that were created by
-    /// version 0.2.0 do not, until their CA enables it, because members of that version do not relay.
-    pub audits: bool,
 }
 
 /// A change to the parameters of a running network (R14). `None` keeps the current value.
@@ -63,8 +60,6 @@ pub struct ParamsChange {
     pub preset: Option<Preset>,
     /// The new patience.
     pub patience: Option<Duration>,
-    /// Whether members [audit](NetworkParams::audits) each other.
-    pub audits: Option<bool>,
 }
 
 /// Error returned for invalid network parameters.
@@ -129,8 +124,6 @@ pub struct NetworkSpec {
     /// The [value budget](NetworkParams::values_rate), in bytes per second. Members of version 0.2.0
     /// refuse a root with any other than the default, [`VALUES_RATE`].
     pub values_rate: u32,
-    /// Whether members [audit](NetworkParams::audits) each other. Defaults to `true`.
-    pub audits: bool,
 }
 
 impl Default for NetworkSpec {
@@ -144,7 +137,6 @@ impl Default for NetworkSpec {
             patience: None,
             lease: None,
             values_rate: VALUES_RATE,
-            audits: true,
         }
     }
 }
@@ -184,7 +176,6 @@ impl NetworkParams {
             lease_s: u32::try_from(lease_s).unwrap_or(u32::MAX),
             max_clock_skew_s: MAX_CLOCK_SKEW_S.min(skew_limit_s),
             values_rate: spec.values_rate,
-            audits: spec.audits,
         };
         params.check()?;
         Ok(params)
@@ -220,8 +211,8 @@ impl NetworkParams {
     /// be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
-        let Self { patience_ms, preset, audits, .. } = *self;
-        *self == Self { patience_ms, preset, audits, ..*former }
+        let Self { patience_ms, preset, .. } = *self;
+        *self == Self { patience_ms, preset, ..*former }
     }
 
     /// Returns these parameters after `change`.
@@ -235,7 +226,6 @@ impl NetworkParams {
 
         self.preset = new_preset.unwrap_or(self.preset);
         self.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
-        self.audits = change.audits.unwrap_or(self.audits);
 
         self.check()?;
         Ok(self)
@@ -538,8 +528,6 @@ pub struct Params {
     pub lease: Duration,
     /// The [value budget](NetworkParams::values_rate), in bytes per second (R21).
     pub values_rate: u32,
-    /// Whether members audit each other and raise alarms (R35, R36).
-    pub audits: bool,
     /// Maximum clock skew between correct members (R9).
     pub max_clock_skew: Duration,
     /// Interval between pings to a member across all its monitors, 1/R (R5).
@@ -597,7 +585,6 @@ impl Params {
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
             values_rate: network.values_rate,
-            audits: network.audits,
             max_clock_skew: network.max_clock_skew(),
             ping_period,
             ping_timeout: times.ping_timeout,

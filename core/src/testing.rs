@@ -3,7 +3,7 @@
 use crate::{
     MemberId, NetworkId,
     api::config::LocalIdentity,
-    certificate::{AUDITS_OID, PARAMS_OID, Root, member_uri, open_signer, profile},
+    certificate::{PARAMS_OID, Root, member_uri, open_signer, profile},
     crypto::{P256Signer, P256Verifier, Signer},
     params::{NetworkParams, NetworkSpec, ParamsError},
 };
@@ -39,15 +39,11 @@ impl TestNetwork {
     /// Returns the root certificate.
     pub fn root(&self) -> Root {
         let params = ObjectIdentifier::from_arcs(PARAMS_OID).expect("the OID is valid");
-        let mut extensions = alloc::vec![
+        let extensions = [
             extension(profile::BASIC_CONSTRAINTS, true, profile::IS_CA),
             extension(profile::KEY_USAGE, true, profile::SIGNS_CERTIFICATES),
             extension(params, false, &der(Tag::OctetString, &[&self.0.encode()])),
         ];
-        if self.0.audits {
-            let audits = ObjectIdentifier::from_arcs(AUDITS_OID).expect("the OID is valid");
-            extensions.push(extension(audits, false, &der(Tag::OctetString, &[])));
-        }
 
         let root = certificate(NAME, &key(CA), &extensions.concat());
         Root::parse(&root, &P256Verifier).expect("the root conforms to the profile")

@@ -26,6 +26,7 @@ struct SpinDetector {
 }
 
 fn spawn_spin_detector(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
+    assert!(init.has_audits, "this spawn function cannot turn audits off");
     let now = init.now.mono;
     let member =
         Protocol::new(init.config, init.identity, init.stored, init.seed, init.now).unwrap();

@@ -244,7 +244,7 @@ fn main() {
 
     let mut setup = shipped::setup(number(1, 100), number(2, 1) as u64);
     setup.spec.rings = setting("RINGS").or(setup.spec.rings);
-    setup.spec.audits = env::var_os("NO_AUDITS").is_none();
+    setup.has_audits = env::var_os("NO_AUDITS").is_none();
     setup.has_packets = env::var_os("NO_PACKETS").is_none();
     if env::var_os("QUIC").is_some() {
         setup = setup.quic();

@@ -39,7 +39,7 @@ fn issued_certificates_match_vectors() {
     let ca = Authority::create(
         signer(1),
         NetworkId([3; 32]),
-        &NetworkSpec { epsilon_ppm: 1_000, audits: false, ..NetworkSpec::default() },
+        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
         START,
         END,
     )

@@ -47,19 +47,6 @@ impl From<Preset> for ifrit_core::params::Preset {
     }
 }
 
-/// The value of an option that is on or off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Switch {
-    On,
-    Off,
-}
-
-impl Switch {
-    pub(crate) fn is_on(self) -> bool {
-        self == Self::On
-    }
-}
-
 /// A fraction in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ppm(pub(crate) u32);

@@ -103,16 +103,6 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             text: format!("{} B/s", network.values_rate),
             description: "budget for value changes; `ifrit plan` shows its effect",
         },
-        Derived {
-            key: "audits",
-            value: json!(network.audits),
-            text: if network.audits { "on" } else { "off" }.to_owned(),
-            description: if network.audits {
-                "members audit each other, so attackers cannot hide a crash"
-            } else {
-                "enable them with `ifrit ca rotate --dir CA_DIR --audits on` once no member runs version 0.2.0"
-            },
-        },
         time(
             "max_clock_skew_ms",
             Duration::from_secs(network.max_clock_skew_s.into()),

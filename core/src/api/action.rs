@@ -211,8 +211,8 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A live member does not answer the local member's probes directly, but through a relay (R37), or not at
-    /// all during an upgrade from version 0.2.0. It is outside the accuracy guarantee, and messages to it may fail.
+    /// A live member does not answer the local member's probes directly, but through a relay (R37). It is
+    /// outside the accuracy guarantee, and messages to it may fail.
     Unreachable {
         /// The member.
         member: MemberId,
@@ -256,7 +256,7 @@ pub enum Notification {
         until: Wall,
     },
     /// The CA has reissued the root ([`View::root`](crate::protocol::view::View::root)) to change
-    /// the patience, the preset or the audits. Certificates are unaffected.
+    /// the patience or the preset. Certificates are unaffected.
     TimingChanged,
     /// The addresses, tags or grant of a live member, possibly the local one, have changed.
     Updated {

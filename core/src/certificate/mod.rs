@@ -15,7 +15,6 @@
 //! | extended key usage | absent | absent, or server and client authentication |
 //! | subject alternative name | absent | one URI, `ifrit://NETWORK/ID` |
 //! | [`PARAMS_OID`] | the [`NetworkParams`] | ignored |
-//! | [`AUDITS_OID`] | optional, not critical: enables audits | ignored |
 //! | [`GRANT_OID`] | ignored | optional, not critical: the [`Grant`] |
 //! | any other critical extension | rejected as a later version | rejected |
 //!
@@ -41,7 +40,7 @@ use profile::Envelope;
 
 pub use grant::{GRANT_OID, Grant, GrantError, is_member_name, is_role};
 pub use open::{OPEN_SERIAL, open_id, open_signer};
-pub use params::{AUDITS_OID, PARAMS_OID};
+pub use params::PARAMS_OID;
 pub use succession::FormerRoot;
 
 /// The CA's certificate, which defines the network.

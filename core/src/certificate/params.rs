@@ -11,15 +11,10 @@ use alloc::vec::Vec;
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
-/// OID of the extension whose presence enables [audits](NetworkParams::audits): 2.25.N, where N is
-/// `Ifra` in ASCII. It is separate and not critical, so that version 0.2.0 ignores it.
-pub const AUDITS_OID: [u32; 3] = [2, 25, 0x4966_7261];
-
 const VERSION: u8 = 2;
 
 impl NetworkParams {
-    /// Encodes the parameters for the root's extension, as specified in WIRE.md. This omits
-    /// [`audits`](Self::audits), which has [its own extension](AUDITS_OID).
+    /// Encodes the parameters for the root's extension, as specified in WIRE.md.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut put = |field: &[u8]| bytes.extend_from_slice(field);
@@ -42,8 +37,8 @@ impl NetworkParams {
         bytes
     }
 
-    /// Decodes the output of [`NetworkParams::encode`], with audits disabled. Returns `None` if the
-    /// input is malformed or [`NetworkParams::check`] fails.
+    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or
+    /// [`NetworkParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -61,7 +56,6 @@ impl NetworkParams {
             lease_s: read_u32(&mut reader)?,
             max_clock_skew_s: read_u32(&mut reader)?,
             values_rate: decode_values_rate(reader.rest())?,
-            audits: false,
         };
         params.check().is_ok().then_some(params)
     }

@@ -1,6 +1,6 @@
 //! Field-by-field validation of the certificate profile.
 
-use super::{AUDITS_OID, CertificateError, GRANT_OID, PARAMS_OID, Root};
+use super::{CertificateError, GRANT_OID, PARAMS_OID, Root};
 use crate::{
     MemberId, Wall,
     crypto::{PublicKey, Signature},
@@ -141,7 +141,6 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     let mut is_ca = false;
     let mut signs_certificates = false;
     let mut params = None;
-    let mut audits = false;
     for extension in tbs.extensions() {
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
@@ -151,7 +150,6 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
                 return Err(Profile("root has a member-only extension"));
             }
             oid if oid.arcs().eq(PARAMS_OID) => params = Some(network_params(value)?),
-            oid if oid.arcs().eq(AUDITS_OID) => audits = true,
             _ => reject_if_critical(extension)?,
         }
     }
@@ -162,7 +160,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     let (not_before, not_after) = tbs.dates()?;
     let params = params.ok_or(Profile("root has no network parameters"))?;
     Ok(RootFields {
-        params: NetworkParams { audits, ..params },
+        params,
         validity: tbs.validity()?.into(),
         generation: tbs.serial(),
         key: tbs.key()?,

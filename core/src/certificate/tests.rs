@@ -80,7 +80,7 @@ const ID: MemberId = MemberId([9; 32]);
 fn network_params() -> NetworkParams {
     NetworkParams::new(
         NetworkId([1; 32]),
-        &NetworkSpec { epsilon_ppm: 1_000, audits: false, ..NetworkSpec::default() },
+        &NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() },
     )
     .expect("default spec is valid")
 }
@@ -688,7 +688,7 @@ proptest! {
             id: NetworkId(bytes), rings, members, byzantine_ppm, epsilon_ppm,
             preset: [Preset::Lan, Preset::Wan, Preset::Local][preset],
             patience_ms: numbers[0] % 40_000, lease_s: numbers[1], max_clock_skew_s: numbers[2],
-            values_rate: 1_999 + numbers[1] % 4, audits: false,
+            values_rate: 1_999 + numbers[1] % 4,
         };
         let decoded = NetworkParams::decode(&params.encode());
         prop_assert_eq!(decoded, params.check().is_ok().then_some(params));

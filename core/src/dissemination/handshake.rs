@@ -70,11 +70,6 @@ impl Handshakes {
         self.peers.get(peer)?.minor
     }
 
-    /// Returns `true` if a linked peer says that it runs version 0.2.0.
-    pub(crate) fn has_legacy_peer(&self) -> bool {
-        self.peers.values().any(|peer| peer.minor == Some(0))
-    }
-
     pub(crate) fn on_renewed(&mut self) {
         self.is_renewed = true;
     }

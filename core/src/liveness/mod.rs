@@ -86,8 +86,6 @@ pub(crate) struct Context<'a> {
     pub(crate) has_packets: bool,
     /// Whether the observer checks members without an accusation (R35).
     pub(crate) is_auditing: bool,
-    /// Whether the network has no audits yet, and a peer runs version 0.2.0.
-    pub(crate) is_upgrading: bool,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,

@@ -75,8 +75,6 @@ pub(super) struct Subject {
     retest_probes: Vec<Probe>,
     /// Whether the member was skippable at its last review while unlisted.
     is_skippable: bool,
-    /// Time since which the member has been silent without becoming skippable.
-    silent_since: Option<Mono>,
 
     /// Time at which the member last returned after being down in its current run (R31).
     returned: Option<Mono>,
@@ -102,7 +100,6 @@ impl Subject {
             retest_at: None,
             retest_probes: Vec::new(),
             is_skippable: false,
-            silent_since: None,
             returned: None,
             is_accused: false,
             is_relayed: false,
@@ -265,7 +262,6 @@ impl Subject {
             self.list(note, shared, now);
         } else if is_newer || !was_running {
             self.test_at = Some(now);
-            self.silent_since.get_or_insert(now);
         }
     }
 
@@ -332,10 +328,12 @@ impl Subject {
         let was_skippable = self.is_skippable;
         self.is_skippable = ctx.members.is_skippable(ix);
 
+        // Healing makes a skippable member sign a note, so it needs no retests.
         if self.is_skippable {
-            // Healing makes it sign a note, so it needs no retests.
-            self.silent_since = None;
-        } else if was_skippable && self.next_test_step().is_none() {
+            return;
+        }
+
+        if was_skippable && self.next_test_step().is_none() {
             // Its accusations have lost their support, as when a partition heals, so no note will
             // come.
             self.retest_at = Some(now);
@@ -440,7 +438,7 @@ impl Subject {
     }
 
     /// Sends an unlisted member one probe per route, because nothing else may tell of its return (R30).
-    fn retest(&mut self, ix: Ix, shared: &mut Shared, ctx: &mut Context<'_>) {
+    fn retest(&mut self, ix: Ix, shared: &Shared, ctx: &mut Context<'_>) {
         let note = &ctx.members.peer(ix).note;
         let member = note.id();
         let now = ctx.now.mono;
@@ -448,12 +446,6 @@ impl Subject {
         self.retest_at = None;
         self.retest_probes = Vec::new();
         if ctx.members.is_skippable(ix) {
-            return;
-        }
-
-        if self.is_unreachable_without_relays(ix, ctx) {
-            shared.notify(Notification::Unreachable { member });
-            self.on_alive(ix, shared, ctx);
             return;
         }
 
@@ -484,19 +476,6 @@ impl Subject {
         self.retest_probes =
             routes.map(|route| Probe::send(&member, route, ANY_RUN, ctx)).collect();
         self.retest_at = Some(ctx.now.mono + DIRECT_RETEST_DELAY);
-    }
-
-    /// Returns `true` if the member is to be listed without an answer, during an upgrade from version 0.2.0.
-    /// Those peers do not relay, and the member's monitors would have accused it by now had it crashed.
-    fn is_unreachable_without_relays(&self, ix: Ix, ctx: &Context<'_>) -> bool {
-        let members = ctx.members;
-        let now = ctx.now.mono;
-        let is_overdue = |since| now.since(since) >= members.params().slow_detection();
-
-        ctx.is_upgrading
-            && self.silent_since.is_some_and(is_overdue)
-            && members.suspicion(ix).is_none()
-            && !self.prober.is_validated(&members.peer(ix).note)
     }
 
     // ---- answers and verdicts ----
@@ -580,7 +559,6 @@ impl Subject {
         self.retest_at = None;
         self.retest_probes = Vec::new();
         self.is_skippable = false;
-        self.silent_since = None;
 
         shared.notify(Notification::Up { member, epoch: note.epoch() });
         if self.has_restarted {

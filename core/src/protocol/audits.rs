@@ -11,11 +11,18 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Protocol {
-    /// Returns `true` if the network has audits, and this member has a view that they can correct.
-    /// Peers refuse an expired member, so it would miss those that only links or relays reach.
+    /// Turns audits and alarms off, **which voids completeness**. This is a test hook for the
+    /// simulator, because they would conceal faults in the rings. Call it before the first input.
+    #[doc(hidden)]
+    pub fn disable_audits(&mut self) {
+        self.has_audits = false;
+    }
+
+    /// Returns `true` if this member has a view that audits can correct. Peers refuse an expired
+    /// member, so it would miss those that only links or relays reach.
     pub(super) fn is_auditing(&self) -> bool {
         let is_accepted = !self.own.is_leaving() && !self.validity.is_expired();
-        self.membership.params().audits && self.has_view && is_accepted
+        self.has_audits && self.has_view && is_accepted
     }
 
     pub(super) fn next_audit(&self) -> Option<Mono> {

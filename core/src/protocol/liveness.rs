@@ -28,7 +28,6 @@ impl Protocol {
             network: &network,
             has_packets: self.has_packets,
             is_auditing: self.is_auditing(),
-            is_upgrading: !network.audits && self.handshakes.has_legacy_peer(),
             dialer: &mut self.dialer,
             out: &mut self.out,
             rng: &mut self.rng,

@@ -99,6 +99,8 @@ pub struct Protocol {
     responder: Responder,
     forwarder: Forwarder,
     has_packets: bool,
+    /// `true` except in simulations that test the rings alone.
+    has_audits: bool,
     /// Whether the application is told about other members, which it is from the join onwards.
     has_view: bool,
     own: LocalNote,
@@ -247,6 +249,7 @@ impl Protocol {
             responder: Responder::default(),
             forwarder: Forwarder::default(),
             has_packets,
+            has_audits: true,
             has_view: false,
             own,
             validity: Validity::Valid,

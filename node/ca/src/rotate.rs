@@ -116,7 +116,7 @@ impl Ca {
         Ok(Rotated { root, until, list })
     }
 
-    /// Changes the network's preset, patience or audits, and returns the revocation list that announces
+    /// Changes the network's preset or patience, and returns the revocation list that announces
     /// the change.
     ///
     /// The root is reissued with the same key, so certificates and invites stay valid, and this is
@@ -186,7 +186,5 @@ impl Ca {
 /// Describes the parameters that can change, for the audit log.
 fn describe(params: &NetworkParams) -> String {
     let NetworkParams { patience_ms, preset, .. } = params;
-    let audits = if params.audits { "on" } else { "off" };
-    format!("the patience is {patience_ms} ms, the preset is {preset:?}, and audits are {audits}")
-        .to_lowercase()
+    format!("the patience is {patience_ms} ms, and the preset is {preset:?}").to_lowercase()
 }

@@ -202,6 +202,12 @@ impl Node {
         })
     }
 
+    /// The simulator's test hook [`Protocol::disable_audits`].
+    #[doc(hidden)]
+    pub fn disable_audits(&mut self) {
+        self.protocol.disable_audits();
+    }
+
     /// Returns the recorder, if the run is being recorded.
     pub fn recorder(&mut self) -> Option<&mut Recorder> {
         self.recorder.as_deref_mut()

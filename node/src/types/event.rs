@@ -83,8 +83,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A live member does not answer this member's probes directly, but through a relay, or not at all
-    /// during an upgrade from version 0.2.0. Requests to it may fail.
+    /// A live member does not answer this member's probes directly, but through a relay. Requests
+    /// to it may fail.
     Unreachable {
         /// The member.
         member: Member,
@@ -151,12 +151,10 @@ pub enum Event {
         /// epoch.
         until_ms: u64,
     },
-    /// The CA has changed the network's patience, preset or audits.
+    /// The CA has changed the network's patience or preset.
     TimingChanged {
         /// The new patience in milliseconds.
         patience_ms: u32,
-        /// Whether members now audit each other (R35).
-        audits: bool,
     },
     /// The local member has been accused. It rebuts the accusation automatically.
     AccusedMyself {
@@ -475,7 +473,7 @@ impl Event {
             }
             Notification::TimingChanged => {
                 let params = &view.root().params;
-                Self::TimingChanged { patience_ms: params.patience_ms, audits: params.audits }
+                Self::TimingChanged { patience_ms: params.patience_ms }
             }
             Notification::AccusedMyself { accusation } => {
                 Self::AccusedMyself { evidence: Evidence::new(accusation, view) }
@@ -649,10 +647,9 @@ impl fmt::Display for Event {
             Self::ValuesChanged { member } => {
                 write!(f, "{} has published new values", name(member))
             }
-            Self::TimingChanged { patience_ms, audits } => write!(
+            Self::TimingChanged { patience_ms } => write!(
                 f,
-                "the network has a new root certificate with the same key; its patience is {patience_ms} ms, and audits are {}",
-                if *audits { "on" } else { "off" }
+                "the network has a new root certificate with the same key; its patience is {patience_ms} ms"
             ),
             Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
             Self::AccusedMyself { evidence } => {

@@ -161,11 +161,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>) -> bool {
             is_clear(&reachability.pings) || is_handed_over
         }
         Problem::NoLink => !is_blocked(&reachability),
-        // During an upgrade from 0.2.0, the member is listed without any answer.
-        Problem::Unreachable => {
-            let is_upgrading = !view.root().params.audits;
-            reachability.relay.is_none() && (!is_upgrading || reachability.heard > Some(open.since))
-        }
+        Problem::Unreachable => reachability.relay.is_none(),
         Problem::ValuesMissing => !view.has_overdue_values(&member),
         Problem::SeedsUnreachable => view.is_ready() || view.links().next().is_some(),
         Problem::NoContacts => view.live() > 1,

@@ -17,11 +17,11 @@ pub(super) struct AuditBound {
 impl Invariant for AuditBound {
     fn was_exercised(&self, snapshot: &Snapshot<'_>) -> bool {
         let mut crashes = snapshot.truth.facts.iter().filter_map(|fact| fact.crashed);
-        snapshot.params.audits && crashes.any(|at| snapshot.now().since(at) > bound(snapshot))
+        snapshot.world.has_audits() && crashes.any(|at| snapshot.now().since(at) > bound(snapshot))
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        if !snapshot.params.audits {
+        if !snapshot.world.has_audits() {
             return;
         }
 

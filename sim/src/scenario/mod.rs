@@ -258,7 +258,6 @@ impl Scenario {
             patience: params.patience,
             lease: params.lease,
             values_rate: default.values_rate,
-            audits: params.audits.unwrap_or(default.audits),
         }
     }
 
@@ -280,6 +279,7 @@ impl Scenario {
             // Members with TLS always use real signatures.
             crypto: if self.stack == Stack::Node { Crypto::Real } else { self.crypto },
             stack: self.stack,
+            has_audits: self.network_params.audits.unwrap_or(true),
             ..Setup::new(self.members, seed)
         }
     }

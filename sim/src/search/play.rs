@@ -663,7 +663,7 @@ fn converged_world(plan: &Plan, newcomers: usize, networks: &mut Networks) -> Wo
     }
 
     // Audits would conceal an attack on the rings' own bound.
-    setup.spec.audits = plan.world[plan::SEED] % 4 != 3;
+    setup.has_audits = plan.world[plan::SEED] % 4 != 3;
     // The last process is reserved for a twin.
     setup.newcomers = newcomers + 1;
     setup.disk = None;

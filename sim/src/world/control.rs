@@ -95,6 +95,7 @@ impl World {
             view,
             seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             now: clock.at(self.now()),
+            has_audits: self.setup.has_audits,
         }
     }
 
@@ -115,7 +116,11 @@ impl World {
         };
 
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
-        QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)
+        let mut quic = QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)?;
+        if !self.setup.has_audits {
+            quic.disable_audits();
+        }
+        Some(quic)
     }
 
     /// Terminates a process abruptly. Its disk is preserved.

@@ -113,6 +113,8 @@ pub struct Setup {
     pub has_packets: bool,
     /// Whether the links of bare cores time out after a minute of silence, as QUIC's do.
     pub has_idle_timeout: bool,
+    /// Whether members audit each other and raise alarms (R35, R36), as real members always do.
+    pub has_audits: bool,
 }
 
 impl Setup {
@@ -134,6 +136,7 @@ impl Setup {
             is_sharing: true,
             has_packets: true,
             has_idle_timeout: true,
+            has_audits: true,
         }
     }
 
@@ -152,7 +155,7 @@ impl Setup {
 
     /// Disables audits and alarms (R35, R36), which would conceal faults of the rings.
     pub fn without_audits(mut self) -> Self {
-        self.spec.audits = false;
+        self.has_audits = false;
         self
     }
 }
@@ -295,6 +298,11 @@ impl World {
             uptime: Uptime::default(),
             packets_sent: 0,
         });
+    }
+
+    /// Returns `false` if the setup has turned audits off.
+    pub fn has_audits(&self) -> bool {
+        self.setup.has_audits
     }
 
     /// Handles all events up to `at`, and advances the clock to `at`.

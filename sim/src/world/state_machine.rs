@@ -25,6 +25,8 @@ pub struct ProcessInit {
     pub seed: RngSeed,
     /// The current clock readings.
     pub now: Now,
+    /// The world's [`has_audits`](crate::Setup::has_audits).
+    pub has_audits: bool,
 }
 
 /// A state machine with the core's contract.
@@ -65,12 +67,16 @@ pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 /// # Panics
 /// Panics if the core rejects the generated configuration for any other reason.
 pub fn spawn_member(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
-    let ProcessInit { config, identity, stored, view, seed, now, .. } = init;
-    let member = Protocol::sharing(config, identity, stored, &view, seed, now);
-    match member {
-        Err(error) if is_refusal(&error) => None,
-        member => Some(Box::new(member.expect("simulated configuration is valid"))),
+    let ProcessInit { config, identity, stored, view, seed, now, has_audits, .. } = init;
+    let mut member = match Protocol::sharing(config, identity, stored, &view, seed, now) {
+        Err(error) if is_refusal(&error) => return None,
+        member => member.expect("simulated configuration is valid"),
+    };
+
+    if !has_audits {
+        member.disable_audits();
     }
+    Some(Box::new(member))
 }
 
 /// Returns `true` if a scenario can cause this error.

@@ -20,6 +20,7 @@ struct Recorded<const WAITING_MAX: usize> {
 pub(crate) fn recorded<const WAITING_MAX: usize>(
     init: ProcessInit,
 ) -> Option<Box<dyn StateMachine>> {
+    assert!(init.has_audits, "a recording cannot turn audits off");
     let ProcessInit { index, config, identity, stored, seed, now, .. } = init;
     let started = Recorder::start(config, identity, stored, seed, now, WAITING_MAX);
     let (member, recorder) = started.expect("simulated configuration is valid");

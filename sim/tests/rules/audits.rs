@@ -2,14 +2,10 @@
 //! false report.
 
 use super::s;
-use ifrit_core::{
-    Command, Lane, MemberId, Mono, Notification, internals::DATAGRAM_PACKET, params::NetworkSpec,
-    view::State,
-};
+use ifrit_core::{Command, Lane, Mono, Notification, params::NetworkSpec, view::State};
 use ifrit_sim::{
     Setup, World, adversary,
-    wire::{Bundle, alarm, is_relayed_probe},
-    world::{AdversaryCtx, Interceptor, Message},
+    wire::{Bundle, alarm},
 };
 use std::{net::SocketAddr, ops::Range, time::Duration};
 
@@ -190,63 +186,6 @@ fn r37_newcomer_lists_members_that_only_relays_reach() {
 
     let lists_all = |world: &World| world.live_view(10).len() == 11;
     assert!(world.run_until_condition(s(4), lists_all).is_some(), "{}", world.explain());
-}
-
-/// A member of version 0.2.0, as far as relays are concerned.
-#[derive(Debug)]
-struct DoesNotRelay;
-
-impl Interceptor for DoesNotRelay {
-    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        let Message::Datagram([DATAGRAM_PACKET, packet @ ..]) = message else { return true };
-        !is_relayed_probe(packet)
-    }
-
-    fn on_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, bytes: &[u8]) -> bool {
-        !is_relayed_probe(bytes)
-    }
-}
-
-/// Lets member 10 join ten members that claim to run version 0.2.0. It cannot reach member 0.
-#[cfg(debug_assertions)]
-fn join_legacy_members(setup: Setup) -> World {
-    let mut world = World::converged(Setup { newcomers: 1, ..setup });
-    for member in 0..10 {
-        world.command(member, Command::SetProtocolMinor(0)).unwrap();
-        world.corrupt(member, Box::new(DoesNotRelay));
-    }
-
-    separate(&mut world, 10..11, 0..1);
-    world.set_seeds(10, (1..10).collect());
-    world.start(10);
-    world
-}
-
-#[test]
-#[cfg(debug_assertions)]
-fn r37_broken_pair_stays_listed_during_an_upgrade() {
-    let mut world = join_legacy_members(shipped(10, 1).without_audits());
-    world.run_for(lap(&world) * 2);
-
-    assert_eq!(world.live_view(10).len(), 11);
-    assert!(
-        world.observations().iter().all(|seen| !matches!(seen.notice, Notification::Down { .. }))
-    );
-}
-
-#[test]
-#[cfg(debug_assertions)]
-fn r35_claimed_version_does_not_switch_audits_off() {
-    let mut world = join_legacy_members(shipped(10, 1).rings(1));
-    // The victim is far from member 10 on the ring. Taking the higher index rules out member 0.
-    let victim = [5, 6].map(|steps| world.along(0, 10, steps)).into_iter().max().unwrap();
-    world.run_for(s(10));
-
-    drop_all_frames(&mut world, 0..10);
-    world.crash(victim);
-
-    world.run_for(lap(&world));
-    assert!(!world.sees_live(10, victim));
 }
 
 /// Sends `observer` an alarm about `subject`, on behalf of its successor (R36).

@@ -212,7 +212,7 @@ fn r27_replayed_answer_passes_no_later_test() {
 /// member signs a note per second and is accused after each.
 fn reflected(members: usize, has_audits: bool) -> u64 {
     let mut setup = Setup::new(members, 1).rings(35);
-    setup.spec.audits = has_audits;
+    setup.has_audits = has_audits;
 
     let mut world = World::converged(setup);
     let attacker = 0;

@@ -139,7 +139,7 @@ fn mask_abuser() {
     let strategy = adversary::strategy("mask-abuser").unwrap();
     for (count, audits, found) in [(4, false, true), (5, false, false), (5, true, true)] {
         let mut setup = ifrit_sim::Setup::new(MEMBERS, 1).rings(7);
-        setup.spec.audits = audits;
+        setup.has_audits = audits;
         let mut world = ifrit_sim::World::converged(setup);
         let ids: Vec<_> = (0..MEMBERS).map(|node| world.id(node)).collect();
         let params = toml::from_str("around = 7\ninside = true\ncrash = \"10s\"").unwrap();

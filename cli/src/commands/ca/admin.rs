@@ -127,7 +127,6 @@ pub(super) enum Response {
         fingerprint: Vec<u8>,
         until_ms: Option<u64>,
         patience_ms: u32,
-        audits: bool,
         list: String,
     },
     Revocations {
@@ -373,7 +372,6 @@ fn rotate(ca: &Ca, overlap: Option<Duration>, change: ParamsChange) -> Result<Re
         fingerprint: root.fingerprint.to_vec(),
         until_ms,
         patience_ms: root.params.patience_ms,
-        audits: root.params.audits,
         list,
     })
 }

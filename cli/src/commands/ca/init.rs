@@ -32,7 +32,7 @@ Examples:
   ifrit ca init --dir net --open           without a CA: see `ifrit agent --open`
 
 These parameters apply to all members. Later, `ifrit ca serve` can change --cert-lifetime and --grace, \
-and `ifrit ca rotate` --patience, --preset and --audits. The defaults are a good starting point.
+and `ifrit ca rotate` --patience and --preset. The defaults are a good starting point.
 
 Each member has one monitor per ring. Its crash is detected within seconds as long as fewer than half of them are \
 Byzantine, and otherwise by a slower audit. `ca init` picks the smallest number of rings for which the probability of a slow detection at any \
@@ -96,7 +96,6 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         patience: args.patience,
         lease: args.lease,
         values_rate: args.values_rate,
-        audits: true,
     };
 
     if args.if_missing {
@@ -150,13 +149,9 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
 
 /// Checks the parameters of an existing network, except those that `ifrit ca rotate` changes.
 fn keep(root: &Root, spec: &NetworkSpec, out: Out) -> anyhow::Result<()> {
-    let NetworkParams { id, preset, patience_ms, audits, .. } = root.params;
-    let wanted = NetworkParams::new(id, spec).map(|params| NetworkParams {
-        preset,
-        patience_ms,
-        audits,
-        ..params
-    });
+    let NetworkParams { id, preset, patience_ms, .. } = root.params;
+    let wanted =
+        NetworkParams::new(id, spec).map(|params| NetworkParams { preset, patience_ms, ..params });
     if wanted != Ok(root.params) {
         return Err(bad_input(format!(
             "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",

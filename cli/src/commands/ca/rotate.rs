@@ -1,4 +1,4 @@
-//! `ifrit ca rotate`: changes the CA's key, the patience, the preset or the audits.
+//! `ifrit ca rotate`: changes the CA's key, the patience or the preset.
 
 use super::{
     admin::{Request, Response, call, unexpected},
@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     commands::{
-        args::{CA_DIR, Preset, Switch},
+        args::{CA_DIR, Preset},
         revocations::import,
     },
     output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
@@ -27,12 +27,11 @@ Examples:
   ifrit ca list --dir ca --previous-root       list members that have not renewed yet
   ifrit ca rotate --dir ca --patience 1s       change the patience, and keep the key
   ifrit ca rotate --dir ca --preset wan        prepare for a second region
-  ifrit ca rotate --dir ca --audits on         finish the upgrade from version 0.2.0
 
 The network keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
 and forward it to their peers.
 
-With --patience, --preset or --audits alone, the key stays the same. Certificates and invites remain valid, and agents \
+With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
 apply the change without a restart. No other parameter can change.
 
 Otherwise, the old key signs a new one and is deleted. Agents renew their certificates during the first half \
@@ -52,10 +51,6 @@ pub(crate) struct RotateArgs {
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Whether members audit each other, so that attackers cannot hide a crash. Upgrade all agents
-    /// from version 0.2.0 first. [default: unchanged]
-    #[arg(long, value_enum)]
-    pub(crate) audits: Option<Switch>,
     /// Cannot be changed. Accepted only so that attempts produce a helpful error.
     #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "lease"])]
     pub(crate) rings: Option<String>,
@@ -78,24 +73,19 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience, --preset and --audits can change in a running network. Rings and lease determine what members accept from \
+            "only --patience and --preset can change in a running network. Rings and lease determine what members accept from \
              each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
         ));
     }
 
-    let change = ParamsChange {
-        preset: args.preset.map(Into::into),
-        patience: args.patience,
-        audits: args.audits.map(Switch::is_on),
-    };
+    let change = ParamsChange { preset: args.preset.map(Into::into), patience: args.patience };
     // An overlap replaces the key, which is the default unless a parameter changes.
     let default_overlap = (change == ParamsChange::default()).then_some(DEFAULT_OVERLAP);
     let overlap = args.overlap.or(default_overlap);
 
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Rotate { overlap_ms: overlap.map(to_ms), change };
-    let Response::Rotated { fingerprint, until_ms, patience_ms, audits, list } =
-        call(&args.dir, &request)?
+    let Response::Rotated { fingerprint, until_ms, patience_ms, list } = call(&args.dir, &request)?
     else {
         return unexpected();
     };
@@ -124,8 +114,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
             )
         ),
         None => format!(
-            "The network's patience is now {patience}, and audits are {}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
-            paint(BOLD, if audits { "on" } else { "off" }),
+            "The network's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
             paint(DIM, next)
         ),
     };
@@ -134,7 +123,6 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         "fingerprint": hex(&fingerprint),
         "until_ms": until_ms,
         "patience_ms": patience_ms,
-        "audits": audits,
         "notified": args.notify.is_some(),
     });
     out.print(&json, text)

@@ -11,9 +11,7 @@ use self::key::{DeterministicKey, SubjectKey};
 use der::{Encode, asn1::OctetString};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
-    certificate::{
-        AUDITS_OID, CertificateError, GRANT_OID, Grant, GrantError, PARAMS_OID, Root, member_uri,
-    },
+    certificate::{CertificateError, GRANT_OID, Grant, GrantError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     params::{NetworkParams, NetworkSpec, ParamsError},
 };
@@ -277,9 +275,6 @@ fn self_signed_root(
 ) -> Vec<u8> {
     let mut params = ca_params(&network.id, generation, not_before, not_after);
     params.custom_extensions = vec![extension(&PARAMS_OID.map(u64::from), &network.encode())];
-    if network.audits {
-        params.custom_extensions.push(extension(&AUDITS_OID.map(u64::from), &[]));
-    }
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 

@@ -42,7 +42,7 @@ fn issuance_is_deterministic_and_accepted_by_core() {
 /// with the version of rcgen.
 #[test]
 fn certificate_encoding_is_stable() {
-    let spec = NetworkSpec { epsilon_ppm: 1_000, audits: false, ..NetworkSpec::default() };
+    let spec = NetworkSpec { epsilon_ppm: 1_000, ..NetworkSpec::default() };
     let ca =
         Authority::create(signer(1), NetworkId([1; 32]), &spec, START, END).expect("valid spec");
     let key = signer(2).public_key();
@@ -51,16 +51,6 @@ fn certificate_encoding_is_stable() {
     let service = ca.issue_service(&key, START, END, 8);
     let digest = ifrit_core::crypto::hash(b"", &[&next.root().bundle(), &member, &service]);
     assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "7a76f160326976d6");
-}
-
-#[test]
-fn r35_reissued_root_switches_audits() {
-    let ca = authority(1);
-    assert!(ca.root().params.audits);
-
-    let params = NetworkParams { audits: false, ..ca.root().params };
-    let reissued = ca.reissue(&params, START + Duration::from_secs(1)).expect("valid change");
-    assert_eq!(reissued.root().params, params);
 }
 
 #[test]

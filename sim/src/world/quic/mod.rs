@@ -100,6 +100,10 @@ impl QuicNode {
         }
     }
 
+    pub(super) fn disable_audits(&mut self) {
+        self.node.disable_audits();
+    }
+
     /// Calls `act` on the node, with the node's RNG installed for TLS.
     pub(super) fn with<T>(&mut self, act: impl FnOnce(&mut Node) -> T) -> T {
         let node = &mut self.node;
