@@ -5,7 +5,10 @@ use ifrit_client::store::save_identity;
 use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::{
+    collections::BTreeMap,
+    ffi::OsString,
     fs,
+    path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -262,19 +265,65 @@ fn agent_that_is_its_own_seed_does_not_warn_about_its_certificate() {
     assert!(!log.contains("certificate"), "{log}");
 }
 
+/// Returns the name and contents of each file in `dir`.
+fn contents(dir: &Path) -> BTreeMap<OsString, Vec<u8>> {
+    let entries = fs::read_dir(dir).expect("directory exists").flatten();
+    entries
+        .map(|entry| (entry.file_name(), fs::read(entry.path()).expect("file is readable")))
+        .collect()
+}
+
 #[test]
-fn directory_from_newer_version_is_not_modified() {
+fn directory_of_another_version_is_not_modified() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "node");
-    let version = world.path("node").join("version");
-    assert_eq!(fs::read_to_string(&version).unwrap(), "2\n");
-    fs::write(&version, "3\n").unwrap();
-    world
-        .agent("node", &[])
-        .process
-        .expect_failure(2, &["written by a newer version of Ifrit", "format 3", "expected 2"]);
+    let dir = world.path("node");
+    let version = dir.join("version");
     assert_eq!(fs::read_to_string(&version).unwrap(), "3\n");
-    fs::write(&version, "2\n").unwrap();
+
+    for (format, message) in [
+        ("4\n", &["written by a newer version of Ifrit", "format 4", "expected 3"][..]),
+        ("2\n", &["written by an older version of Ifrit", "new network"]),
+    ] {
+        fs::write(&version, format).unwrap();
+        let before = contents(&dir);
+        world.agent("node", &[]).process.expect_failure(2, message);
+        assert_eq!(contents(&dir), before);
+    }
+
+    fs::write(&version, "3\n").unwrap();
     world.agent("node", &[]).started();
 }
+
+/// An invite would otherwise replace the identity, as if it were damaged.
+#[test]
+fn restored_identity_of_an_older_version_is_not_replaced() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    ca.issue(&world, "node");
+    let dir = world.path("node");
+    fs::remove_file(dir.join("version")).unwrap();
+    fs::write(dir.join("root.pem"), OLDER_ROOT).unwrap();
+
+    let before = contents(&dir);
+    let mut agent = world.agent("node", &["--join", &ca.invite(&world, &[])]);
+    agent.process.expect_failure(2, &["written by an older version of Ifrit"]);
+    assert_eq!(contents(&dir), before);
+}
+
+/// A root whose parameters have format 2.
+const OLDER_ROOT: &str = "\
+-----BEGIN CERTIFICATE-----
+MIIBzDCCAXKgAwIBAgIBATAKBggqhkjOPQQDAjAhMR8wHQYDVQQDDBZpZnJpdCA0
+Njc3M2M4NTRhYzY5NmQwMB4XDTI2MTIzMTA1MzE1N1oXDTM2MTIyODA1NDE1N1ow
+ITEfMB0GA1UEAwwWaWZyaXQgNDY3NzNjODU0YWM2OTZkMDBZMBMGByqGSM49AgEG
+CCqGSM49AwEHA0IABGAoPEcTgrGTmR8hbBDIlyQ8sqF5pS78LszcRiEUdrxtMdAg
+/LGjYAAeGn8T1uWkBQXnl5NZBc4HSb6PYj3wj5ujgZowgZcwDgYDVR0PAQH/BAQD
+AgEGMB0GA1UdDgQWBBTsghtirUqUBZr99KotlTRZDwuzAzAPBgNVHRMBAf8EBTAD
+AQH/MEcGBmmEy5nkdAQ9BDsCRnc8hUrGltBqRLCKWfWcIT872shoqyYf33v5mN4r
+MuYjAAAD6AABhqAAAAABAQAAB9AAAVGAAAACWDAMBgZphMuZ5GEEAgQAMAoGCCqG
+SM49BAMCA0gAMEUCIQCKu40VEM6SwuduNSJiNFanpzHtEvfR556JiNUol8ZfDAIg
+RPUepQB0aHmIxJFb+C//zJ9VVIwOE2fneScYmNYotTs=
+-----END CERTIFICATE-----
+";

@@ -121,8 +121,7 @@ pub struct NetworkSpec {
     pub patience: Option<Duration>,
     /// Lease duration of a note. Computed if `None`.
     pub lease: Option<Duration>,
-    /// The [value budget](NetworkParams::values_rate), in bytes per second. Members of version 0.2.0
-    /// refuse a root with any other than the default, [`VALUES_RATE`].
+    /// The [value budget](NetworkParams::values_rate), in bytes per second. Defaults to [`VALUES_RATE`].
     pub values_rate: u32,
 }
 

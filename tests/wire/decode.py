@@ -177,7 +177,7 @@ def params(r):
     for name in ["members", "liars", "risk"]:
         r.number(4, name)
     r.number(1, "preset", PRESETS)
-    for name in ["patience", "lease", "allowance"]:
+    for name in ["patience", "lease", "allowance", "rate"]:
         r.number(4, name)
 
 

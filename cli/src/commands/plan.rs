@@ -45,8 +45,7 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
     /// Budget for value changes: the bytes per second that all Byzantine members combined can cause at
-    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000;
-    /// members of version 0.2.0 accept only the default.
+    /// each member. A higher rate lets every member change its values more often. From 2000 to 1000000.
     #[arg(long, value_name = "BYTES", default_value_t = NetworkSpec::default().values_rate)]
     pub(crate) values_rate: u32,
 }

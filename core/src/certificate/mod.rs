@@ -104,6 +104,11 @@ pub enum CertificateError {
     /// The certificate has a critical extension that this version does not support.
     #[error("certificate requires a newer version of Ifrit")]
     NewerVersion,
+    /// The root's parameters are in a format that this version no longer supports.
+    #[error(
+        "this network was created by an older version of Ifrit and is no longer supported: run that version, or create a new network"
+    )]
+    OlderVersion,
     /// The certificate belongs to another network.
     #[error("certificate belongs to another network")]
     OtherNetwork,

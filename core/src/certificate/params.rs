@@ -2,7 +2,6 @@
 
 use crate::{
     NetworkId,
-    limits::VALUES_RATE,
     params::{NetworkParams, Preset},
     util::read::Reader,
 };
@@ -11,7 +10,8 @@ use alloc::vec::Vec;
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
-const VERSION: u8 = 2;
+/// Format of the parameters, which is their first byte.
+pub(super) const VERSION: u8 = 3;
 
 impl NetworkParams {
     /// Encodes the parameters for the root's extension, as specified in WIRE.md.
@@ -29,11 +29,8 @@ impl NetworkParams {
         put(&self.patience_ms.to_be_bytes());
         put(&self.lease_s.to_be_bytes());
         put(&self.max_clock_skew_s.to_be_bytes());
+        put(&self.values_rate.to_be_bytes());
 
-        // Version 0.2.0 refuses trailing bytes, and could not enforce another rate anyway.
-        if self.values_rate != VALUES_RATE {
-            put(&self.values_rate.to_be_bytes());
-        }
         bytes
     }
 
@@ -55,19 +52,12 @@ impl NetworkParams {
             patience_ms: read_u32(&mut reader)?,
             lease_s: read_u32(&mut reader)?,
             max_clock_skew_s: read_u32(&mut reader)?,
-            values_rate: decode_values_rate(reader.rest())?,
+            values_rate: read_u32(&mut reader)?,
         };
+        reader.end()?;
+
         params.check().is_ok().then_some(params)
     }
-}
-
-/// Decodes the optional last field. The default rate must be omitted, so that it has one encoding.
-fn decode_values_rate(bytes: &[u8]) -> Option<u32> {
-    if bytes.is_empty() {
-        return Some(VALUES_RATE);
-    }
-    let rate = u32::from_be_bytes(bytes.try_into().ok()?);
-    (rate != VALUES_RATE).then_some(rate)
 }
 
 fn read_u32(reader: &mut Reader<'_>) -> Option<u32> {

@@ -303,6 +303,10 @@ fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
 /// Decodes the parameters from the extension's OCTET STRING.
 fn network_params(value: &[u8]) -> Result<NetworkParams, CertificateError> {
     let octets = <&OctetStringRef>::from_der(value).map_err(|_| Malformed)?;
+    if octets.as_bytes().first().is_some_and(|version| *version < super::params::VERSION) {
+        return Err(CertificateError::OlderVersion);
+    }
+
     NetworkParams::decode(octets.as_bytes()).ok_or(Profile("invalid network parameters"))
 }
 

@@ -617,20 +617,20 @@ fn validity_allows_clock_skew_at_both_ends() {
 fn parameter_encoding_is_stable() {
     let params = NetworkParams { patience_ms: 0x373, ..network_params() };
     let bytes = params.encode();
-    assert_eq!(bytes[..2], [2, 1]);
+    assert_eq!(bytes[..2], [3, 1]);
     assert_eq!(
         bytes[33..],
         [
             23, 0, 0, 3, 0xe8, 0, 1, 0x86, 0xa0, 0, 0, 3, 0xe8, 1, 0, 0, 3, 0x73, 0, 1, 0x51, 0x80,
-            0, 0, 2, 0x58
+            0, 0, 2, 0x58, 0, 0, 7, 0xd0
         ]
     );
     assert_eq!(NetworkParams::decode(&bytes), Some(params));
 
     let faster = NetworkParams { values_rate: 0x1_0000, ..params };
-    assert_eq!(faster.encode(), [&bytes[..], &[0, 1, 0, 0]].concat());
+    assert_eq!(faster.encode(), [&bytes[..59], &[0, 1, 0, 0]].concat());
     assert_eq!(NetworkParams::decode(&faster.encode()), Some(faster));
-    assert_eq!(NetworkParams::decode(&bytes[..58]), None);
+    assert_eq!(NetworkParams::decode(&bytes[..62]), None);
     assert_eq!(NetworkParams::decode(&[&bytes[..], &[0]].concat()), None);
 }
 

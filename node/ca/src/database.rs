@@ -4,7 +4,13 @@
 //! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
 //! hashes. Records are encoded as JSON so that fields can be added later.
 
-use super::{DATABASE_FILE, error::CaError, rows, step_guard::StepGuard, storage::Storage};
+use super::{
+    DATABASE_FILE,
+    error::CaError,
+    rows,
+    step_guard::StepGuard,
+    storage::{self, Storage},
+};
 use ifrit_client::store::{self, ROOT_FILE, check_trusted};
 use ifrit_core::{
     NetworkId, Now, Wall,
@@ -46,7 +52,7 @@ const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
 pub(crate) const AUDIT_MAX: u64 = 100_000;
 
 /// Database format. Incremented when older versions could no longer use the database safely.
-pub(super) const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 
 /// Name prefix of a database that [`Ca::init`] has not finished.
 const UNFINISHED: &str = ".unfinished-ca-";
@@ -168,9 +174,16 @@ impl Ca {
     /// Opens the CA in `dir`.
     ///
     /// # Errors
-    /// Returns [`CaError::Missing`], [`CaError::Busy`], [`CaError::Newer`] or a database error.
+    /// Returns [`CaError::Missing`], [`CaError::Busy`], or a database error. Returns
+    /// [`CaError::Newer`] or [`CaError::Older`] if the format is unsupported, and leaves the file unchanged.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
-        let ca = Self::from_storage(dir, open(dir)?)?;
+        check_format(dir, &*storage::inspect(&find(dir)?)?)?;
+        Self::load(dir)
+    }
+
+    /// Opens the database for writing, which changes the file even if it is then refused.
+    fn load(dir: &Path) -> Result<Self, CaError> {
+        let ca = Self::from_storage(dir, Storage::open(&find(dir)?)?)?;
         // A previous process may have exited before writing the root file.
         ca.write_root()?;
         ca.detect_restore()?;
@@ -213,7 +226,7 @@ impl Ca {
 
         // The file may have been changed by a commit that seemed to fail, by another process or by
         // a restore, so the signer is loaded again too.
-        let reopened = Self::open(&self.dir)?;
+        let reopened = Self::load(&self.dir)?;
         let storage = reopened.storage()?;
         *self.authority.write().unwrap_or_else(PoisonError::into_inner) = reopened.authority();
         *self.reopened_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -366,10 +379,11 @@ pub(super) fn file_identity(file: &Path) -> String {
     format!("{} {}", inode.unwrap_or(0), created.unwrap_or_default().as_nanos())
 }
 
-fn open(dir: &Path) -> Result<Storage, CaError> {
+/// Returns the path of the database in `dir`, which must exist and not be empty.
+fn find(dir: &Path) -> Result<PathBuf, CaError> {
     let path = dir.join(DATABASE_FILE);
     match fs::metadata(&path) {
-        Ok(file) if file.len() > 0 => Storage::open(&path),
+        Ok(file) if file.len() > 0 => Ok(path),
         Err(error) if error.kind() != std::io::ErrorKind::NotFound && dir.is_dir() => {
             Err(CaError::io(&path)(error))
         }
@@ -377,21 +391,30 @@ fn open(dir: &Path) -> Result<Storage, CaError> {
     }
 }
 
-/// Removes what an interrupted [`Ca::init`] has left. In version 0.2.0, that was a database without a root.
+fn check_format(dir: &Path, db: &dyn ReadableDatabase) -> Result<(), CaError> {
+    match read_meta(db, "format")?.as_deref() {
+        Some([FORMAT]) => Ok(()),
+        Some(&[format]) if format > FORMAT => Err(CaError::Newer { dir: dir.into(), format }),
+        Some(&[format]) => Err(CaError::Older { dir: dir.into(), format }),
+        _ => Err(CaError::Damaged("format")),
+    }
+}
+
+/// Removes what an interrupted [`Ca::init`] has left. Fails if `dir` has a database.
 fn remove_unfinished(dir: &Path) -> Result<(), CaError> {
-    // A concurrent call may create the database at any moment, so only one that was inspected is removed.
-    let has_database = dir.join(DATABASE_FILE).exists();
-    let has_root = |storage: Storage| Ok(read_meta(&storage.db, "root")?.is_some());
-    match open(dir).and_then(has_root) {
-        Ok(true) => return Err(CaError::Exists(dir.into())),
-        Ok(false) | Err(CaError::Missing(_)) => {}
+    // A concurrent call may create the database at any moment, so only an empty file that was
+    // already there is removed.
+    let has_file = dir.join(DATABASE_FILE).exists();
+    match find(dir) {
+        Ok(_) => return Err(CaError::Exists(dir.into())),
+        Err(CaError::Missing(_)) => {}
         Err(error) => return Err(error),
     }
 
     for entry in fs::read_dir(dir).map_err(CaError::io(dir))?.flatten() {
         let name = entry.file_name();
-        let is_unfinished = (has_database && name == DATABASE_FILE)
-            || name.to_string_lossy().starts_with(UNFINISHED);
+        let is_unfinished =
+            (has_file && name == DATABASE_FILE) || name.to_string_lossy().starts_with(UNFINISHED);
         if is_unfinished {
             fs::remove_file(entry.path()).map_err(CaError::io(&entry.path()))?;
         }
@@ -400,11 +423,7 @@ fn remove_unfinished(dir: &Path) -> Result<(), CaError> {
 }
 
 fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
-    if let Some(&[format]) = read_meta(db, "format")?.as_deref()
-        && format > FORMAT
-    {
-        return Err(CaError::Newer { dir: dir.into(), format });
-    }
+    check_format(dir, db)?;
 
     let root = read_meta(db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
     let scalar = read_meta(db, "key")?.and_then(|scalar| scalar.try_into().ok());
@@ -412,7 +431,7 @@ fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
     Ok(Authority::open(key, &root)?)
 }
 
-fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, CaError> {
+fn read_meta(db: &dyn ReadableDatabase, name: &str) -> Result<Option<Vec<u8>>, CaError> {
     match db.begin_read()?.open_table(META) {
         Ok(table) => Ok(table.get(name)?.map(|value| value.value().to_vec())),
         Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),

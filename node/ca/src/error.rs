@@ -31,6 +31,15 @@ pub enum CaError {
         /// The database's format.
         format: u8,
     },
+    /// The database was written by an older version of Ifrit, in an unsupported format.
+    #[error("the CA in {} was written by an older version of Ifrit (format {format}) and is no longer supported: run that \
+             version, or create a new network in another directory; nothing was changed", dir.display())]
+    Older {
+        /// The CA's directory.
+        dir: PathBuf,
+        /// The database's format.
+        format: u8,
+    },
     /// The directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     Io {

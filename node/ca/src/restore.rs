@@ -3,7 +3,7 @@
 
 use super::{
     DATABASE_FILE,
-    database::{Ca, FORMAT, META, file_identity},
+    database::{Ca, META, file_identity},
     error::CaError,
 };
 use ifrit_core::Wall;
@@ -47,8 +47,6 @@ impl Ca {
         let write = self.begin()?;
         {
             let mut meta = write.open_table(META)?;
-            // An older version would ignore what this one adds, such as withdrawn roles.
-            meta.insert("format", &[FORMAT][..])?;
             meta.insert("file", file.as_bytes())?;
             meta.insert(GENERATION, &next.to_be_bytes()[..])?;
             if is_restored {

@@ -4,10 +4,13 @@
 //! An embedded CA has no supervisor that could restart it, so the next transaction reopens the file instead.
 
 use super::error::CaError;
-use redb::{BackendError, Database, DatabaseError, StorageBackend, backends::FileBackend};
+use redb::{
+    BackendError, Database, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend,
+    backends::{FileBackend, InMemoryBackend},
+};
 use std::{
-    fs::OpenOptions,
-    io,
+    fs::{File, OpenOptions, TryLockError},
+    io::{self, Read},
     ops::Bound,
     path::Path,
     sync::{
@@ -28,12 +31,7 @@ impl Storage {
     pub(super) fn open(path: &Path) -> Result<Self, CaError> {
         let file =
             OpenOptions::new().read(true).write(true).open(path).map_err(CaError::io(path))?;
-        Self::with_backend(FileBackend::new(file)?).map_err(|error| match error {
-            DatabaseError::DatabaseAlreadyOpen => {
-                CaError::Busy(path.parent().unwrap_or(path).into())
-            }
-            error => error.into(),
-        })
+        Self::with_backend(FileBackend::new(file)?).map_err(|error| open_error(path, error))
     }
 
     pub(super) fn with_backend(inner: impl StorageBackend) -> Result<Self, DatabaseError> {
@@ -44,6 +42,45 @@ impl Storage {
 
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+}
+
+/// Opens an existing file without changing it. [`Storage::open`] writes to the file even if nothing is stored.
+pub(super) fn inspect(path: &Path) -> Result<Box<dyn ReadableDatabase>, CaError> {
+    match ReadOnlyDatabase::open(path) {
+        Ok(db) => Ok(Box::new(db)),
+        // After a crash, the database must be repaired before it can be read.
+        Err(DatabaseError::RepairAborted) => {
+            Ok(Box::new(Database::builder().create_with_backend(copy_to_memory(path)?)?))
+        }
+        Err(error) => Err(open_error(path, error)),
+    }
+}
+
+fn copy_to_memory(path: &Path) -> Result<InMemoryBackend, CaError> {
+    // The lock keeps another process from repairing the file while it is read. Like redb, this does
+    // without one if the file system has none.
+    let mut file = File::open(path).map_err(CaError::io(path))?;
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        return Err(open_error(path, DatabaseError::DatabaseAlreadyOpen));
+    }
+
+    let mut bytes = Vec::new();
+    let read = file.read_to_end(&mut bytes);
+    // Closing is not enough, because a child process that is being spawned shares the descriptor.
+    _ = file.unlock();
+    read.map_err(CaError::io(path))?;
+
+    let copy = InMemoryBackend::new();
+    copy.set_len(bytes.len() as u64).map_err(CaError::io(path))?;
+    copy.write(0, &bytes).map_err(CaError::io(path))?;
+    Ok(copy)
+}
+
+fn open_error(path: &Path, error: DatabaseError) -> CaError {
+    match error {
+        DatabaseError::DatabaseAlreadyOpen => CaError::Busy(path.parent().unwrap_or(path).into()),
+        error => error.into(),
     }
 }
 

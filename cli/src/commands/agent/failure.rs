@@ -101,7 +101,10 @@ fn is_bad_input(error: &StartError) -> bool {
             | OpenError::OtherNetwork(_),
         )
         | StartError::Store(
-            StoreError::Identity(_) | StoreError::Newer { .. } | StoreError::Untrusted(_),
+            StoreError::Identity(_)
+            | StoreError::Newer { .. }
+            | StoreError::Older { .. }
+            | StoreError::Untrusted(_),
         )
         | StartError::Node(NodeError::Config(
             ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_),

@@ -209,6 +209,7 @@ fn is_bad_input(error: &CaError) -> bool {
         CaError::Missing(_)
             | CaError::Exists(_)
             | CaError::Newer { .. }
+            | CaError::Older { .. }
             | CaError::Authority(_)
             | CaError::NoInvite(_)
             | CaError::NoMember(_)

@@ -111,15 +111,28 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
 }
 
 #[test]
-fn database_of_newer_version_is_refused() {
-    let (dir, ca) = temp_ca();
-    let write = ca.begin().expect("transaction begins");
-    let mut meta = write.open_table(META).expect("table exists");
-    meta.insert("format", &[FORMAT + 1][..]).expect("table is writable");
-    drop(meta);
-    write.commit().expect("transaction commits");
-    drop(ca);
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Newer { format: 3, .. })));
+fn database_of_another_version_is_refused_and_left_unchanged() {
+    for (format, expected) in [(FORMAT + 1, "a newer version"), (FORMAT - 1, "an older version")] {
+        let (dir, ca) = temp_ca();
+        let write = ca.begin().expect("transaction begins");
+        let mut meta = write.open_table(META).expect("table exists");
+        meta.insert("format", &[format][..]).expect("table is writable");
+        drop(meta);
+        write.commit().expect("transaction commits");
+
+        // The file of an open database is what a crash would leave.
+        let path = dir.path().join(DATABASE_FILE);
+        let crashed = fs::read(&path).expect("file is readable");
+        drop(ca);
+        let closed = fs::read(&path).expect("file is readable");
+
+        for bytes in [closed, crashed] {
+            fs::write(&path, &bytes).expect("file is writable");
+            let error = Ca::open(dir.path()).expect_err("format is unsupported");
+            assert!(error.to_string().contains(expected), "{error}");
+            assert!(fs::read(&path).expect("file is readable") == bytes, "the file has changed");
+        }
+    }
 }
 
 #[cfg(unix)]

@@ -6,7 +6,7 @@
 //! epoch   epoch.old           upper bound on the epochs that may have been used (R15)
 //! records records.old         the last saved view
 //! contacts                    addresses provided by the CA at enrolment
-//! version                     directory format version; older programs reject newer formats
+//! version                     directory format version; any other format is refused
 //! ca                          address of the CA, for renewals
 //! wills                       notes sent to peers if this process exits (see `publish_will`)
 //! ```
@@ -39,7 +39,7 @@ use self::{
     identity::{save_certificate, save_root},
     wills::WillFile,
 };
-use ifrit_core::{PersistedState, Wall, internals::EPOCH_BLOCK};
+use ifrit_core::{PersistedState, Wall, certificate::CertificateError, internals::EPOCH_BLOCK};
 use ifrit_node::{
     CONTACTS_MAX, Contact, Contacts, NodeConfig, Save,
     pki::{Admission, Identity, IdentityError},
@@ -54,7 +54,7 @@ use std::{
 /// Directory format version, stored in the `version` file. Incremented when files are renamed or
 /// change meaning, or when older versions could no longer parse them. State files are versioned
 /// separately.
-const DIRECTORY_VERSION: u32 = 2;
+const DIRECTORY_VERSION: u32 = 3;
 const VERSION_FILE: &str = "version";
 
 /// A member's data directory, locked by this process until dropped.
@@ -127,19 +127,25 @@ pub enum Warning {
     },
 }
 
-/// Rejects a directory with a newer format version.
+/// Rejects a directory that is in another format, or belongs to a network of an older version.
 fn check_version(dir: &Path) -> Result<(), StoreError> {
-    let path = dir.join(VERSION_FILE);
     // An unusable file is rewritten later.
-    let text = file::read_regular(&path).map(String::from_utf8);
-    let Ok(Ok(text)) = text else { return Ok(()) };
-
-    match text.trim().parse() {
-        Ok(version) if version > DIRECTORY_VERSION => {
-            Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION })
-        }
-        _ => Ok(()),
+    let path = dir.join(VERSION_FILE);
+    let bytes = file::read_regular(&path).unwrap_or_default();
+    let version = String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(DIRECTORY_VERSION);
+    if version > DIRECTORY_VERSION {
+        return Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION });
     }
+
+    // A directory that was restored from a backup has a root, but no version file.
+    let has_older_root = matches!(
+        load_root(&dir.join(ROOT_FILE)),
+        Err(IdentityError::Certificate(CertificateError::OlderVersion))
+    );
+    if version < DIRECTORY_VERSION || has_older_root {
+        return Err(StoreError::Older { dir: dir.into() });
+    }
+    Ok(())
 }
 
 fn write_version(dir: &Path) -> io::Result<()> {
@@ -195,6 +201,13 @@ pub enum StoreError {
         /// The format that this version writes.
         expected: u32,
     },
+    /// The directory was written by an older version of Ifrit, in an unsupported format.
+    #[error("{} was written by an older version of Ifrit and is no longer supported: run that version, or \
+             enrol this member in a new network, with a new directory; nothing was changed", dir.display())]
+    Older {
+        /// Path of the directory.
+        dir: PathBuf,
+    },
     /// Another local user controls the directory or the identity.
     #[error(transparent)]
     Untrusted(#[from] Untrusted),
@@ -237,12 +250,11 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
-    /// using the directory, [`StoreError::Newer`] if its format is too new,
+    /// using the directory, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported,
     /// [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         file::create_private_dir(dir).map_err(StoreError::io(dir))?;
         let lock = lock(dir)?;
-        check_version(dir)?;
 
         let mut store = Self {
             dir: dir.into(),
@@ -460,7 +472,8 @@ fn parse_contacts(payload: &[u8]) -> Vec<Contact> {
 ///
 /// # Errors
 /// Returns [`StoreError::Locked`] if the directory is in use, [`StoreError::Untrusted`] if another
-/// user controls it, or [`StoreError::Io`] on I/O failure.
+/// user controls it, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
+/// [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
 }
@@ -507,10 +520,12 @@ impl Drop for Lock {
     }
 }
 
-/// Locks the directory and writes this process's id into the lock file.
+/// Checks the directory's owner and format, locks it, and writes this process's id into the lock file.
 fn lock(dir: &Path) -> Result<Lock, StoreError> {
     // The state decides which members are revoked, and `ca` where certificates come from.
     check_trusted(dir, &[KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"])?;
+    // This precedes the lock, so that a refused directory stays unchanged.
+    check_version(dir)?;
 
     let path = dir.join("lock");
     let mut options = OpenOptions::new();

@@ -279,13 +279,13 @@ fn downgrade_is_rejected_without_modifying_files() {
         let path = dir.path().join(name);
         let before = fs::read(&path).expect("failed to read file");
         match name {
-            "version" => fs::write(&path, "3\n").expect("failed to write file"),
-            name => set_format_version(dir.path(), name, 3),
+            "version" => fs::write(&path, "4\n").expect("failed to write file"),
+            name => set_format_version(dir.path(), name, 4),
         }
         let newer = fs::read(&path).expect("failed to read file");
         let error = Store::open(dir.path()).expect_err("newer format should be rejected");
         assert!(
-            matches!(&error, StoreError::Newer { path: found, version: 3, .. } if *found == path),
+            matches!(&error, StoreError::Newer { path: found, version: 4, .. } if *found == path),
             "{error}"
         );
         let message = error.to_string();
@@ -312,7 +312,7 @@ fn corrupt_version_file_is_rewritten() {
     for damaged in [&b""[..], b"\xff\xff", b"one"] {
         fs::write(dir.path().join("version"), damaged).expect("failed to write file");
         assert_eq!(loaded(dir.path()).stored.epoch_ceiling, 20_000);
-        assert_eq!(fs::read(dir.path().join("version")).expect("failed to read file"), b"2\n");
+        assert_eq!(fs::read(dir.path().join("version")).expect("failed to read file"), b"3\n");
     }
 }
 

@@ -50,7 +50,7 @@ fn certificate_encoding_is_stable() {
     let member = ca.issue(&key, MemberId([9; 32]), START, Wall(4_102_444_800_000), u64::MAX);
     let service = ca.issue_service(&key, START, END, 8);
     let digest = ifrit_core::crypto::hash(b"", &[&next.root().bundle(), &member, &service]);
-    assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "7a76f160326976d6");
+    assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "b47a76d47ec3b645");
 }
 
 #[test]
