@@ -356,12 +356,14 @@ impl HttpApi {
             Ok((mut contacts, is_early)) => {
                 let id = caller.id;
                 let addr = addr.as_ref();
-                match has_joined {
-                    _ if again_s == 0 => self.presence().on_left(&id),
-                    Some(true) => self.presence().on_joined(id, addr, now.mono),
-                    Some(false) => self.guide(now, id, addr, &mut contacts)?,
-                    None => self.presence().on_legacy(id, addr, now.mono),
+                if again_s == 0 {
+                    self.presence().on_left(&id);
+                } else if has_joined {
+                    self.presence().on_joined(id, addr, now.mono);
+                } else {
+                    self.guide(now, id, addr, &mut contacts)?;
                 }
+
                 contacts.addrs.truncate(self.contacts);
                 (Some(contacts), is_early)
             }
@@ -512,9 +514,7 @@ impl From<Refusal> for Response {
             // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.
             Refusal::Token(TokenError::UnknownKey | TokenError::Expired | TokenError::Early)
             | Refusal::Ca(super::CaError::Restored) => (403, Code::NotYet),
-            Refusal::Token(_) | Refusal::NeedsToken | Refusal::RevokedRule(_) => {
-                (403, Code::BadToken)
-            }
+            Refusal::Token(_) | Refusal::NeedsToken => (403, Code::BadToken),
             Refusal::OtherKey => (403, Code::OtherKey),
             Refusal::NameTaken(_) => (403, Code::NameTaken),
             Refusal::OtherWorkload => (403, Code::OtherWorkload),

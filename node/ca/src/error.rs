@@ -164,9 +164,6 @@ pub enum Refusal {
         "this member enrolled with a platform's token, and needs a fresh one to renew: set --token-file"
     )]
     NeedsToken,
-    /// The operator has revoked the matching trust rule with version 0.2.0, which left it in the file.
-    #[error("{0} has been revoked: to admit workloads again, give the rule another id")]
-    RevokedRule(String),
     /// The workload is bound to another key.
     #[error(
         "this workload has already enrolled with another key: if that key is lost, replace the workload"

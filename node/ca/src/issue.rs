@@ -344,9 +344,7 @@ impl Ca {
             Some(last) => (last.invite, grant),
             None => (Some(UNKNOWN_INVITE.into()), grant),
         };
-        let mut row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
-        // The certificate may be from version 0.2.0.
-        row.marks_added_roles = !row.grant.regranted.is_empty();
+        let row = CertificateRecord::new(*id, issued, invite, grant, certificate.der());
 
         let serial = next_serial(write)?;
         self.record(write, serial, key, &row, ("recover", "its certificate"), now)?;

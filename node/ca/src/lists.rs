@@ -28,14 +28,12 @@ pub struct IssuedRow {
     /// Expiry time, in milliseconds since the Unix epoch.
     pub not_after_ms: u64,
     /// Whether the certificate was issued by a root that has since been replaced.
-    #[serde(default)]
     pub former: bool,
     /// ID of the invite that the member used, `rule:ID` for a token, `unknown` if a restore has
     /// lost it, or `None` if the operator enrolled the member.
     pub invite: Option<String>,
     /// Whether the member has checked in on schedule and has not left. A valid certificate counts
     /// towards the Byzantine share even if it is not in use.
-    #[serde(default)]
     pub in_use: bool,
     /// What the certificate grants.
     #[serde(flatten)]
@@ -57,7 +55,7 @@ pub enum CertificateState {
 /// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRow {
-    /// Sequence number of the entry.
+    /// Sequence number of the entry. It is the key in the database, and not part of the stored record.
     #[serde(default)]
     pub number: u64,
     /// Timestamp, in milliseconds since the Unix epoch.
@@ -68,7 +66,6 @@ pub struct LogRow {
     /// The affected member, or other details.
     pub detail: String,
     /// The source address of the request, or `operator`.
-    #[serde(default)]
     pub from: String,
 }
 

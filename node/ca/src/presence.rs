@@ -20,8 +20,6 @@ use std::{
 
 /// Time within which some member of a running cluster checks in: two of its draws, and a margin.
 const SILENCE: Duration = Duration::from_secs(12);
-/// The same for members of version 0.2.0, which draw less often.
-const LEGACY_SILENCE: Duration = Duration::from_secs(60);
 /// Time without any request after which the CA may have been cut off itself. Silence counts only from
 /// the next request.
 const REQUEST_GAP_MAX: Duration = Duration::from_secs(6);
@@ -102,12 +100,6 @@ impl Presence {
         if addr.is_some() {
             self.latest = Some(id);
         }
-    }
-
-    /// Handles a member of version 0.2.0, which does not report whether it has joined.
-    pub(super) fn on_legacy(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
-        self.on_joined(id, addr, now);
-        self.silent_from = now + LEGACY_SILENCE;
     }
 
     pub(super) fn on_reached(&mut self, id: &MemberId) {
@@ -203,15 +195,6 @@ mod tests {
     fn silence_counts_for_every_member() {
         let mut presence = with_joined_member();
         assert!(presence.survey(&[member(1), member(2)], START + SILENCE).is_some());
-    }
-
-    #[test]
-    fn legacy_member_gets_a_longer_silence() {
-        let (id, addr) = member(1);
-        let mut presence = Presence::default();
-        presence.on_legacy(id, Some(&addr), START);
-        assert!(presence.survey(&[member(1)], START + SILENCE).is_none());
-        assert!(presence.survey(&[member(1)], START + LEGACY_SILENCE).is_some());
     }
 
     #[test]

@@ -33,9 +33,7 @@ pub(super) struct InviteRecord {
     pub(super) left: u32,
     pub(super) expires_ms: u64,
     pub(super) created_ms: u64,
-    #[serde(default)]
     pub(super) withdrawn: bool,
-    #[serde(default)]
     pub(super) grant: Grant,
 }
 
@@ -63,12 +61,7 @@ pub(super) struct CertificateRecord {
     /// ID of the invite, `unknown` after a restore, or `None` if the operator issued it.
     pub(super) invite: Option<String>,
     /// What the member's next certificate grants. A role change precedes that certificate.
-    #[serde(default)]
     pub(super) grant: Grant,
-    /// Whether `grant.regranted` has all roles that the operator has added to a workload. Version 0.2.0
-    /// did not tell them from the rule's.
-    #[serde(default)]
-    pub(super) marks_added_roles: bool,
     /// Start of an earlier certificate that was issued while the clock was ahead, if no certificate with
     /// a later start has followed. Once that is valid, it supersedes this one (R14).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,15 +82,7 @@ impl CertificateRecord {
         der: &[u8],
     ) -> Self {
         let der = BASE64.encode(der);
-        Self {
-            id: id.to_string(),
-            at_ms: at.0,
-            invite,
-            grant,
-            marks_added_roles: true,
-            postdated_ms: None,
-            der,
-        }
+        Self { id: id.to_string(), at_ms: at.0, invite, grant, postdated_ms: None, der }
     }
 
     pub(super) fn is_of(&self, member: &MemberId) -> bool {

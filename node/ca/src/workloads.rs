@@ -32,11 +32,6 @@ impl Ca {
         let last = last_issued(&write, key)?;
         let history = load_history(&write, workload, holder, last.as_ref())?;
 
-        // Version 0.2.0 recorded revoked rules here. An upgrade must not reopen them.
-        if self.meta(&workload.rule)?.is_some() {
-            return Err(Refusal::RevokedRule(workload.rule.clone()));
-        }
-
         let id = match policy::identity(&history, workload, key)? {
             Some(id) => id,
             None => self.new_id(&write, workload, now)?,
@@ -147,7 +142,7 @@ fn load_history(
     holder: &Holder,
     last: Option<&CertificateRecord>,
 ) -> Result<History, CaError> {
-    let recorded = last.map(|row| load_issued(row, workload)).transpose()?;
+    let recorded = last.map(load_issued).transpose()?;
     let presented = holder.previous.as_ref().map(|certificate| Issued {
         id: certificate.id,
         grant: certificate.grant(),
@@ -164,19 +159,13 @@ fn load_history(
 }
 
 /// Converts the record of a workload's certificate for the [`policy`].
-fn load_issued(row: &CertificateRecord, workload: &Workload) -> Result<Issued, CaError> {
-    let id = row.id()?;
-    let not_after = row.not_after()?;
-
-    // Version 0.2.0 did not mark the roles that the operator had added. If the operator has changed
-    // the roles, all that the rule does not grant count as added.
-    let mut grant = row.grant.clone();
-    if !row.marks_added_roles && grant.revision > 0 {
-        let added = grant.roles.difference(&workload.grant.roles);
-        grant.regranted.extend(added.map(|role| (role.clone(), row.grant.revision)));
-    }
-
-    Ok(Issued { id, grant, not_after, rule: row.invite.clone() })
+fn load_issued(row: &CertificateRecord) -> Result<Issued, CaError> {
+    Ok(Issued {
+        id: row.id()?,
+        grant: row.grant.clone(),
+        not_after: row.not_after()?,
+        rule: row.invite.clone(),
+    })
 }
 
 fn is_tag_revoked(write: &WriteTransaction, tag: &[u8]) -> Result<bool, CaError> {

@@ -118,7 +118,7 @@ fn authenticated_requests_bypass_source_rate_limit() {
     );
     let certificate = || granted.certificate.clone();
     let check_in = CheckInRequest {
-        has_joined: Some(true),
+        has_joined: true,
         certificate: certificate(),
         csr: csr(),
         addr: None,

@@ -50,7 +50,7 @@ pub fn perform(request: CaRequest) -> CaResponse {
             .map(|renewed| CaOutcome::Renewed(Box::new(renewed))),
         CaRequestKind::CheckIn { addr, interval, has_joined, held } => {
             let again_s = interval.as_secs() + 1;
-            post_check_in(&ca, &identity, addr, again_s, Some(has_joined), held, now)
+            post_check_in(&ca, &identity, addr, again_s, has_joined, held, now)
                 .map(CaOutcome::CheckedIn)
         }
         CaRequestKind::Return(list) => {
@@ -132,7 +132,7 @@ pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, Enro
     request_renewal(ca, &identity.root, identity.certificate.der(), &identity.signer, now)
 }
 
-/// Checks in with the CA at `ca` (`host:port`), reporting that this member is running, is reachable
+/// Checks in with the CA at `ca` (`host:port`), reporting that this member has joined, is reachable
 /// at `addr` and will check in again within `interval`. The CA hands out such members as contacts
 /// to new members.
 ///
@@ -145,7 +145,7 @@ pub fn check_in(
     interval: Duration,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {
-    post_check_in(ca, identity, addr, interval.as_secs() + 1, None, Vec::new(), now)
+    post_check_in(ca, identity, addr, interval.as_secs() + 1, true, Vec::new(), now)
 }
 
 /// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
@@ -154,7 +154,7 @@ pub fn check_in(
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
-    post_check_in(ca, identity, None, 0, None, Vec::new(), now).map(drop)
+    post_check_in(ca, identity, None, 0, false, Vec::new(), now).map(drop)
 }
 
 fn post_check_in(
@@ -162,7 +162,7 @@ fn post_check_in(
     identity: &Identity,
     addr: Option<Contact>,
     again_s: u64,
-    has_joined: Option<bool>,
+    has_joined: bool,
     held: Vec<String>,
     now: Wall,
 ) -> Result<CheckInOutcome, EnrolError> {

@@ -35,14 +35,11 @@ pub struct CheckInRequest {
     pub addr: Option<Contact>,
     /// Maximum number of seconds until the next check-in, or 0 if the member is leaving.
     pub again_s: u64,
-    /// Whether the member has joined. Version 0.2.0 omits this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub has_joined: Option<bool>,
+    /// Whether the member has joined.
+    pub has_joined: bool,
     /// The [identifiers](ifrit_node::internals::list_id) of the member's revocation lists.
-    #[serde(default)]
     pub held: Vec<String>,
     /// The member's root certificate.
-    #[serde(default)]
     pub root: Option<Bytes>,
 }
 
@@ -58,10 +55,8 @@ pub struct CheckInResponse {
     /// Contacts for the member, or `None` if it has been revoked.
     pub contacts: Option<Contacts>,
     /// Source address of the check-in, as seen by the CA.
-    #[serde(default)]
     pub source: Option<IpAddr>,
     /// Whether the member is reachable at its address, or `None` if the CA has not probed it.
-    #[serde(default)]
     pub is_reached: Option<bool>,
 }
 
@@ -72,10 +67,8 @@ pub struct EnrolRequest {
     pub secret: String,
     pub csr: Bytes,
     /// The address that the member will advertise.
-    #[serde(default)]
     pub addr: Option<Contact>,
     /// The certificate that this enrolment replaces, if any.
-    #[serde(default)]
     pub previous: Option<Bytes>,
 }
 
@@ -186,7 +179,7 @@ mod tests {
         }));
         assert_compatible::<CheckInRequest>(&json!({
             "certificate": bytes, "csr": bytes, "addr": addr, "again_s": 1, "held": ["00"],
-            "root": bytes,
+            "root": bytes, "has_joined": true,
         }));
         assert_compatible::<CheckInResponse>(&json!({
             "lists": [bytes], "held": ["00"], "roots": [bytes], "source": "192.0.2.1",

@@ -310,17 +310,6 @@ fn rule_is_revoked_without_members_and_after_a_restore() -> TestResult {
 }
 
 #[test]
-fn rule_that_version_0_2_0_has_revoked_stays_revoked() -> TestResult {
-    let site = Site::new();
-    let write = site.service.ca().begin()?;
-    write.open_table(crate::database::META)?.insert("rule:web", &[][..])?;
-    write.commit()?;
-
-    site.assert_refused(&site.token("b"), &generate_key(), "rule:web has been revoked");
-    Ok(())
-}
-
-#[test]
 fn workload_gets_no_name_of_another_namespace() -> TestResult {
     const POD: &str = "{/kubernetes.io/pod/name}";
     const QUALIFIED: &str = "{/kubernetes.io/pod/name}.{/kubernetes.io/namespace}";
