@@ -230,7 +230,7 @@ text_value!(
 text_value!(
     Tag,
     Tag::new,
-    "expected KEY=VALUE of at most 512 bytes, where KEY consists of ASCII letters, digits, `-`, `_`, `.` and `/` and is not `name` or `ifrit.NUMBER`, and VALUE is one printable word or empty",
+    "expected KEY=VALUE of at most 512 bytes, where KEY consists of ASCII letters, digits, `-`, `_`, `.` and `/` and is not `name`, and VALUE is one printable word or empty",
     |tag| tag.as_str().to_owned()
 );
 

@@ -204,7 +204,6 @@ pub enum Event {
         rtt_ms: u32,
         /// Whether even the fastest round trip was too slow, so that the cause is distance rather
         /// than pauses or loss.
-        #[serde(default)]
         is_distant: bool,
     },
     /// A member is signing notes at a high rate, which causes traffic for every member. Reported at

@@ -42,7 +42,6 @@ pub struct Member {
     pub epoch: u64,
     /// Identifies the run of the member's process, and increases when the member restarts. Equal to
     /// the epoch of that run's first note.
-    #[serde(default)]
     pub run: u64,
 }
 
@@ -51,7 +50,7 @@ impl Member {
     ///
     /// ```
     /// # let member: ifrit_node::Member = serde_json::from_str(&format!(
-    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"zone":"eu"}},"epoch":1}}"#, "a".repeat(52))).unwrap();
+    /// #     r#"{{"id":"m-{}","state":"live","addrs":["10.0.0.7:8301"],"tags":{{"zone":"eu"}},"epoch":1,"run":1}}"#, "a".repeat(52))).unwrap();
     /// assert!(member.tag("zone") == Some("eu") && member.tag("rack").is_none());
     /// assert_eq!(member.to_string(), "m-aaaaaaaa is live at 10.0.0.7:8301 zone=eu");
     /// ```

@@ -7,10 +7,6 @@ use std::{collections::BTreeMap, fmt::Write};
 
 /// Reserved key under which the name is stored.
 const NAME: &str = "name";
-/// Reserved prefix of the keys that wrap another tag, as in `ifrit.0=example.com/Zone=eu`. Version
-/// 0.2.0 discards all tags of a note if a key contains a capital letter or `/`, or a value is
-/// empty. It accepts such a tag if it is wrapped.
-const WRAPPER: &str = "ifrit.";
 
 /// The name and tags that a member declares, visible to all members. They prove nothing: use a
 /// [`Grant`](ifrit_core::certificate::Grant) for names and roles that others rely on.
@@ -98,17 +94,14 @@ impl Tags {
             let _ = writeln!(text, "{NAME}={name}");
         }
 
-        for (index, (key, value)) in self.tags.iter().enumerate() {
-            if key == NAME || !is_key(key) || is_wrapper(key) {
+        for (key, value) in &self.tags {
+            if key == NAME || !is_key(key) {
                 return Err(TagError::Key(key.clone()));
             }
             if !is_value(value) {
                 return Err(TagError::Value(key.clone(), value.clone()));
             }
 
-            if !is_bare(key, value) {
-                let _ = write!(text, "{WRAPPER}{index}=");
-            }
             let _ = writeln!(text, "{key}={value}");
         }
 
@@ -134,39 +127,20 @@ impl<K: Into<String>, V: Into<String>, const N: usize> From<[(K, V); N]> for Tag
     }
 }
 
-/// Decodes one line into its key and value, and unwraps it if it has a [`WRAPPER`].
+/// Decodes one line into its key and value.
 fn decode_line(line: &str) -> Option<(String, String)> {
     let (key, value) = line.split_once('=')?;
-    let is_valid = if key == NAME { is_member_name(value) } else { is_value(value) };
-    if !is_bare(key, value) || !is_valid {
-        return None;
-    }
-
-    // A name is never unwrapped, because it would bypass the check above.
-    if is_wrapper(key)
-        && let Some((inner_key, inner_value)) = value.split_once('=')
-        && is_key(inner_key)
-        && inner_key != NAME
-    {
-        return Some((inner_key.to_owned(), inner_value.to_owned()));
-    }
-
-    Some((key.to_owned(), value.to_owned()))
+    let is_valid = match key {
+        NAME => is_member_name(value),
+        _ => is_key(key) && is_value(value),
+    };
+    is_valid.then(|| (key.to_owned(), value.to_owned()))
 }
 
 /// Returns `true` if `text` is a valid key. Only ASCII is allowed, which rules out homoglyphs.
 fn is_key(text: &str) -> bool {
     !text.is_empty()
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte))
-}
-
-/// Returns `true` if a tag needs no [`WRAPPER`].
-fn is_bare(key: &str, value: &str) -> bool {
-    is_key(key) && !key.contains(|c: char| c.is_ascii_uppercase() || c == '/') && !value.is_empty()
-}
-
-fn is_wrapper(key: &str) -> bool {
-    key.strip_prefix(WRAPPER).is_some_and(|index| index.parse::<u16>().is_ok())
 }
 
 /// Returns `true` if `text` is at most one visible word, and cannot control a terminal or pass for
@@ -210,30 +184,19 @@ mod tests {
     }
 
     #[test]
-    fn kubernetes_labels_are_wrapped_for_older_members() {
+    fn kubernetes_labels_are_valid_tags() {
         let tags =
             Tags::from([("Role", "db"), ("canary", ""), ("topology.kubernetes.io/zone", "a")]);
         let bytes = tags.encode().expect("tags should be valid");
-        assert_eq!(
-            bytes,
-            b"ifrit.0=Role=db\nifrit.1=canary=\nifrit.2=topology.kubernetes.io/zone=a\n"
-        );
+        assert_eq!(bytes, b"Role=db\ncanary=\ntopology.kubernetes.io/zone=a\n");
         assert_eq!(Tags::decode(&bytes), Some(tags));
-
-        let forged = Tags::decode(b"ifrit.0=name=<b>\n").expect("tags should be valid");
-        assert_eq!(forged.name, None);
     }
 
     #[test]
     fn invalid_tags_are_rejected() {
-        for (key, value) in [
-            ("", "x"),
-            ("a=b", "x"),
-            ("ifrit.0", "x"),
-            ("role", "a\nb"),
-            ("role", "\u{1b}[2J"),
-            ("name", "x"),
-        ] {
+        for (key, value) in
+            [("", "x"), ("a=b", "x"), ("role", "a\nb"), ("role", "\u{1b}[2J"), ("name", "x")]
+        {
             assert!(Tags::new().tag(key, value).encode().is_err(), "{key}={value}");
         }
         for foreign in [&b"\xff"[..], b"hello", b"a=\x1b[2J\n"] {

@@ -75,10 +75,6 @@ pub(crate) struct Quorum {
 
 /// Size of a saved position: the author, its floor, the run, the next sequence number and the name.
 const POSITION_LEN: usize = 64;
-/// Size of a position of version 0.1.0, which had no name and was not preceded by a time.
-const OLD_POSITION_LEN: usize = 56;
-/// Starts the saved state. No position of version 0.1.0 does, except with probability 2⁻⁶⁴.
-const MAGIC: [u8; 8] = *b"position";
 
 impl BroadcastState {
     /// Exempts from confirmation the broadcasts that a neighbour took over at least a detection
@@ -155,7 +151,7 @@ impl BroadcastState {
     /// Encodes the time of the member's first start, and the position up to which each run has been
     /// delivered.
     pub(crate) fn positions(&self) -> Vec<u8> {
-        let mut out = [MAGIC, self.first_start.0.to_be_bytes()].concat();
+        let mut out = self.first_start.0.to_be_bytes().to_vec();
         for Position { run_id, floor, next } in self.store.positions() {
             out.extend(run_id.author.0);
             out.extend([floor, run_id.run, next].map(u64::to_be_bytes).as_flattened());
@@ -167,12 +163,9 @@ impl BroadcastState {
     /// Skips the broadcasts that an earlier run has delivered, given its [`Self::positions`].
     /// Unless the member `wants_history`, also skips those from before its first start.
     pub(crate) fn restore(&mut self, now: Now, saved: &[u8], wants_history: bool) {
-        let versioned = saved.strip_prefix(&MAGIC).and_then(<[u8]>::split_first_chunk);
-        let (first_start, positions, position_len) = match versioned {
-            Some((time, rest)) => (Wall(u64::from_be_bytes(*time)), rest, POSITION_LEN),
-            None if saved.is_empty() => (now.wall, saved, POSITION_LEN),
-            // Version 0.1.0 did not save the time of the first start.
-            None => (Wall(0), saved, OLD_POSITION_LEN),
+        let (first_start, positions) = match saved.split_first_chunk() {
+            Some((time, positions)) => (Wall(u64::from_be_bytes(*time)), positions),
+            None => (now.wall, &[][..]),
         };
 
         // If the clock has been set back, the member's age is only known to within the clock skew.
@@ -192,11 +185,10 @@ impl BroadcastState {
             self.since = Stamp::at(now.mono).earlier_by(age);
         }
 
-        let positions = positions.chunks_exact(position_len);
+        let positions = positions.chunks_exact(POSITION_LEN);
         for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
-            let ([floor, run, next, name @ ..], _) = rest.as_chunks() else { continue };
-            let [floor, run, next] = [*floor, *run, *next].map(u64::from_be_bytes);
-            let name = name.first().copied().unwrap_or_default();
+            let (&[floor, run, next, name], _) = rest.as_chunks() else { continue };
+            let [floor, run, next] = [floor, run, next].map(u64::from_be_bytes);
             let run_id = RunId { author: MemberId(*author), run, name };
             self.store.restore(now.mono, Position { run_id, floor, next });
         }

@@ -353,10 +353,13 @@ fn newcomer_is_told_of_lost_broadcasts_but_not_of_expired_history() {
 }
 
 #[test]
-fn positions_survive_a_restart_also_from_version_0_1_0() {
-    let run_id = RunId { author: id(7), run: 3, name: [0; 8] };
-    let old = [&run_id.author.0[..], [1, 3, 5].map(u64::to_be_bytes).as_flattened()].concat();
-    let mut saved = old;
+fn positions_survive_restarts() {
+    let run_id = RunId { author: id(7), run: 3, name: [9; 8] };
+    let first_start = 0_u64.to_be_bytes();
+    let numbers = [1, 3, 5].map(u64::to_be_bytes);
+    let mut saved =
+        [&first_start[..], &run_id.author.0, numbers.as_flattened(), &run_id.name].concat();
+
     for _ in 0..2 {
         let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
         state.restore(clocks(Mono(MS)), &saved, false);
