@@ -134,9 +134,6 @@ fn env_overrides_file_and_flags_override_env() {
     );
     assert!(err.contains("did you mean `IFRIT_LISTEN`?") && err.lines().count() == 1, "{err}");
 
-    for (code, _, err) in [show(&[("IFRIT_EVENTS", "2")], &[]), show(&[], &["--handlers=2"])] {
-        assert!(code == Some(2) && err.contains("was removed"), "{err}");
-    }
     let (code, _, err) = show(&[("IFRIT_LISTEN", "here")], &[]);
     assert!(code == Some(2) && err.contains("variable IFRIT_LISTEN"), "{err}");
 }

@@ -6,7 +6,7 @@ use ifrit_client::store;
 use ifrit_tokio::{Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io::{self, ErrorKind},
     path::Path,
     time::SystemTime,
@@ -15,7 +15,6 @@ use std::{
 const FILE: &str = "services.json";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct Saved {
     /// Oldest first.
     pub(super) instances: Vec<Own>,
@@ -25,9 +24,6 @@ pub(crate) struct Saved {
     pub(crate) providers: BTreeSet<MemberId>,
     /// The kernel's boot id. A reboot stops the services, so it invalidates all results.
     pub(super) boot: Option<String>,
-    /// The registrations in a file of version 0.1.0.
-    #[serde(skip_serializing)]
-    pub(super) services: BTreeMap<String, Registration>,
 }
 
 /// An instance of this agent.
@@ -87,10 +83,6 @@ impl Saved {
             }
             Self::default()
         });
-
-        for (name, registration) in std::mem::take(&mut saved.services) {
-            saved.instances.push(Own::new(name, registration, false));
-        }
 
         let has_rebooted = saved.boot != boot_id();
         for own in &mut saved.instances {

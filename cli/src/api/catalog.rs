@@ -129,7 +129,7 @@ fn report_problems(old: &Catalog, new: &Catalog, events: &EventLog) {
         let is_open = problem.is_open(new);
         if is_open != problem.is_open(old) {
             let row = problem.event(is_open);
-            let message = row.message.as_deref().unwrap_or_default();
+            let message = &row.message;
             tracing::warn!(event = %row.event, problem = row.problem.as_ref().map(display), "{message}");
             events.push(row);
         }

@@ -6,7 +6,7 @@ use crate::{
         client::member_path,
         model::{
             AccusationRow, ExplainRow, MonitorRow, PastRow,
-            text::{label, protocol_fields, ring_list, roles, sentence, short, style_of, tags},
+            text::{protocol_fields, ring_list, roles, sentence, short, style_of, tags},
         },
     },
     output::{BAD, BOLD, DIM, Out, error::exit_code, format_ms, paint, warn},
@@ -54,13 +54,7 @@ pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
 /// Returns the conclusion, the findings, and then the facts about the member.
 fn describe(row: &ExplainRow, is_verbose: bool) -> String {
     let member = &row.member;
-    let conclusion = match &*row.conclusion {
-        // Agents of version 0.2.0 send no conclusion.
-        "" => format!("{} is {}", label(member), member.state_and_cause()),
-        conclusion => conclusion.to_owned(),
-    };
-
-    let mut lines = vec![paint(style_of(&member.state).bold(), conclusion)];
+    let mut lines = vec![paint(style_of(&member.state).bold(), &row.conclusion)];
     lines.extend(row.findings.iter().map(|finding| format!("  {finding}")));
     lines.push(String::new());
 

@@ -223,7 +223,7 @@ pub(crate) struct AgentSettings {
     /// it started to be the agent itself.
     #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
-        default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
+        default_missing_value = "true", hide_possible_values = true)]
     pub(crate) supervisor: bool,
 }
 
@@ -244,16 +244,6 @@ impl Settings for AgentSettings {
         "log",
         "leave_on_stop",
         "drain_time",
-    ];
-
-    const REMOVED: &'static [&'static str] = &[
-        "handlers",
-        "events",
-        "event_size",
-        "broadcast_size",
-        "history",
-        "degraded_min",
-        "degraded_max",
     ];
 
     fn directory(&self) -> Option<&Path> {

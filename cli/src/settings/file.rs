@@ -1,7 +1,7 @@
 //! Config file loading.
 
 use super::{
-    flags::{REMOVED, Settings, arguments},
+    flags::{Settings, arguments},
     service::advise,
 };
 use crate::output::error::bad_input;
@@ -126,8 +126,6 @@ fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
 
     if known.contains(&key) {
         None
-    } else if S::REMOVED.contains(&key) {
-        Some(REMOVED.to_owned())
     } else if NETWORK_KEYS.contains(&key) {
         Some("network-wide parameter; set it with `ifrit ca init`".to_owned())
     } else if let Some(suggestion) = nearest(key, known.iter().copied()) {

@@ -8,8 +8,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(super) const REMOVED: &str = "this setting was removed in version 0.2.0: delete it";
-
 /// All settings of one command.
 pub(crate) trait Settings:
     clap::Args + Default + Clone + Serialize + DeserializeOwned
@@ -18,9 +16,6 @@ pub(crate) trait Settings:
     const PREFIX: &'static str;
     /// Settings that are reloaded on SIGHUP. All other settings require a restart.
     const LIVE: &'static [&'static str];
-
-    /// Settings of earlier versions.
-    const REMOVED: &'static [&'static str] = &[];
 
     fn directory(&self) -> Option<&Path>;
 
@@ -91,14 +86,7 @@ impl<S: Settings> clap::Args for Flags<S> {
             if is_empty { arg } else { arg.env(name) }
         };
 
-        let removed = S::REMOVED.iter().map(|key| {
-            Arg::new(key)
-                .long(key.replace('_', "-"))
-                .hide(true)
-                .value_parser(|_: &str| Err::<(), _>(REMOVED))
-        });
-
-        let args = [config].into_iter().chain(arguments::<S>()).chain(removed);
+        let args = [config].into_iter().chain(arguments::<S>());
         command.args(args.map(with_variable))
     }
 

@@ -22,11 +22,9 @@ pub struct Outcome {
     /// The first 20 violations of each invariant. Unmet expectations appear as `expect.KEY`.
     pub violations: Vec<Violation>,
     /// The first 20 violations excused by a disturbance.
-    #[serde(default)]
     pub excused: Vec<Violation>,
     /// The invariants whose conditions the run did not meet, for example because it ended too soon
     /// after a fault.
-    #[serde(default)]
     pub not_exercised: Vec<String>,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
@@ -34,17 +32,14 @@ pub struct Outcome {
     /// is still wrong.
     pub converged_at_s: Option<f64>,
     /// The same time, relative to the end of the last disturbance, or 0 if it was earlier.
-    #[serde(default)]
     pub converged_after_s: Option<f64>,
     /// Correct, healthy members that a correct member declared down based on a note from their
     /// current incarnation.
     pub false_removals: FalseRemovals,
     /// Number of times a correct, running member declared another down while no guarantee applied,
     /// by reason.
-    #[serde(default)]
     pub excused_removals: BTreeMap<Excuse, u64>,
     /// Correct, running members, disturbed or not, that other members did not see as live.
-    #[serde(default)]
     pub held_out: HeldOut,
     /// Transitions between live and not live.
     pub transitions: Transitions,

@@ -55,7 +55,6 @@ pub(crate) fn to_ms(span: Duration) -> f64 {
 pub(crate) struct PongRow {
     pub(crate) from: String,
     /// Zero-based sequence number of the ping.
-    #[serde(default)]
     pub(crate) sequence: u32,
     /// Round-trip time, or `None` if there was no reply, in which case `error` holds the reason.
     pub(crate) rtt_ms: Option<f64>,
@@ -70,7 +69,6 @@ pub(crate) struct AboutRow {
     pub(crate) id: String,
     pub(crate) network: String,
     /// The agent's directory.
-    #[serde(default)]
     pub(crate) dir: String,
     pub(crate) listens: String,
     pub(crate) pid: u32,
@@ -83,7 +81,6 @@ pub(crate) struct AboutRow {
     /// Problems found in the agent's directory at startup.
     pub(crate) warnings: Vec<String>,
     /// The faults that the agent has diagnosed, and that have not ended.
-    #[serde(default)]
     pub(crate) problems: Vec<ProblemRow>,
     /// Settings as lines of TOML.
     pub(crate) settings: Vec<String>,

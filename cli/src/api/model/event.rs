@@ -78,8 +78,7 @@ pub(crate) struct EventRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
     /// The whole event as a sentence.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) message: Option<String>,
+    pub(crate) message: String,
     /// For `resolved`: the kind of the event that reported the problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
@@ -165,8 +164,9 @@ impl CatalogProblem {
 
     /// Returns the event for the start or the end of the problem.
     pub(crate) fn event(self, is_open: bool) -> EventRow {
-        let message = Some(self.message(is_open).to_owned());
-        let row = EventRow { detail: message.clone(), message, ..EventRow::default() }.stamped();
+        let message = self.message(is_open).to_owned();
+        let row =
+            EventRow { detail: Some(message.clone()), message, ..EventRow::default() }.stamped();
 
         if is_open {
             EventRow { event: self.as_str().into(), ..row }
@@ -198,7 +198,7 @@ impl EventRow {
             event: Self::SERVICE_CHANGED.to_owned(),
             member: Some(instance.member.to_string()),
             name: Some(instance.node.clone()).filter(|node| *node != instance.member.to_string()),
-            message: Some(message),
+            message,
             instance: Some(instance.into()),
             removed: Some(is_removed),
             ..Self::default()
@@ -213,7 +213,7 @@ impl EventRow {
         let row = Self {
             event: Self::WATCHING.to_owned(),
             member: Some(me.to_string()),
-            message: Some(detail.clone()),
+            message: detail.clone(),
             detail: Some(detail),
             ..Self::default()
         };
@@ -223,7 +223,7 @@ impl EventRow {
     /// Creates the event that replaces events which a subscriber has missed.
     pub(crate) fn gap(detail: String) -> Self {
         let row = Self::from(&Event::Lagged { missed: 0 });
-        Self { message: Some(detail.clone()), detail: Some(detail), ..row }.stamped()
+        Self { message: detail.clone(), detail: Some(detail), ..row }.stamped()
     }
 
     /// Sets the time of the event to now.
@@ -248,7 +248,7 @@ impl From<&Event> for EventRow {
             epoch: epoch(event),
             evidence: event.evidence().cloned(),
             detail: detail(event),
-            message: Some(event.to_string()),
+            message: event.to_string(),
             problem: match event {
                 Event::Resolved { problem, .. } => Some(problem.as_str().to_owned()),
                 _ => None,

@@ -44,25 +44,19 @@ pub(crate) struct MemberRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) declared_name: Option<String>,
     /// The roles in the member's certificate.
-    #[serde(default)]
     pub(crate) roles: BTreeSet<String>,
     /// Whether the certificate is ephemeral.
-    #[serde(default)]
     pub(crate) ephemeral: bool,
     /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
     /// Mean of recent round-trip times, if the agent monitors the member and it has answered its latest ping.
-    #[serde(default)]
     pub(crate) rtt_ms: Option<f64>,
     /// Time since the agent last heard from the member itself, if the two have been in contact recently.
-    #[serde(default)]
     pub(crate) heard_ms: Option<u64>,
     /// Percentage of the latest 20 pings that the member missed, if the agent monitors it.
-    #[serde(default)]
     pub(crate) loss_percent: Option<u32>,
     /// The id of the member through which the agent reaches this one, if it does not answer directly.
-    #[serde(default)]
     pub(crate) relay: Option<String>,
 }
 
@@ -115,15 +109,11 @@ pub(crate) struct ExplainRow {
     #[serde(flatten)]
     pub(crate) member: MemberRow,
     /// The member's state and its cause, in one sentence.
-    #[serde(default)]
     pub(crate) conclusion: String,
     /// What the agent knows about the member, one fact per item.
-    #[serde(default)]
     pub(crate) findings: Vec<String>,
     /// Number of rings in the network.
     pub(crate) rings: u8,
-    /// Always null. Version 0.2.0 kept a flapping member down for this long.
-    pub(crate) stays_down_ms: Option<u64>,
     /// Time until the member goes down, unless it answers a probe or sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
     pub(crate) monitors: Vec<MonitorRow>,
@@ -132,7 +122,6 @@ pub(crate) struct ExplainRow {
     /// Recent events about the member, oldest first.
     pub(crate) history: Vec<PastRow>,
     /// The member's minor wire protocol version, if the agent has a link to it.
-    #[serde(default)]
     pub(crate) protocol_minor: Option<u16>,
 }
 
@@ -157,7 +146,6 @@ impl ExplainRow {
             conclusion,
             findings,
             rings,
-            stays_down_ms: None,
             down_in_ms: explanation.down_at.map(|at| ms(at, now)),
             monitors: explanation.monitors.iter().map(monitor).collect(),
             accusations: explanation

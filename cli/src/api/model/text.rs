@@ -161,14 +161,9 @@ pub(crate) fn event(row: &EventRow, is_verbose: bool) -> String {
     format!("{} {} {kind}", paint(DIM, at), paint(style, sentence(row)))
 }
 
-/// Returns an event as a sentence. Agents of version 0.2.0 send only its parts.
+/// Returns an event as a sentence that is safe to print.
 pub(crate) fn sentence(row: &EventRow) -> String {
-    let from_parts = || {
-        let member = row.name.as_deref().or_else(|| row.member.as_deref().map(short));
-        let parts = member.into_iter().chain([&*row.event]).chain(row.detail.as_deref());
-        Vec::from_iter(parts).join(": ")
-    };
-    sanitise(&row.message.clone().unwrap_or_else(from_parts))
+    sanitise(&row.message)
 }
 
 /// Returns the ring and the epoch of an event, each with a leading space.

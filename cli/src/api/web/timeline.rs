@@ -131,8 +131,11 @@ pub(super) mod tests {
     use crate::api::model::text::short;
 
     pub(in crate::api::web) fn past(ago_ms: u64, event: &str, member: char) -> PastRow {
-        let member = Some(format!("m-{}", member.to_string().repeat(52)));
-        PastRow { ago_ms, event: EventRow { event: event.into(), member, ..EventRow::default() } }
+        let id = format!("m-{}", member.to_string().repeat(52));
+        let message = format!("{}: {event}", short(&id));
+        let row =
+            EventRow { event: event.into(), member: Some(id), message, ..EventRow::default() };
+        PastRow { ago_ms, event: row }
     }
 
     #[test]

@@ -119,7 +119,6 @@ pub(super) enum Response {
         invite: Option<InviteRow>,
         /// When revoking a trust rule: the workloads that may belong to it, because a restore has
         /// lost the record of their rule.
-        #[serde(default)]
         without_rule: Vec<String>,
     },
     /// Certificates issued under the old root remain valid until `until_ms`.

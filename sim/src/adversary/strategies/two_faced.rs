@@ -20,7 +20,6 @@ use std::collections::BTreeSet;
 pub(super) const STRATEGY: Strategy = Strategy { name: "two-faced", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("leaves", "false", "no effect: the leaving flag is always used"),
     (
         "ahead",
         "\"0s\"",
@@ -36,7 +35,6 @@ const PARAMS: &[Param] = &[
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    input.flag(PARAMS, "leaves")?; // scenario files of 0.1.0 set it
     Ok(Box::new(TwoFaced {
         ahead: input.duration(PARAMS, "ahead")?,
         victims: input.number(PARAMS, "victims")? as usize,
