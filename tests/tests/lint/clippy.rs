@@ -25,3 +25,11 @@ fn every_clippy_toml_includes_root_bans() {
         assert!(missing.is_empty(), "{path} lacks {missing:?}: clippy reads only the nearest file");
     }
 }
+
+#[test]
+fn driver_and_ca_include_the_bans_of_the_node() {
+    let shared = bans("node/clippy.toml");
+    for path in ["driver/clippy.toml", "ca/clippy.toml"] {
+        assert!(bans(path).is_superset(&shared), "{path} lacks a ban of node/clippy.toml");
+    }
+}

@@ -90,8 +90,8 @@ fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>>
 const SOURCES: [(&str, usize); 9] = [
     ("core/src", 16),
     ("node/src", 3),
-    ("node/client/src", 3),
-    ("node/ca/src", 8),
+    ("driver/src", 3),
+    ("ca/src", 8),
     ("driver-tokio/src", 0),
     ("driver-smol/src", 0),
     ("cli/src", 3),

@@ -7,7 +7,6 @@
 //!
 //! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
 //! to an invite from `ifrit ca invite`. The example `udp` is a simpler form of this event loop.
-#![allow(clippy::disallowed_types, reason = "this program owns the socket")]
 
 use ifrit_client::{
     Clock,

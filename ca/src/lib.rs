@@ -20,7 +20,6 @@
 //! | Where do the rules and the issuers' keys come from, and who may administer the CA? | `commands/ca/platform.rs` and `admin.rs` in `ifrit` |
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
-#![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
 
 mod api;
 mod bindings;

@@ -17,7 +17,6 @@
 //! ```
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
-#![allow(clippy::disallowed_types, reason = "only ifrit-node is sans-IO")]
 
 #[cfg(feature = "driver")]
 mod client;
