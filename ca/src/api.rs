@@ -7,11 +7,11 @@ use super::{
     reach,
     tokens::{TokenError, Trust, Workload},
 };
-use ifrit_client::enrol::protocol::{
+use ifrit_core::{MemberId, Now, certificate::Certificate, internals::LISTS_ADVERTISED_MAX};
+use ifrit_driver::enrol::protocol::{
     Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
     EnrolRequest, ErrorResponse, RENEW_PATH, RETURN_PATH, RenewRequest, ReturnRequest, TOKEN_PATH,
 };
-use ifrit_core::{MemberId, Now, certificate::Certificate, internals::LISTS_ADVERTISED_MAX};
 use ifrit_node::{
     CONTACTS_MAX, Contact, Contacts,
     internals::{KeyedRateLimiter, host_of, list_id, parse_base32},

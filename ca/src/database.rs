@@ -11,13 +11,13 @@ use super::{
     step_guard::StepGuard,
     storage::{self, Storage},
 };
-use ifrit_client::store::{self, ROOT_FILE, check_trusted};
 use ifrit_core::{
     NetworkId, Now, Wall,
     certificate::{Grant, Root},
     crypto::P256Signer,
     params::NetworkSpec,
 };
+use ifrit_driver::store::{self, ROOT_FILE, check_trusted};
 use ifrit_node::{
     internals::{ROOT_VALIDITY, backdated, fill_random},
     pki::{Authority, generate_key, root_pem},

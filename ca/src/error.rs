@@ -1,8 +1,8 @@
 //! CA error types.
 
 use super::{DATABASE_FILE, OVERLAP_MIN, tokens::TokenError};
-use ifrit_client::store::Untrusted;
 use ifrit_core::{MemberId, certificate::GrantError};
+use ifrit_driver::store::Untrusted;
 use ifrit_node::pki::{AuthorityError, CsrError};
 use std::{
     io,

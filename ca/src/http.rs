@@ -5,7 +5,7 @@ use super::{
     BODY_MAX,
     api::{HttpApi, Response},
 };
-use ifrit_client::enrol::http::{HEADERS_MAX, content_length, read_body, read_head};
+use ifrit_driver::enrol::http::{HEADERS_MAX, content_length, read_body, read_head};
 use std::io::{self, Read, Write};
 
 #[derive(Debug, PartialEq, Eq)]

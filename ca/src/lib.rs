@@ -5,7 +5,7 @@
 //! wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca
 //! serve` uses the same server.
 //!
-//! Members do not need this crate. From `ifrit-client`, it uses only the messages, the HTTP framing and
+//! Members do not need this crate. From `ifrit-driver`, it uses only the messages, the HTTP framing and
 //! the file functions.
 //!
 //! # Auditing admission
@@ -16,7 +16,7 @@
 //! | Which identity, roles and name does a workload get? | `policy.rs`: pure functions, tested as tables |
 //! | How is that stored? | `workloads.rs`; `issue.rs` for invites and renewals |
 //! | What does a certificate contain? | `pki/authority` in `ifrit-node` |
-//! | How are requests encoded? | `enrol/protocol.rs` and `enrol/http.rs` in `ifrit-client` |
+//! | How are requests encoded? | `enrol/protocol.rs` and `enrol/http.rs` in `ifrit-driver` |
 //! | Where do the rules and the issuers' keys come from, and who may administer the CA? | `commands/ca/platform.rs` and `admin.rs` in `ifrit` |
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]

@@ -128,7 +128,7 @@ impl Probe {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ifrit_client::{Clock, enrol};
+    use ifrit_driver::{Clock, enrol};
     use ifrit_node::{Input, Node, NodeConfig, Output};
     use std::thread;
 

@@ -7,11 +7,11 @@ use super::{
     Ca, DATABASE_FILE, api::HttpApi, error::CaError, http, tls::server_config, tokens::Trust,
 };
 use futures_channel::oneshot;
-use ifrit_client::{
+use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
+use ifrit_driver::{
     enrol::{http::TimedStream, protocol::CHECK_IN_PATH},
     store::check_trusted,
 };
-use ifrit_core::{MemberId, Mono, Now, Wall, certificate::Grant, params::NetworkSpec};
 use ifrit_node::{
     CONTACTS_MAX,
     internals::{ConnectionLimiter, ConnectionPermit, LogThrottle, backdated, dialable},

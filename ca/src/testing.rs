@@ -3,8 +3,8 @@
 use crate as ca;
 use crate::{ServeError, Server};
 use futures_util::future::{Either, join_all, select, try_join_all};
-use ifrit_client::{Builder, Client, StartError, Stopped, driver::Runtime};
 use ifrit_core::params::{NetworkSpec, Preset};
+use ifrit_driver::{Builder, Client, StartError, Stopped, driver::Runtime};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
@@ -45,8 +45,8 @@ macro_rules! networks_for {
             count: usize,
             with: impl FnMut(
                 usize,
-                ::ifrit_client::Builder<$runtime>,
-            ) -> ::ifrit_client::Builder<$runtime>,
+                ::ifrit_driver::Builder<$runtime>,
+            ) -> ::ifrit_driver::Builder<$runtime>,
         ) -> Result<Network, NetworkError> {
             $crate::testing::network(Default::default(), count, with).await
         }

@@ -2,11 +2,11 @@
 
 use crate as ca;
 use crate::{Server, wall};
-use ifrit_client::{
+use ifrit_core::{Wall, certificate::Root, params::NetworkSpec};
+use ifrit_driver::{
     enrol::*,
     store::{ROOT_FILE, Store, load_identity, save_identity},
 };
-use ifrit_core::{Wall, certificate::Root, params::NetworkSpec};
 use ifrit_node::{
     internals::ROOT_VALIDITY,
     pki::{IdentityError, Invite, InviteError, generate_key, root_pem},
@@ -87,7 +87,7 @@ fn retry_after_lost_response_returns_same_certificate() {
     let invite = host.invite(1).to_string();
     let (dir, mut store) = empty_store();
     let first = enrol(&invite, &mut store, &[], *NOW).expect("failed to enrol");
-    std::fs::remove_file(dir.path().join(ifrit_client::store::CERTIFICATE_FILE))
+    std::fs::remove_file(dir.path().join(ifrit_driver::store::CERTIFICATE_FILE))
         .expect("failed to remove certificate");
     let again = enrol(&invite, &mut store, &[], *NOW).expect("failed to enrol again");
     assert_eq!(first.certificate, again.certificate);
@@ -123,7 +123,7 @@ fn invalid_invites_fail_with_distinct_errors() {
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
     assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
     assert!(
-        dir.path().join(ifrit_client::store::KEY_FILE).exists(),
+        dir.path().join(ifrit_driver::store::KEY_FILE).exists(),
         "key should be kept for the next attempt"
     );
     request(&good, &generate_key(), None, *NOW)
@@ -217,7 +217,7 @@ fn renewal_keeps_id_and_key_and_rejects_other_ca() {
 fn partial_key_from_interrupted_enrolment_is_regenerated() {
     let host = TestCa::start();
     let (dir, mut store) = empty_store();
-    std::fs::write(dir.path().join(ifrit_client::store::KEY_FILE), b"-----BEGIN PRIV")
+    std::fs::write(dir.path().join(ifrit_driver::store::KEY_FILE), b"-----BEGIN PRIV")
         .expect("failed to write key");
     enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("failed to enrol");
     load_identity(Path::new(dir.path())).expect("identity should be complete");

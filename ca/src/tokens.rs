@@ -1,11 +1,11 @@
 //! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
 
 use super::names::{ANY, Names, name_owners};
-use ifrit_client::enrol::protocol::workload_digest as digest;
 use ifrit_core::{
     Wall,
     certificate::{Grant, GrantError},
 };
+use ifrit_driver::enrol::protocol::workload_digest as digest;
 use ifrit_node::internals::ROUTES_ROLE;
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation, crypto,

@@ -1,8 +1,8 @@
 //! Tests that invalid input yields a clear error and the right exit code, and leaves state intact.
 
 use crate::common::{self, Ca, World, free_port, wait_with_context};
-use ifrit_client::store::save_identity;
 use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
+use ifrit_driver::store::save_identity;
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::{
     collections::BTreeMap,

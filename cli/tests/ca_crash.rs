@@ -7,8 +7,8 @@
 
 use crate::common::{Ca, World, pause, wait_for};
 use ifrit_ca as ca;
-use ifrit_client::enrol::{self, EnrolError};
 use ifrit_core::Wall;
+use ifrit_driver::enrol::{self, EnrolError};
 use ifrit_node::pki::{Invite, generate_key};
 use std::{
     collections::{BTreeMap, BTreeSet},

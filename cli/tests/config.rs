@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{self, Agent, Ca, Process, World, ifrit, json_lines, wait_with_context};
-use ifrit_client::store::Store;
+use ifrit_driver::store::Store;
 use serde_json::Value;
 use std::fs;
 

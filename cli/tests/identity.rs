@@ -208,7 +208,7 @@ fn private_key_appears_in_no_log_and_no_other_file() {
     ca.start(&world, &["--log", "trace"]);
     let agents = ["a", "b"].map(|name| ca.admit_with(&world, name, &[], &["--log", "trace"]));
     agents[0].wait_for_live(&world, 2);
-    let key = ifrit_client::store::load_identity(&agents[0].dir).unwrap().signer.scalar();
+    let key = ifrit_driver::store::load_identity(&agents[0].dir).unwrap().signer.scalar();
     let pem = fs::read_to_string(agents[0].dir.join("key.pem")).unwrap();
     let (hex, list) = (data_encoding::HEXLOWER.encode(&key[..]), format!("{:?}", &key[..]));
     let forms = [

@@ -6,8 +6,8 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{self, Agent, Ca, Process, World, json_lines, pause, wait_with_context};
-use ifrit_client::store::{Store, Warning};
 use ifrit_core::{Rng, RngSeed};
+use ifrit_driver::store::{Store, Warning};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 

@@ -83,7 +83,7 @@ fn workload_enrols_renews_and_is_replaced_while_the_issuer_rotates_its_key() {
         let parts = [json!({ "alg": "ES256", "kid": n.to_string() }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         let token = format!("{text}.{}\n", BASE64URL_NOPAD.encode(&key(n).sign(text.as_bytes()).0));
-        ifrit_client::store::write_atomic(&file, token.as_bytes()).unwrap();
+        ifrit_driver::store::write_atomic(&file, token.as_bytes()).unwrap();
         world.agent(
             dir,
             &[
@@ -141,9 +141,9 @@ fn valid_certificate_is_enough_to_restart() {
         let parts = [json!({ "alg": "ES256", "kid": "1" }), claims];
         let text = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         let token = format!("{text}.{}", BASE64URL_NOPAD.encode(&key(1).sign(text.as_bytes()).0));
-        ifrit_client::store::write_atomic(&file, token.as_bytes()).unwrap();
+        ifrit_driver::store::write_atomic(&file, token.as_bytes()).unwrap();
     };
-    let root = ifrit_client::store::load_root(&world.path("ca/root.pem")).unwrap();
+    let root = ifrit_driver::store::load_root(&world.path("ca/root.pem")).unwrap();
     let (addr, fingerprint) =
         (format!("127.0.0.1:{}", ca.port), data_encoding::HEXLOWER.encode(&root.fingerprint));
     let start = || {

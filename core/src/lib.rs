@@ -28,7 +28,7 @@
 //! from [`params`].
 //!
 //! # Writing a transport
-//! `ifrit-node` supplies QUIC in the same sans-IO style, and `ifrit-client` storage and enrolment; embed this
+//! `ifrit-node` supplies QUIC in the same sans-IO style, and `ifrit-driver` storage and enrolment; embed this
 //! crate directly only if you need your own transport. Start with the example `memory`, which
 //! runs three members with identities from `TestNetwork` (feature `testing`). The example `tls` is a
 //! complete transport over TCP.

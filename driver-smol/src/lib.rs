@@ -5,7 +5,7 @@
 //!  ┌──────────▼─────────────────────────────────────────────────┐
 //!  │ ifrit-smol    smol sockets, timers and tasks               │  you are here
 //!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-client  Client, event loop, files, renewal           │  any runtime
+//!  │ ifrit-driver  Client, event loop, files, renewal           │  any runtime
 //!  ├────────────────────────────────────────────────────────────┤
 //!  │ ifrit-node    QUIC links, requests, streams                │  no I/O
 //!  ├────────────────────────────────────────────────────────────┤
@@ -62,9 +62,9 @@ pub mod ca;
 pub mod testing;
 
 #[doc(inline)]
-pub use ifrit_client::*;
+pub use ifrit_driver::*;
 
-use ifrit_client::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use smol::{Async, Executor, Timer, future::FutureExt, unblock};
 use std::{
     cell::RefCell,
@@ -80,7 +80,7 @@ use std::{
 };
 
 /// Configures and starts a member on smol.
-pub type Builder = ifrit_client::Builder<Smol>;
+pub type Builder = ifrit_driver::Builder<Smol>;
 
 /// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {

@@ -5,7 +5,7 @@
 //!  ┌──────────▼─────────────────────────────────────────────────┐
 //!  │ ifrit-tokio   tokio sockets, timers and tasks              │  you are here
 //!  ├────────────────────────────────────────────────────────────┤
-//!  │ ifrit-client  Client, event loop, files, renewal           │  any runtime
+//!  │ ifrit-driver  Client, event loop, files, renewal           │  any runtime
 //!  ├────────────────────────────────────────────────────────────┤
 //!  │ ifrit-node    QUIC links, requests, streams                │  no I/O
 //!  ├────────────────────────────────────────────────────────────┤
@@ -45,7 +45,7 @@
 //!
 //! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
 //!
-//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_client`].
+//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_driver`].
 //!
 //! If you are coming from the Go library, start with the [`migration`] guide.
 #![forbid(unsafe_code)]
@@ -57,9 +57,9 @@ pub mod ca;
 pub mod testing;
 
 #[doc(inline)]
-pub use ifrit_client::*;
+pub use ifrit_driver::*;
 
-use ifrit_client::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
+use ifrit_driver::driver::{Datagrams, Isolation, ReadBuffer, Socket, Udp};
 use std::{future::Future, io, net::SocketAddr, thread, time::Instant};
 use tokio::{
     io::Interest,
@@ -76,7 +76,7 @@ pub mod migration {
 }
 
 /// Configures and starts a member on tokio.
-pub type Builder = ifrit_client::Builder<Tokio>;
+pub type Builder = ifrit_driver::Builder<Tokio>;
 
 /// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {

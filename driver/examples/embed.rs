@@ -8,7 +8,7 @@
 //! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
 //! to an invite from `ifrit ca invite`. The example `udp` is a simpler form of this event loop.
 
-use ifrit_client::{
+use ifrit_driver::{
     Clock,
     enrol::{self, obtain_identity},
     store::Store,

@@ -20,7 +20,7 @@ pub(crate) type Reading = (Instant, SystemTime, Duration);
 /// suspended, so leases, timeouts and values expire on time. Elsewhere it follows [`Instant`].
 ///
 /// ```
-/// let clock = ifrit_client::Clock::system();
+/// let clock = ifrit_driver::Clock::system();
 /// assert!(clock.now().mono <= clock.now().mono);
 /// ```
 #[derive(Clone)]

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! ┌────────────────────────────────────────────────────────────────────┐
-//! │ client       the async API: Client, Builder, events, streams       │ ifrit-client
-//! │ driver       the event loop: UDP socket, timer, disk, tasks        │ ifrit-client
+//! │ client       the async API: Client, Builder, events, streams       │ ifrit-driver
+//! │ driver       the event loop: UDP socket, timer, disk, tasks        │ ifrit-driver
 //! ├───────────────────────── sans-IO boundary ─────────────────────────┤
 //! │ proto        Node, with the schedule of CA requests                │
 //! │   app        requests, message streams, gossip, broadcasts         │
@@ -17,7 +17,7 @@
 //! └────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! This crate depends on no file, socket or HTTP crate. `ifrit-client` has the files, enrolment and the
+//! This crate depends on no file, socket or HTTP crate. `ifrit-driver` has the files, enrolment and the
 //! async API, and `ifrit-ca` the certificate authority.
 //!
 //! The features `testing` and `raw-frames` add hooks that violate the protocol. `rustls-ring` (the default) or `rustls-aws-lc-rs`
@@ -41,7 +41,7 @@
 //! only after the data is on disk, so that an epoch is never reused (R15).
 //!
 //! Start with the example `udp`, which runs a node on a plain `UdpSocket` and needs no set-up. The example
-//! `embed` of `ifrit-client` adds files, enrolment and renewal.
+//! `embed` of `ifrit-driver` adds files, enrolment and renewal.
 //!
 //! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`Limits`].
 #![forbid(unsafe_code)]

@@ -8,7 +8,7 @@
 //! over to their new owners. The bug is that a handed-over counter overwrites any increments that
 //! the new owner has already applied.
 
-use ifrit_client::{Builder, Bytes, Client, Context, Failure, Handlers, Stopped, driver::Runtime};
+use ifrit_driver::{Builder, Bytes, Client, Context, Failure, Handlers, Stopped, driver::Runtime};
 use ifrit_sim::app::Network;
 use std::{
     collections::BTreeMap,

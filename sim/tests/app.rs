@@ -1,7 +1,7 @@
 //! Application code in virtual time: behaviour under network faults, and determinism for a given
 //! seed.
 
-use ifrit_client::{
+use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Catalog, Client, Event, Grant, Handlers, Health,
     ServiceDefinition, ShutdownError, StartError, State, driver::Runtime,
 };

@@ -1,11 +1,11 @@
 //! What an application reads is current, and every change reaches it. These tests run the whole
 //! client in virtual time.
 
-use ifrit_client::{
+use ifrit_core::MemberId;
+use ifrit_driver::{
     Bytes, Client, Event, Events, Failure, Handlers, Limits, Live, Member, RequestError,
     ShutdownError, State, ValueChange, ValueWatch, Watch,
 };
-use ifrit_core::MemberId;
 use ifrit_sim::app::Network;
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::{collections::BTreeMap, future::pending, net::SocketAddr, time::Duration};
@@ -273,7 +273,7 @@ fn newcomers_are_not_complete_by_agreeing_with_each_other() {
             let member = builder.start().await.expect("member starts");
             member.values().complete().await?;
             assert_eq!(member.values().find("").await?.len(), 5);
-            Ok::<_, ifrit_client::Stopped>(member)
+            Ok::<_, ifrit_driver::Stopped>(member)
         });
     }
 }

@@ -1,6 +1,6 @@
 //! What a member says about a fault: each problem begins, ends, and can begin again.
 
-use ifrit_client::{Builder, Client, Event, Events, Problem, StartError, driver::Runtime};
+use ifrit_driver::{Builder, Client, Event, Events, Problem, StartError, driver::Runtime};
 use ifrit_sim::app::Network;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_ca::testing::network;
-use ifrit_client::driver::Runtime;
+use ifrit_driver::driver::Runtime;
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
 /// Time allowed for startup work to finish: opening links, saving state, and each member's first CA

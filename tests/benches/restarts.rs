@@ -6,12 +6,12 @@
 //! the cycles.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
-use ifrit_client::{Builder, Client, driver::Runtime, store::save_identity};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     crypto::Signer,
     params::{NetworkSpec, Preset},
 };
+use ifrit_driver::{Builder, Client, driver::Runtime, store::save_identity};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use ifrit_tokio::Handlers;
 use std::{

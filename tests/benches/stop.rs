@@ -5,12 +5,12 @@
 //! on both drivers.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
-use ifrit_client::{Builder, Client, MessageStream, ShutdownError, driver::Runtime};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     crypto::Signer,
     params::{NetworkSpec, Preset},
 };
+use ifrit_driver::{Builder, Client, MessageStream, ShutdownError, driver::Runtime};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use ifrit_tokio::Handlers;
 use std::{

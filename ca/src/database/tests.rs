@@ -5,13 +5,13 @@ use super::*;
 use crate::{
     CertificateState, Enrolled, INVITE_RETENTION, INVITES_MAX, InviteState, Refusal, invite_id,
 };
-use ifrit_client::store::{ROOT_FILE, load_root};
 use ifrit_core::{
     MemberId, Mono,
     certificate::{Certificate, CertificateError},
     crypto::{P256Verifier, Signer},
     params::Params,
 };
+use ifrit_driver::store::{ROOT_FILE, load_root};
 use ifrit_node::{
     CONTACTS_MAX, Contacts,
     internals::SECRET_LEN,

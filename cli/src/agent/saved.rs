@@ -2,7 +2,7 @@
 
 use super::check::Outcome;
 use crate::settings::service::{Plan, Registration};
-use ifrit_client::store;
+use ifrit_driver::store;
 use ifrit_tokio::{Health, MemberId, ServiceDefinition};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -8,8 +8,8 @@
 
 use crate::settings::{Settings, agent::AgentSettings};
 use anyhow::Context;
-use ifrit_client::store::{exit_cause, publish_will};
 use ifrit_core::records::Cause;
+use ifrit_driver::store::{exit_cause, publish_will};
 use rustix::process::{Pid, Signal, kill_process};
 use sd_notify::NotifyState;
 use std::{

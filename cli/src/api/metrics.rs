@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ifrit_client::{
+use ifrit_driver::{
     MetricsSample, ServiceStats,
     prometheus_client::{encoding, registry::Registry},
 };

@@ -5,8 +5,8 @@ use crate::{
     settings::{DEFAULT, Flags, Loaded, Settings, agent::AgentSettings, as_toml},
 };
 use clap::{Args, Subcommand};
-use ifrit_client::store::load_identity;
 use ifrit_core::params::NetworkParams;
+use ifrit_driver::store::load_identity;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]

@@ -6,7 +6,7 @@ use crate::output::{
 };
 use anyhow::Context;
 use axum::http::{HeaderMap, header::AUTHORIZATION};
-use ifrit_client::store;
+use ifrit_driver::store;
 use ifrit_node::pki;
 use std::{io::ErrorKind, path::Path};
 use subtle::ConstantTimeEq;

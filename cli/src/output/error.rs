@@ -62,7 +62,7 @@ pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
 mod tests {
     use super::*;
     use anyhow::Context;
-    use ifrit_client::enrol::EnrolError;
+    use ifrit_driver::enrol::EnrolError;
 
     #[test]
     fn exit_code_is_two_only_for_bad_input() {

@@ -15,11 +15,11 @@ use crate::{
     output::error::{bad_input, unreadable},
 };
 use clap::{ArgAction, Args};
-use ifrit_client::{
+use ifrit_core::ADDRS_MAX;
+use ifrit_driver::{
     driver::is_unrelated_file,
     store::{CERTIFICATE_FILE, read_trusted},
 };
-use ifrit_core::ADDRS_MAX;
 use ifrit_node::{
     SERVICES_MAX, Tags,
     pki::{Invite, PlatformToken},

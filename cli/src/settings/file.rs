@@ -7,7 +7,7 @@ use super::{
 use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
-use ifrit_client::store::{check_trusted, read_trusted};
+use ifrit_driver::store::{check_trusted, read_trusted};
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
 

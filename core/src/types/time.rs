@@ -75,7 +75,7 @@ impl Now {
     /// Converts readings of the standard library's clocks. `origin` is any instant that stays fixed
     /// for the member's lifetime. A wall clock before 1970 is clamped to 1970.
     ///
-    /// On Linux and macOS, `Instant` stops while the machine is suspended. `ifrit_client::Clock`
+    /// On Linux and macOS, `Instant` stops while the machine is suspended. `ifrit_driver::Clock`
     /// compensates for that on Linux.
     ///
     /// ```

@@ -85,7 +85,7 @@ impl Context {
     /// Checks that the CA has granted the sender `role`.
     ///
     /// ```
-    /// # use ifrit_client::{Bytes, Context, Failure};
+    /// # use ifrit_driver::{Bytes, Context, Failure};
     /// async fn restock(context: Context, item: Bytes) -> Result<Bytes, Failure> {
     ///     context.require_role("admin")?;
     ///     Ok(item)

@@ -13,7 +13,7 @@ use std::{fmt, future::Future, sync::Arc};
 /// Names let independent components share a member. Callers address them with [`Client::named`].
 ///
 /// ```
-/// # use ifrit_client::{Client, Handlers, MemberId};
+/// # use ifrit_driver::{Client, Handlers, MemberId};
 /// # async fn example(me: Client, peer: MemberId) -> Result<(), Box<dyn std::error::Error>> {
 /// me.register(Handlers::named("stock").on_request(|_, item| async move { Ok(item) })).await?;
 /// let reply = me.named("stock")?.request(peer, "apples").await?;
@@ -52,7 +52,7 @@ impl Handlers {
     /// [`CODE_ERROR`].
     ///
     /// ```
-    /// use ifrit_client::{Bytes, Context, Failure, Handlers};
+    /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
     ///
     /// let handlers = Handlers::new().on_request(|context: Context, body: Bytes| async move {
     ///     let me = context.client()?; // for sending requests or inspecting the view

@@ -31,7 +31,7 @@ impl Client {
     /// sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
     ///
     /// ```
-    /// use ifrit_client::{Client, Stopped};
+    /// use ifrit_driver::{Client, Stopped};
     /// use prometheus_client::{encoding::text::encode, registry::Registry};
     ///
     /// async fn build_registry(me: &Client) -> Result<Registry, Stopped> {

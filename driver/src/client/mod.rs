@@ -224,7 +224,7 @@ impl Client {
     /// members.
     ///
     /// ```no_run
-    /// # async fn start(me: ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// me.joined().await?;
     /// for peer in me.peers().await? {
     ///     println!("{peer}");
@@ -420,7 +420,7 @@ impl Client {
     /// member stops. A request addressed to this member is passed to the local handler.
     ///
     /// ```no_run
-    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// for peer in me.peers().await? {
     ///     let response = me.request(peer.id, "how are you?").await?;
     ///     println!("{}: {response:?}", peer.id);
@@ -461,7 +461,7 @@ impl Client {
     ///
     /// ```no_run
     /// # use futures_util::StreamExt;
-    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let databases = me.peers().await?.into_iter().filter(|peer| peer.tag("role") == Some("db"));
     /// let mut responses = me.request_each(databases.map(|peer| peer.id), "version");
     /// while let Some((member, response)) = responses.next().await {
@@ -552,7 +552,7 @@ impl Client {
     /// recipient's handler is slow, the call waits, without a timeout.
     ///
     /// ```no_run
-    /// # async fn example(me: &ifrit_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// for peer in me.peers().await? {
     ///     me.send(peer.id, "invalidate user/17").await?;
     /// }

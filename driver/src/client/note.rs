@@ -10,7 +10,7 @@ impl Client {
     /// [`Client::set_tag`].
     ///
     /// ```no_run
-    /// # use ifrit_client::{Client, ClientError, Tags};
+    /// # use ifrit_driver::{Client, ClientError, Tags};
     /// # async fn ready(me: &Client) -> Result<(), ClientError> {
     /// me.set_tags([("role", "db"), ("ready", "yes")]).await?;
     /// me.set_tags(Tags::new().name("db-1").tag("role", "db")).await

@@ -22,7 +22,7 @@ impl Client {
     /// else does. If not all members serve the keys, use [`Client::among`].
     ///
     /// ```
-    /// # use ifrit_client::{Client, Context, RequestError};
+    /// # use ifrit_driver::{Client, Context, RequestError};
     /// # use bytes::Bytes;
     /// # use ifrit_node::Failure;
     /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {
@@ -72,7 +72,7 @@ impl Client {
     /// fast.
     ///
     /// ```
-    /// # use ifrit_client::{Client, Stopped};
+    /// # use ifrit_driver::{Client, Stopped};
     /// # async fn example(me: Client) -> Result<(), Stopped> {
     /// let shards = me.among(|member| member.tag("zone") == Some("eu"));
     /// let owner = shards.owner("apples").await?;
@@ -85,7 +85,7 @@ impl Client {
     /// Restricts key ownership to the members to which the CA has granted `role`.
     ///
     /// ```
-    /// # use ifrit_client::{Client, Stopped};
+    /// # use ifrit_driver::{Client, Stopped};
     /// # async fn example(me: Client) -> Result<(), Stopped> {
     /// let owner = me.with_role("db").owner("apples").await?;
     /// # Ok(()) }

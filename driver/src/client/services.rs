@@ -27,7 +27,7 @@ impl Client {
 /// Service discovery, returned by [`Client::services`].
 ///
 /// ```
-/// # use ifrit_client::{Client, Health, ServiceDefinition};
+/// # use ifrit_driver::{Client, Health, ServiceDefinition};
 /// async fn serve(me: &Client) -> Result<(), Box<dyn std::error::Error>> {
 ///     let web = ServiceDefinition::new("web", 8080).with_tag("v2");
 ///     me.services().register(&web, Health::Passing).await?;
@@ -145,7 +145,7 @@ impl Services<'_> {
     /// Watches all services.
     ///
     /// ```
-    /// # use ifrit_client::{Client, Completeness};
+    /// # use ifrit_driver::{Client, Completeness};
     /// async fn balance(me: Client) {
     ///     let mut watch = me.services().watch();
     ///     while let Some(catalog) = watch.next().await {

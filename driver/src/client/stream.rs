@@ -30,7 +30,7 @@ pub(crate) const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// handler drops is finished instead. A stream fails as soon as its peer is down.
 ///
 /// ```
-/// # use ifrit_client::{Client, MemberId, StreamError};
+/// # use ifrit_driver::{Client, MemberId, StreamError};
 /// # async fn example(me: Client, member: MemberId) -> Result<(), StreamError> {
 /// let mut stream = me.open_stream(member).await?;
 /// stream.send("one").await?;

@@ -71,7 +71,7 @@ impl Client {
     /// to either, and therefore every change of a key's [owner](Live::owner).
     ///
     /// ```
-    /// # use ifrit_client::{Change, Client, Stopped};
+    /// # use ifrit_driver::{Change, Client, Stopped};
     /// async fn balance(me: Client) -> Result<(), Stopped> {
     ///     let mut watch = me.watch().await?;
     ///     while let Some(live) = watch.next().await {

@@ -84,7 +84,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// program has its own supervisor, call this function from there:
 ///
 /// ```no_run
-/// use ifrit_client::store::{exit_cause, publish_will};
+/// use ifrit_driver::store::{exit_cause, publish_will};
 ///
 /// let mut service = std::process::Command::new("my-service").spawn()?;
 /// let status = service.wait()?;

@@ -1,4 +1,4 @@
-//! Keys, certificates and invites. This module performs no I/O: `ifrit_client::store` reads and
+//! Keys, certificates and invites. This module performs no I/O: `ifrit_driver::store` reads and
 //! writes the files.
 
 pub(crate) mod authority;

@@ -92,7 +92,7 @@ pub enum Output<'a> {
         /// Name to resolve, as `host:port`.
         name: &'a str,
     },
-    /// Contact the CA with `ifrit_client::enrol::perform`, on another thread, and report the result with
+    /// Contact the CA with `ifrit_driver::enrol::perform`, on another thread, and report the result with
     /// [`Input::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
     /// as a contact for newcomers.
     Ca(CaRequest),

@@ -2,8 +2,8 @@
 
 use super::{TICK, Virtual};
 use crate::world::interceptor::{AdversaryAction, AdversaryCtx, Interceptor};
-use ifrit_client::{Client, driver::Runtime};
 use ifrit_core::crypto::Signer;
+use ifrit_driver::{Client, driver::Runtime};
 
 /// Runs an adversary with a member's key and links until the member stops.
 pub(super) async fn run_adversary(

@@ -2,16 +2,16 @@
 //! packet loss and with members that crash, stall or turn Byzantine.
 //!
 //! Make the function that starts your service generic over
-//! [`Runtime`](ifrit_client::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
+//! [`Runtime`](ifrit_driver::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
 //! let a [`Network`] supply the builder in tests:
 //!
 //! ```
-//! use ifrit_client::{Builder, Client, StartError, driver::Runtime};
+//! use ifrit_driver::{Builder, Client, StartError, driver::Runtime};
 //! use ifrit_sim::app::Network;
 //! use std::time::Duration;
 //!
 //! async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
-//!     builder.handlers(ifrit_client::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
+//!     builder.handlers(ifrit_driver::Handlers::new().on_request(|_, body| async { Ok(body) })).start().await
 //! }
 //!
 //! let mut net = Network::new(7); // all randomness derives from the seed
@@ -78,8 +78,8 @@ use crate::{
         quic::tls::TlsRng,
     },
 };
-use ifrit_client::{Builder, Client};
 use ifrit_core::{SEEDS_MAX, certificate::Grant, crypto::P256Signer, params::NetworkSpec};
+use ifrit_driver::{Builder, Client};
 use ifrit_node::pki::Identity;
 use std::{
     any::Any,

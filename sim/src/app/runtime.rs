@@ -2,7 +2,7 @@
 
 use super::udp::Wire;
 use crate::world::{pki::WALL_START, quic::tls};
-use ifrit_client::driver::{Datagrams, ReadBuffer, Runtime, Socket};
+use ifrit_driver::driver::{Datagrams, ReadBuffer, Runtime, Socket};
 use rustls::crypto::CryptoProvider;
 use std::{
     future::{Future, poll_fn},
@@ -32,7 +32,7 @@ pub struct Virtual {
 
 impl Virtual {
     /// Returns the member's number. Get the runtime from
-    /// [`Builder::runtime`](ifrit_client::Builder::runtime).
+    /// [`Builder::runtime`](ifrit_driver::Builder::runtime).
     pub fn member(&self) -> usize {
         self.member
     }

@@ -5,8 +5,8 @@ use crate::{
     rng::{CounterRng, Decision, Rng, mix},
     world::net::{Conditions, Latency},
 };
-use ifrit_client::driver::{Datagrams, ReadBuffer};
 use ifrit_core::params::NetworkParams;
+use ifrit_driver::driver::{Datagrams, ReadBuffer};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     io,

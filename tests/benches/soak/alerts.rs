@@ -10,7 +10,7 @@ use crate::{
     hosts::{Faults, HUB, Lab, addr},
     machine::{Disk, ifrit_with_clock, shell, succeed},
 };
-use ifrit_client::store::write_atomic;
+use ifrit_driver::store::write_atomic;
 use serde_json::json;
 use std::{
     collections::BTreeSet,

@@ -2,8 +2,8 @@
 
 use crate::common::dns;
 use domain::base::{Rtype, iana::Rcode};
-use ifrit_client::store::load_identity;
 use ifrit_core::{MemberId, records::AccusationFields};
+use ifrit_driver::store::load_identity;
 use ifrit_node::{Node, pki::Identity};
 use ifrit_tokio::{Client, Context, Handlers, builder};
 use std::{

@@ -13,8 +13,8 @@ use crate::{
 };
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ifrit_ca::wall;
-use ifrit_client::store::{ROOT_FILE, load_identity, load_root, write_atomic};
 use ifrit_core::crypto::{P256Signer, Signer};
+use ifrit_driver::store::{ROOT_FILE, load_identity, load_root, write_atomic};
 use serde_json::json;
 use std::{
     os::unix::net::UnixStream,

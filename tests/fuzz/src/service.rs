@@ -9,13 +9,13 @@
 use crate::world::{START, key};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use ifrit_ca::{Ca, DATABASE_FILE, HttpApi, Trust};
-use ifrit_client::store::ROOT_FILE;
 use ifrit_core::{
     MemberId, Mono, Now,
     certificate::Certificate,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     params::NetworkSpec,
 };
+use ifrit_driver::store::ROOT_FILE;
 use ifrit_node::pki::generate_csr;
 use serde_json::{Value, json};
 use std::{

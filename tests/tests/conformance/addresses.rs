@@ -1,7 +1,7 @@
 //! Addressing: IPv6, dual-stack sockets, and host names that resolve to both families.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_client::Handlers;
+use ifrit_driver::Handlers;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 pub(crate) async fn members_connect_over_ipv6<D: Driver>() {

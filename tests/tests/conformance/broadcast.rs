@@ -2,8 +2,8 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join_all;
-use ifrit_client::{Broadcast, Broadcasts, Bytes, Client, Handlers};
 use ifrit_core::{BROADCAST_MAX, MemberId};
+use ifrit_driver::{Broadcast, Broadcasts, Bytes, Client, Handlers};
 use ifrit_node::{BroadcastError, internals::BROADCAST_BURST};
 
 const MEMBERS: usize = 5;

@@ -4,7 +4,7 @@ use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca as ca;
 use ifrit_ca::{BODY_MAX, CaError, ServeError, Server, testing::Network, wall};
-use ifrit_client::{
+use ifrit_driver::{
     Client,
     enrol::{self, EnrolError, Enrolment},
 };

@@ -3,7 +3,6 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_ca::wall;
-use ifrit_client::{Builder, Client, Event, ShutdownError, Stopped, store::save_identity};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     crypto::{P256Signer, Signer},
@@ -11,6 +10,7 @@ use ifrit_core::{
     records::{RevocationEntry, RevocationFields},
     view::{State, View},
 };
+use ifrit_driver::{Builder, Client, Event, ShutdownError, Stopped, store::save_identity};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::time::Duration;
 use tempfile::TempDir;

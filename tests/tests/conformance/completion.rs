@@ -10,7 +10,7 @@ use futures_util::{
     StreamExt,
     future::{Either, join, join_all, select},
 };
-use ifrit_client::{
+use ifrit_driver::{
     Broadcast, Bytes, Failure, Handlers, Limits, RequestError, ShutdownError, State,
 };
 use ifrit_node::{REQUEST_MAX, internals::HANDLERS_PER_MEMBER};

@@ -6,7 +6,7 @@ use crate::{
 };
 use async_channel::bounded;
 use futures_util::StreamExt;
-use ifrit_client::{
+use ifrit_driver::{
     Broadcast, Bytes, CODE_NO_HANDLER, Event, HandlerError, Handlers, RequestError, StartError,
     State, StreamError,
 };

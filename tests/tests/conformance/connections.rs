@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open, pair},
 };
 use futures_util::{FutureExt, SinkExt, StreamExt, TryStreamExt, future::join, stream::iter};
-use ifrit_client::{CODE_NO_HANDLER, MessageStream};
+use ifrit_driver::{CODE_NO_HANDLER, MessageStream};
 use ifrit_node::{STREAM_MESSAGE_MAX, StreamError};
 use smol::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use std::{io, pin::pin};

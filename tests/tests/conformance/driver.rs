@@ -4,7 +4,7 @@ use futures_util::{
     FutureExt,
     future::{Either, LocalBoxFuture, select},
 };
-use ifrit_client::{Builder, driver::Runtime};
+use ifrit_driver::{Builder, driver::Runtime};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{cell::Cell, future::Future, net::SocketAddr, time::Duration};
 

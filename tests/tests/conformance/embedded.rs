@@ -6,8 +6,8 @@ use crate::{
     driver::Driver,
     renewal::{invite, start_ca},
 };
-use ifrit_client::{Handlers, store::load_identity};
 use ifrit_core::MemberId;
+use ifrit_driver::{Handlers, store::load_identity};
 use ifrit_tokio::{Client, RequestError};
 use std::{
     io::{BufRead, BufReader},

@@ -2,8 +2,8 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
-use ifrit_client::{Bytes, ClientError, Context, Failure, Handlers};
 use ifrit_core::{MemberId, Refused};
+use ifrit_driver::{Bytes, ClientError, Context, Failure, Handlers};
 use ifrit_node::GOSSIP_MAX;
 use std::collections::BTreeSet;
 

@@ -6,7 +6,7 @@ use crate::{
     streams::{hold_open, open},
 };
 use futures_util::{StreamExt, future::BoxFuture};
-use ifrit_client::{Client, Event, Handlers};
+use ifrit_driver::{Client, Event, Handlers};
 use std::{process::Command, sync::mpsc, thread, time::Duration};
 
 /// Starts a member on a runtime whose only thread then blocks, and checks that it stays live while

@@ -5,8 +5,8 @@ use futures_util::{
     FutureExt,
     future::{join, join_all, join4},
 };
-use ifrit_client::{CALLS_MAX, Client, ClientError, StartError, Stopped};
 use ifrit_core::{Refused, view::View};
+use ifrit_driver::{CALLS_MAX, Client, ClientError, StartError, Stopped};
 use ifrit_node::{
     RequestError,
     pki::{Identity, IdentityError, generate_key},

@@ -3,7 +3,7 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
-use ifrit_client::{
+use ifrit_driver::{
     Bytes, Change, Client, Context, Event, Failure, Handlers, Member, RequestError,
 };
 use std::{

@@ -7,8 +7,8 @@ use futures_util::{
     future::{join, join_all},
     stream,
 };
-use ifrit_client::{Bytes, Client, Handlers, MessageError, SendError};
 use ifrit_core::{MESSAGE_MAX, MemberId, params::NetworkSpec};
+use ifrit_driver::{Bytes, Client, Handlers, MessageError, SendError};
 
 /// Registers a message handler that blocks until the test has taken the previous message.
 pub(crate) async fn inbox(member: &Client) -> Receiver<(MemberId, Bytes)> {

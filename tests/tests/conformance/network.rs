@@ -5,12 +5,12 @@ use crate::{
     driver::Driver,
 };
 use futures_util::future::{join_all, select};
-use ifrit_client::{
-    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
-};
 use ifrit_core::{
     MemberId, TAGS_MAX,
     view::{State, View},
+};
+use ifrit_driver::{
+    Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure, Handlers,
 };
 use ifrit_node::{Limits, Node, RequestError, internals::REQUESTS_PER_PEER};
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};

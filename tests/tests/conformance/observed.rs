@@ -1,7 +1,7 @@
 //! Metrics and logs of members embedded in an application.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_client::{
+use ifrit_driver::{
     Client, Handlers, METRICS, Metric,
     driver::Runtime,
     prometheus_client::{encoding::text::encode, registry::Registry},

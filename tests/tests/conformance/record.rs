@@ -4,12 +4,12 @@ use crate::{
     cluster::{Cluster, state_of},
     driver::Driver,
 };
-use ifrit_client::{StartError, store::load_identity};
 use ifrit_core::{
     crypto::P256Verifier,
     recorder::{Ended, ReplayError, replay},
     view::State,
 };
+use ifrit_driver::{StartError, store::load_identity};
 use ifrit_node::pki::RingVerifier;
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc};
 use tempfile::TempDir;

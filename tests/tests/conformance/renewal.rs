@@ -6,8 +6,8 @@ use crate::{
 };
 use ifrit_ca as ca;
 use ifrit_ca::{Server, wall};
-use ifrit_client::{Client, ClientError, Event, Handlers, MessageStream};
 use ifrit_core::{Refused, certificate::Certificate, params::NetworkSpec, view::State};
+use ifrit_driver::{Client, ClientError, Event, Handlers, MessageStream};
 use std::time::Duration;
 use tempfile::TempDir;
 

@@ -5,8 +5,8 @@ use crate::{
     driver::Driver,
 };
 use ifrit_ca as ca;
-use ifrit_client::{CODE_FORBIDDEN, Handlers, Readiness};
 use ifrit_core::certificate::Grant;
+use ifrit_driver::{CODE_FORBIDDEN, Handlers, Readiness};
 use ifrit_node::RequestError;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use crate::{cluster::local_spec, driver::Driver};
 use ifrit_ca as ca;
-use ifrit_client::{
+use ifrit_driver::{
     Catalog, Client, ClientError, Completeness, Grant, Health, LookupError, RegistrationError,
     ServiceDefinition, ServiceWatch,
 };

@@ -5,8 +5,8 @@ use crate::{
     driver::{Driver, OnTokio},
 };
 use futures_util::future::join_all;
-use ifrit_client::Event;
 use ifrit_core::params::NetworkSpec;
+use ifrit_driver::Event;
 
 const MEMBERS: usize = 64;
 

@@ -8,10 +8,10 @@ use futures_util::{
     FutureExt,
     future::{join, join_all},
 };
-use ifrit_client::{
+use ifrit_core::{MemberId, view::State};
+use ifrit_driver::{
     CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, Client, Handlers, MessageStream,
 };
-use ifrit_core::{MemberId, view::State};
 use ifrit_node::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, StreamError, internals::STREAMS_PER_PEER};
 use std::{
     future::{Future, pending},
@@ -436,7 +436,7 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
         };
         assert_eq!(
             D::within("send failure", stopped).await,
-            StreamError::Reset { code: ifrit_client::CODE_TOO_LARGE }
+            StreamError::Reset { code: ifrit_driver::CODE_TOO_LARGE }
         );
     }
     cluster.stop::<D>().await;

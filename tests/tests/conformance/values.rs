@@ -1,8 +1,8 @@
 //! Values that members publish to the whole network.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_client::{ClientError, StartError, ValueChange, ValueWatch};
 use ifrit_core::{Refused, VALUES_MAX};
+use ifrit_driver::{ClientError, StartError, ValueChange, ValueWatch};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Applies changes from `watch` to `table` until it equals `wanted`.

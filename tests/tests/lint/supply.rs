@@ -40,7 +40,7 @@ fn layers_depend_only_on_lower_layers() {
         (
             "ifrit-node",
             &[
-                "ifrit-client",
+                "ifrit-driver",
                 "tempfile",
                 "rustix",
                 "redb",
@@ -54,9 +54,9 @@ fn layers_depend_only_on_lower_layers() {
                 "futures-util",
             ],
         ),
-        // The client needs no runtime, and no futures without the `driver` feature.
+        // The driver needs no runtime, and no futures without the `driver` feature.
         (
-            "ifrit-client",
+            "ifrit-driver",
             &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit-tokio"],
         ),
         // Simulated services may use tokio, but the simulator needs no driver.
@@ -81,7 +81,7 @@ fn default_features_link_no_database_or_metrics() {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }
-    assert!(!links("ifrit-client", "driver", "redb"), "the client must not link the CA");
+    assert!(!links("ifrit-driver", "driver", "redb"), "the driver must not link the CA");
     assert!(
         links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"),
         "the CA must run on smol"

@@ -6,8 +6,8 @@ use crate::{
     service,
 };
 use futures_util::future::try_join_all;
-use ifrit_client::{Builder, Client, StartError, WeakClient};
 use ifrit_core::MemberId;
+use ifrit_driver::{Builder, Client, StartError, WeakClient};
 use ifrit_node::Event;
 use ifrit_sim::app::{Network, Virtual};
 use std::{

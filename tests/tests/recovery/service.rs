@@ -2,8 +2,8 @@
 
 use crate::check::Observation;
 use futures_util::future::try_join_all;
-use ifrit_client::{Builder, Client, Handlers, driver::Runtime};
 use ifrit_core::{MemberId, view::Readiness};
+use ifrit_driver::{Builder, Client, Handlers, driver::Runtime};
 use ifrit_node::Broadcast;
 use std::{collections::BTreeSet, time::Duration};
 

@@ -12,8 +12,8 @@ use crate::{
     output::{bytes, format_duration, format_ms},
 };
 use data_encoding::BASE64;
-use ifrit_client::MetricsSample;
 use ifrit_core::{crypto::hash, view::State};
+use ifrit_driver::MetricsSample;
 use ifrit_tokio::{Catalog, Completeness, Health};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 

@@ -4,11 +4,11 @@ use crate::{
     output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
-use ifrit_client::{
+use ifrit_core::ConfigError;
+use ifrit_driver::{
     enrol::{EnrolError, OpenError},
     store::StoreError,
 };
-use ifrit_core::ConfigError;
 use ifrit_node::{NodeError, pki::IdentityError};
 use ifrit_tokio::StartError;
 use std::{

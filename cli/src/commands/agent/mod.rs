@@ -29,7 +29,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_client::{
+use ifrit_driver::{
     enrol::has_token_of,
     store::{check_unused, load_identity, save_identity},
 };

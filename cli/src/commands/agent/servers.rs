@@ -27,8 +27,8 @@ use crate::{
 };
 use anyhow::Context;
 use axum::Router;
-use ifrit_client::store::{check_trusted, create_private_dir};
 use ifrit_core::{MemberId, params::Params};
+use ifrit_driver::store::{check_trusted, create_private_dir};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
     collections::BTreeSet,

@@ -18,8 +18,8 @@ use axum::{Json, Router, http::Method, routing::post};
 use ifrit_ca::{
     Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Trust, invite_id, list_to_pem, wall,
 };
-use ifrit_client::store::CERTIFICATE_FILE;
 use ifrit_core::{certificate::Grant, crypto::PublicKey, params::ParamsChange};
+use ifrit_driver::store::CERTIFICATE_FILE;
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},

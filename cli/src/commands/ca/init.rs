@@ -9,13 +9,13 @@ use crate::{
 use anyhow::Context;
 use clap::Args;
 use ifrit_ca::{Ca, CaError, wall};
-use ifrit_client::{
-    enrol,
-    store::{ROOT_FILE, load_root},
-};
 use ifrit_core::{
     certificate::Root,
     params::{NetworkParams, NetworkSpec, Params},
+};
+use ifrit_driver::{
+    enrol,
+    store::{ROOT_FILE, load_root},
 };
 use serde_json::json;
 use std::{
@@ -193,7 +193,7 @@ fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
         enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
 
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-    ifrit_client::store::write_atomic(&file, pem.as_bytes())
+    ifrit_driver::store::write_atomic(&file, pem.as_bytes())
         .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)))
         .with_context(|| format!("failed to write {}", file.display()))?;
     Ok(root)

@@ -10,8 +10,8 @@ use crate::{
     settings::directory::check_no_ca,
 };
 use clap::Args;
-use ifrit_client::store::{KEY_FILE, Store, StoreError, save_identity};
 use ifrit_core::crypto::Signer;
+use ifrit_driver::store::{KEY_FILE, Store, StoreError, save_identity};
 use ifrit_node::{
     Contacts,
     pki::{Identity, generate_key},

@@ -16,8 +16,8 @@ use axum::{
 };
 use futures_util::future::join_all;
 use ifrit_ca::{Trust, TrustRule};
-use ifrit_client::store::read_trusted;
 use ifrit_core::certificate::Root;
+use ifrit_driver::store::read_trusted;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{

@@ -15,8 +15,8 @@ use crate::{
 use anyhow::Context;
 use clap::Args;
 use ifrit_ca::DATABASE_FILE;
-use ifrit_client::store::ROOT_FILE;
 use ifrit_core::params::ParamsChange;
+use ifrit_driver::store::ROOT_FILE;
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 

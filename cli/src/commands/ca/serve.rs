@@ -22,7 +22,7 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::Args;
 use ifrit_ca::{Ca, CaError, ServeError, Server, Trust};
-use ifrit_client::store::{ROOT_FILE, load_root};
+use ifrit_driver::store::{ROOT_FILE, load_root};
 use serde_json::json;
 use std::{
     future::pending,

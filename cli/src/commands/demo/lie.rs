@@ -3,11 +3,11 @@
 use super::{network::Network, peer::Peer};
 use crate::output::hex;
 use anyhow::{Context, bail, ensure};
-use ifrit_client::store::load_identity;
 use ifrit_core::{
     records::{Accusation, AccusationFields},
     view::State,
 };
+use ifrit_driver::store::load_identity;
 use ifrit_node::pki::Identity;
 use ifrit_tokio::{Event, Events};
 use std::time::Duration;

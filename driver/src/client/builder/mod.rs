@@ -60,7 +60,7 @@ impl<R: Runtime> Builder<R> {
     /// Returns the runtime, on which code that is generic over it can spawn tasks and sleep.
     ///
     /// ```
-    /// # use {ifrit_client::*, std::time::Duration};
+    /// # use {ifrit_driver::*, std::time::Duration};
     /// async fn serve<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
     ///     let runtime = builder.runtime();
     ///     let me = builder.start().await?;
@@ -196,7 +196,7 @@ impl<R: Runtime> Builder<R> {
     /// has joined. See [`Values`](super::Values).
     ///
     /// ```
-    /// # fn configure<R: ifrit_client::driver::Runtime>(builder: ifrit_client::Builder<R>) -> ifrit_client::Builder<R> {
+    /// # fn configure<R: ifrit_driver::driver::Runtime>(builder: ifrit_driver::Builder<R>) -> ifrit_driver::Builder<R> {
     /// builder.values(|own| own.set("web/port", "8080"))
     /// # }
     /// ```

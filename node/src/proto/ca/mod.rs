@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, time::Duration};
 
 /// A renewal or check-in that a node needs, from [`Output::Ca`](crate::Output::Ca). Call
-/// `ifrit_client::enrol::perform`, and pass the result to [`Input::Ca`](crate::Input::Ca).
+/// `ifrit_driver::enrol::perform`, and pass the result to [`Input::Ca`](crate::Input::Ca).
 #[derive(Clone, Debug)]
 pub struct CaRequest {
     /// The CA's address, as `host:port`.
