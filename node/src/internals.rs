@@ -1,6 +1,7 @@
 //! Shared with Ifrit's other crates, which pin this crate's exact version. Exempt from semver.
 
 pub use crate::{
+    app::AppSigner,
     limits::{
         BROADCAST_BURST, BusyGuard, CA_REQUEST_TIMEOUT, ConnectionLimiter, ConnectionPermit,
         DIAL_PROBE_TIMEOUT, DIAL_PROBES, EVENT_BYTES_MAX, EVENTS_MAX, FIRST_CHECK_IN_DELAY_MAX,
@@ -14,7 +15,8 @@ pub use crate::{
         invite::{INVITE_MAX, INVITE_MEMBERS_MAX, SECRET_LEN, base32, parse_base32},
         suites,
     },
-    proto::{AppSigner, list_id, provider},
+    renewal::list_id,
+    transport::provider,
     types::{
         addr::{canonical, dialable, host_of},
         service::{ROUTES_ROLE, own_addrs},

@@ -9,9 +9,10 @@
 //! │ client       the async API: Client, Builder, events, streams       │ ifrit-driver
 //! │ driver       the event loop: UDP socket, timer, disk, tasks        │ ifrit-driver
 //! ├───────────────────────── sans-IO boundary ─────────────────────────┤
-//! │ proto        Node, with the schedule of CA requests                │
-//! │   app        requests, message streams, gossip, broadcasts         │
-//! │   transport  QUIC and mutual TLS, on top of quinn-proto            │
+//! │ node         Node: passes events between the parts below           │
+//! │ app          requests, message streams, gossip, broadcasts         │
+//! │ renewal      the schedule of requests to the CA                    │
+//! │ transport    QUIC and mutual TLS, on top of quinn-proto            │
 //! ├────────────────────────────────────────────────────────────────────┤
 //! │ ifrit-core   Protocol: which members are alive, and the evidence   │
 //! └────────────────────────────────────────────────────────────────────┘
@@ -47,25 +48,35 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod app;
+mod diagnostics;
 #[doc(hidden)]
 pub mod internals;
 mod limits;
+mod node;
 pub mod pki;
-mod proto;
+mod renewal;
+mod transport;
 mod types;
 
 pub use self::{
+    app::{
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN,
+        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received,
+        RequestError, RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent,
+        StreamId, Target, Unfinished, Verdict,
+    },
+    diagnostics::{
+        history::{History, Transition},
+        offenders::{Offence, Offenders},
+        stats::{AppCounters, Counters, Queue, TransportCounters},
+    },
     limits::{
         CONTACTS_MAX, GOSSIP_MAX, Limits, REQUEST_MAX, STREAM_MESSAGE_MAX, STREAMS_FROM_PEER,
     },
-    proto::{
-        AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR,
-        CODE_FORBIDDEN, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, CaFailure,
-        CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts, Counters,
-        Failure, History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence, Offenders,
-        Output, Queue, Received, Reply, RequestError, RequestId, RequestToken, Requests, Save,
-        Sent, Stream, StreamError, StreamEvent, StreamId, Target, Transition, TransportCounters,
-        Unfinished, Verdict, WaitFor, Wills,
+    node::{Input, Node, NodeConfig, NodeError, Output, Reply, Save, WaitFor, Wills},
+    renewal::{
+        CaFailure, CaOutcome, CaRequest, CaRequestKind, CaResponse, CheckInOutcome, Contacts,
     },
     types::{
         addr::Contact,

@@ -97,9 +97,9 @@ fn every_wire_tag_has_tested_example() {
         ("core/src/codes.rs", "FRAME_", "frame", 0),
         ("core/src/codes.rs", "DATAGRAM_", "datagram", 0),
         ("core/src/codes.rs", "BODY_", "record", 1),
-        ("node/src/proto/app/stream_type.rs", "REPLY_", "answer", 0),
-        ("node/src/proto/app/stream_type.rs", "", "stream", 0),
-        ("node/src/proto/app/broadcast/frame.rs", "TAG_", "relay", 0),
+        ("node/src/app/stream_type.rs", "REPLY_", "answer", 0),
+        ("node/src/app/stream_type.rs", "", "stream", 0),
+        ("node/src/app/broadcast/frame.rs", "TAG_", "relay", 0),
     ];
     for (file, prefix, kind, at) in tags {
         let text = read(file);

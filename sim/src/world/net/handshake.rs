@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// attempt.
 const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Sizes of a dial probe and its response, in bytes (see `node/src/proto/transport/probe.rs`).
+/// Sizes of a dial probe and its response, in bytes (see `node/src/transport/probe.rs`).
 const PROBE_BYTES: u64 = 52;
 const PROBE_RESPONSE_BYTES: u64 = 44;
 

@@ -1,0 +1,459 @@
+//! Relays broadcasts between ring neighbours over streams.
+//!
+//! Each side opens a stream when it has something to announce. The initiator sends announcements
+//! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
+//! relay streams, and none until there is something to announce.
+
+use super::{BroadcastEvent, BroadcastState, FrameReader, RelayFrame, Validator, untimely};
+use crate::{
+    app::{
+        api::BroadcastError,
+        directory::Directory,
+        event::{Broadcast, NodeEvent},
+        io::{Io, Owner},
+        sign::AppSigner,
+        stream_type,
+    },
+    diagnostics::offenders::Offence,
+    limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX, CONFIRM_INTERVAL},
+    pki::verifier::RingVerifier,
+    transport::{LinkKey, Read, Reset, StreamKey},
+    types::name::Name,
+};
+use bytes::Bytes;
+use ifrit_core::{
+    BROADCAST_MAX, MemberId, Mono, Now, params::NetworkParams, records::BroadcastMessage,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The state of a relay whose node is about to stop.
+#[derive(Debug)]
+struct Draining {
+    /// Delivery positions when draining began. Later broadcasts are relayed but not delivered, so
+    /// that the next run delivers them instead.
+    delivered: Vec<u8>,
+    confirm_at: Mono,
+}
+
+/// One direction of a relay stream.
+#[derive(Debug, Default)]
+struct RelayStream {
+    stream: Option<StreamKey>,
+    reader: FrameReader,
+    /// The encoded frame being sent, of which `written` bytes have been written.
+    frame: Vec<u8>,
+    written: usize,
+}
+
+#[derive(Debug)]
+struct Neighbour {
+    link: LinkKey,
+    /// Locally opened stream, which carries outgoing announcements and broadcasts.
+    local: RelayStream,
+    /// Stream opened by the neighbour, which carries outgoing requests.
+    remote: RelayStream,
+}
+
+/// The broadcast state machine and the streams that carry its frames.
+#[derive(Debug)]
+pub(crate) struct Relay {
+    pub(crate) broadcasts: BroadcastState,
+    neighbours: BTreeMap<MemberId, Neighbour>,
+    /// Neighbours whose stream failed, with the earliest time at which to open a new one.
+    backoff: BTreeMap<MemberId, Mono>,
+    /// Neighbours that sent invalid frames, with the time until which their streams are refused.
+    banned: BTreeMap<MemberId, Mono>,
+    /// Ring neighbours as of the last refresh.
+    ring_neighbours: BTreeSet<MemberId>,
+    refresh_at: Mono,
+    draining: Option<Draining>,
+    signer: AppSigner,
+    delta: Duration,
+}
+
+impl Relay {
+    pub(crate) fn new(signer: AppSigner, capacity: usize) -> Self {
+        Self {
+            broadcasts: BroadcastState::new(*signer.network(), signer.me(), capacity),
+            neighbours: BTreeMap::new(),
+            backoff: BTreeMap::new(),
+            banned: BTreeMap::new(),
+            ring_neighbours: BTreeSet::new(),
+            refresh_at: Mono::default(),
+            draining: None,
+            delta: signer.network().delta(),
+            signer,
+        }
+    }
+}
+
+/// A [`Validator`] backed by the current view.
+struct ViewValidator<'a> {
+    view: &'a dyn Directory,
+    now: Now,
+    network: NetworkParams,
+}
+
+impl Validator for ViewValidator<'_> {
+    fn knows(&self, author: &MemberId) -> bool {
+        self.view.key(author).is_some()
+    }
+
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
+        self.view
+            .key(&message.run_id().author)
+            .is_some_and(|key| message.signed().verify(&RingVerifier, &key))
+    }
+
+    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
+        untimely(&self.network, self.now.wall, message)
+    }
+
+    fn successor(&self, ring: u8) -> Option<MemberId> {
+        self.view.successor(ring)
+    }
+}
+
+impl Relay {
+    /// Returns the number of bytes stored for relaying.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.broadcasts.stored_bytes()
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.broadcasts.capacity()
+    }
+
+    /// Returns the time at which [`Relay::wake`] must next be called.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let confirm_at = self.draining.as_ref().map(|draining| draining.confirm_at);
+        self.broadcasts.deadline().into_iter().chain(confirm_at).min()
+    }
+
+    /// Stops delivering broadcasts, and starts asking neighbours to confirm the local ones.
+    pub(crate) fn drain(&mut self, io: &mut Io<'_>) {
+        self.broadcasts.settle(io.now.mono);
+        self.draining = Some(Draining { delivered: self.delivered(), confirm_at: io.now.mono });
+        self.wake(io);
+    }
+
+    /// Returns the encoded positions up to which broadcasts have been delivered.
+    pub(crate) fn delivered(&self) -> Vec<u8> {
+        match &self.draining {
+            Some(draining) => draining.delivered.clone(),
+            None => self.broadcasts.positions(),
+        }
+    }
+
+    /// Broadcasts `bytes` to all members.
+    pub(crate) fn publish(
+        &mut self,
+        io: &mut Io<'_>,
+        name: &Name,
+        bytes: &[u8],
+    ) -> Result<u64, BroadcastError> {
+        if bytes.len() > BROADCAST_MAX {
+            return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
+        }
+
+        // The epoch of the next note identifies the run: no earlier or later run uses it (R15).
+        let run = io.view.epoch().saturating_add(1);
+        let sign = |body: &[u8]| self.signer.sign_raw(body);
+        let validator = self.validator(io);
+        let published =
+            self.broadcasts.publish(io.now, run, (name.as_str(), bytes), sign, &validator);
+
+        self.flush(io);
+        published
+    }
+
+    pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
+        if self.refresh_at <= io.now.mono {
+            self.refresh_neighbours(io);
+        }
+        self.broadcasts.wake(io.now.mono, &self.validator(io));
+
+        if let Some(draining) = &mut self.draining
+            && draining.confirm_at <= io.now.mono
+        {
+            draining.confirm_at = io.now.mono + CONFIRM_INTERVAL;
+            self.broadcasts.request_confirmations();
+        }
+
+        self.flush(io);
+    }
+
+    /// Schedules a refresh of the ring neighbours for the next turn, following a view change.
+    pub(crate) fn on_members_changed(&mut self) {
+        self.refresh_at = Mono::default();
+    }
+
+    /// Refreshes the set of ring neighbours and starts relaying to those that have a link.
+    pub(crate) fn refresh_neighbours(&mut self, io: &Io<'_>) {
+        self.refresh_at = io.now.mono + self.delta;
+        self.backoff.retain(|_, until| *until > io.now.mono);
+        self.banned.retain(|_, until| *until > io.now.mono);
+
+        let ring_neighbours: BTreeSet<_> = io.view.neighbours().into_iter().collect();
+        for id in &ring_neighbours {
+            self.add_neighbour(*id, io);
+        }
+        for id in ring_neighbours.difference(&self.ring_neighbours) {
+            self.broadcasts.on_neighbour_returned(id);
+        }
+        self.ring_neighbours = ring_neighbours;
+    }
+
+    /// Writes the frames that should share a packet with the ping about to be sent to a neighbour.
+    pub(crate) fn on_ping(&mut self, to: MemberId, io: &mut Io<'_>) {
+        self.broadcasts.on_ping(&to);
+        self.flush(io);
+    }
+
+    fn add_neighbour(&mut self, id: MemberId, io: &Io<'_>) {
+        let Some(link) = io.transport.link_to(&id) else { return };
+        if self.neighbours.contains_key(&id) || self.backoff.contains_key(&id) {
+            return;
+        }
+
+        let neighbour =
+            Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
+        self.neighbours.insert(id, neighbour);
+        self.broadcasts.add_peer(id);
+    }
+
+    /// Accepts a neighbour's stream, replacing any previous one. Returns `None` to refuse it.
+    pub(crate) fn accept(
+        &mut self,
+        key: StreamKey,
+        from: MemberId,
+        io: &mut Io<'_>,
+    ) -> Option<Owner> {
+        if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.banned.contains_key(&from)
+        {
+            return None;
+        }
+
+        // Every new stream triggers a full set of announcements, so a neighbour must wait for half
+        // of the local backoff before reopening a stream.
+        let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
+        if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
+            return None;
+        }
+
+        let old = self.neighbours.get(&from);
+        let is_second = old.is_some_and(|old| old.link == key.link && old.remote.stream.is_some());
+        if is_second || old.is_some_and(|old| old.link != key.link) {
+            self.remove_neighbour(from, io);
+        }
+
+        self.backoff.remove(&from);
+        self.add_neighbour(from, io);
+        if is_second {
+            // Treat a second stream as a failure of the first.
+            self.backoff.insert(from, io.now.mono + self.delta);
+        }
+
+        let neighbour =
+            self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
+        neighbour.remote.stream = Some(key);
+        io.streams.mark_readable(key);
+        Some(Owner::Relay(from))
+    }
+
+    /// Reads and handles incoming frames. Returns the work done, in bytes.
+    pub(crate) fn read(
+        &mut self,
+        from: MemberId,
+        key: StreamKey,
+        budget: usize,
+        io: &mut Io<'_>,
+    ) -> usize {
+        let Some(stream) = self.stream(&from, key) else { return 0 };
+        let read = match io.transport.stream(key).read(budget, stream.reader.fill()) {
+            Read::Bytes(read) => read,
+            Read::Blocked => return 0,
+            Read::Finished | Read::Reset(_) => {
+                self.disconnect(from, io);
+                return 0;
+            }
+        };
+        io.counters.broadcast_bytes_in += read as u64;
+
+        let mut checks = 0;
+        while let Some(stream) = self.stream(&from, key) {
+            match stream.reader.next() {
+                Ok(Some(frame)) => {
+                    checks += usize::from(matches!(frame, RelayFrame::Body(..)));
+                    self.broadcasts.receive(io.now.mono, from, frame, &self.validator(io));
+                }
+                Ok(None) => break,
+                Err(_) => {
+                    io.counters.broadcast_garbage += 1;
+                    io.offenders.record(from, Offence::Broadcast);
+                    self.disconnect(from, io);
+                    self.banned.insert(from, io.now.mono + BROADCAST_PENALTY_MAX);
+                    break;
+                }
+            }
+        }
+
+        self.flush(io);
+        // Charge each signature check as the number of bytes that could be read in the same time.
+        read + checks * BROADCAST_CHECK_COST
+    }
+
+    /// Writes pending frames to a neighbour, as far as flow control allows.
+    pub(crate) fn flush_to(&mut self, to: MemberId, io: &mut Io<'_>) {
+        let Self { broadcasts, neighbours, .. } = self;
+        let Some(Neighbour { local, remote, .. }) = neighbours.get_mut(&to) else { return };
+        let now = io.now.mono;
+
+        let content = || broadcasts.next_content(now, &to);
+        let content_result = write(local, io, content, |io| {
+            io.open_stream(to, vec![stream_type::RELAY], Owner::Relay(to))
+        });
+
+        // Requests refer to announcements on the neighbour's stream, so there are none until that
+        // stream exists.
+        let request_result = write(remote, io, || broadcasts.next_pull(now, &to), |_| None);
+
+        if content_result.is_err() || request_result.is_err() {
+            self.disconnect(to, io);
+        }
+    }
+
+    /// Writes pending frames to all neighbours and passes new broadcasts to the application.
+    fn flush(&mut self, io: &mut Io<'_>) {
+        while let Some(to) = self.broadcasts.next_active() {
+            self.flush_to(to, io);
+        }
+        while let Some(event) = self.broadcasts.next_event() {
+            if self.draining.is_none() {
+                emit_event(event, io);
+            }
+        }
+    }
+
+    /// Closes both streams to a neighbour after either has ended, and backs off before opening a
+    /// new one.
+    fn disconnect(&mut self, id: MemberId, io: &mut Io<'_>) {
+        self.remove_neighbour(id, io);
+        self.backoff.insert(id, io.now.mono + self.delta);
+    }
+
+    /// Abandons both streams of a neighbour and discards the announcements received from it.
+    pub(crate) fn remove_neighbour(&mut self, id: MemberId, io: &mut Io<'_>) {
+        let Some(neighbour) = self.neighbours.remove(&id) else { return };
+        for key in [neighbour.local.stream, neighbour.remote.stream].into_iter().flatten() {
+            io.streams.remove(key);
+            io.transport.stream(key).abandon(Reset::Dropped);
+        }
+        self.broadcasts.remove_peer(io.now.mono, &id, &self.validator(io));
+    }
+
+    /// Handles the loss of a link and all its streams.
+    pub(crate) fn on_link_lost(&mut self, link: LinkKey, io: &mut Io<'_>) {
+        let on_link = self.neighbours.iter().filter(|(_, neighbour)| neighbour.link == link);
+        let lost: Vec<_> = on_link.map(|(id, _)| *id).collect();
+        for id in lost {
+            self.neighbours.remove(&id);
+            self.broadcasts.remove_peer(io.now.mono, &id, &self.validator(io));
+        }
+
+        self.refresh_at = io.now.mono;
+        self.flush(io);
+    }
+
+    fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
+        let Neighbour { local, remote, .. } = self.neighbours.get_mut(id)?;
+        [local, remote].into_iter().find(|stream| stream.stream == Some(key))
+    }
+
+    fn validator<'a>(&self, io: &Io<'a>) -> ViewValidator<'a> {
+        ViewValidator { view: io.view, now: io.now, network: *self.signer.network() }
+    }
+}
+
+fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
+    let event = match event {
+        BroadcastEvent::Delivered(message) => {
+            io.counters.broadcasts_in += 1;
+            let run_id = message.run_id();
+            let sequence = message.sequence();
+            tracing::trace!(author = %run_id.author, sequence, "delivering broadcast");
+
+            let body = Bytes::copy_from_slice(message.bytes());
+            NodeEvent::Broadcast(Broadcast::Message {
+                author: run_id.author,
+                run: run_id.run,
+                sequence,
+                timestamp: message.at(),
+                name: Name::new(message.name()).unwrap_or_default(),
+                body,
+            })
+        }
+        BroadcastEvent::Missed { run_id, name, numbers } => {
+            NodeEvent::Broadcast(Broadcast::Missed {
+                author: run_id.author,
+                run: run_id.run,
+                name: Name::new(&name).unwrap_or_default(),
+                from: numbers.start,
+                to: numbers.end,
+            })
+        }
+        BroadcastEvent::Equivocation { run_id, ours, theirs } => {
+            NodeEvent::Broadcast(Broadcast::Equivocation {
+                author: run_id.author,
+                run: run_id.run,
+                one: Bytes::copy_from_slice(ours.bytes()),
+                other: Bytes::copy_from_slice(theirs.bytes()),
+            })
+        }
+        BroadcastEvent::InvalidData { relay } => {
+            tracing::debug!(%relay, "relay sent an invalid broadcast");
+            io.counters.broadcast_garbage += 1;
+            io.offenders.record(relay, Offence::Broadcast);
+            return;
+        }
+    };
+    io.events.push_back(event);
+}
+
+/// Writes frames until none remain or the stream blocks. An error is fatal to the stream.
+fn write<'a>(
+    to: &mut RelayStream,
+    io: &mut Io<'a>,
+    mut next: impl FnMut() -> Option<RelayFrame>,
+    open: impl FnOnce(&mut Io<'a>) -> Option<StreamKey>,
+) -> Result<(), Reset> {
+    let mut open = Some(open);
+    loop {
+        if to.written == to.frame.len() {
+            let Some(frame) = next() else { return Ok(()) };
+            to.frame = frame.encode();
+            to.written = 0;
+        }
+
+        if to.stream.is_none()
+            && let Some(open) = open.take()
+        {
+            to.stream = open(io);
+        }
+        let Some(key) = to.stream else { return Ok(()) };
+
+        match io.transport.stream(key).write(&to.frame[to.written..])? {
+            0 => return Ok(()),
+            written => {
+                to.written += written;
+                io.counters.broadcast_bytes_out += written as u64;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,262 @@
+//! Broadcast tests with a few members over real links, in virtual time.
+
+use super::*;
+use crate::transport::tests::world::{End, RTT, World, id};
+use ifrit_core::records::RunId;
+
+/// Creates members arranged in a ring, each linked to the next.
+fn ring(members: u8) -> World {
+    let mut world = World::new(members);
+    let next = |n: u8| n % members + 1;
+    for n in 1..=members {
+        world.end(n).view.ring_neighbours.push(next(n));
+        world.end(next(n)).view.ring_neighbours.push(n);
+    }
+    for n in 1..=members {
+        world.dial(n, next(n));
+    }
+    world.until(|world| (1..=members).all(|n| world.linked(n, next(n))));
+    world
+}
+
+/// Opens a relay stream to member 1, bypassing the local relay.
+fn open_relay(end: &mut End) -> Option<StreamKey> {
+    let key = end.transport.open_stream(&id(1), vec![stream_type::RELAY])?;
+    end.app.streams.insert(key, Owner::Relay(id(1)));
+    Some(key)
+}
+
+fn publish(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
+    world
+        .session(n)
+        .broadcast(&Name::default(), bytes)
+        .expect("broadcast should be within the rate limit")
+}
+
+/// Returns the sequence numbers and bodies of the broadcasts that member `n` has received from an
+/// author.
+fn received(world: &mut World, n: u8, sender: u8) -> Vec<(u64, Vec<u8>)> {
+    let broadcast = |event: &NodeEvent| match event {
+        NodeEvent::Broadcast(Broadcast::Message { author, sequence, body, .. })
+            if *author == id(sender) =>
+        {
+            Some((*sequence, body.to_vec()))
+        }
+        _ => None,
+    };
+    world.end(n).app_events.iter().filter_map(broadcast).collect()
+}
+
+fn numbered(count: u64) -> Vec<(u64, Vec<u8>)> {
+    (0..count).map(|n| (n, n.to_be_bytes().to_vec())).collect()
+}
+
+fn run_until_delivered(world: &mut World, author: u8, count: u64) {
+    let members: Vec<u8> = world.ends.keys().copied().filter(|n| *n != author).collect();
+    world.until(|world| members.iter().all(|n| received(world, *n, author).len() as u64 == count));
+    for n in members {
+        assert_eq!(received(world, n, author), numbered(count), "member {n}");
+    }
+}
+
+#[test]
+fn broadcasts_traverse_ring_once_and_in_order() {
+    let mut world = ring(6);
+    for n in 0..20u64 {
+        publish(&mut world, 1, &n.to_be_bytes());
+    }
+    run_until_delivered(&mut world, 1, 20);
+    assert_eq!(received(&mut world, 1, 1), [], "author should not receive its own broadcasts");
+    world.run(Duration::from_secs(60));
+    run_until_delivered(&mut world, 1, 20);
+}
+
+#[test]
+fn broadcast_size_limit_is_enforced() {
+    let mut world = ring(3);
+    publish(&mut world, 1, &[]);
+    publish(&mut world, 1, &vec![7; BROADCAST_MAX]);
+    world.until(|world| received(world, 3, 1).len() == 2);
+    assert_eq!(received(&mut world, 3, 1)[1].1, vec![7; BROADCAST_MAX]);
+    let now = world.at();
+    let end = world.end(1);
+    let result = end.session(now).broadcast(&Name::default(), &vec![7; BROADCAST_MAX + 1]);
+    assert_eq!(result, Err(BroadcastError::TooLarge { limit: BROADCAST_MAX }));
+}
+
+#[test]
+fn broadcasts_survive_packet_loss_and_link_failures() {
+    let mut world = ring(5);
+    world.loss = 20;
+    for n in 0..60u64 {
+        publish(&mut world, 2, &n.to_be_bytes());
+        world.run(Duration::from_millis(50));
+        if n % 20 == 10 {
+            // Close a link mid-sequence and reconnect.
+            let now = world.at();
+            world.end(2).transport.close(now, id(3), ifrit_core::DisconnectReason::Idle);
+            world.settle();
+            world.dial(2, 3);
+        }
+    }
+    run_until_delivered(&mut world, 2, 60);
+}
+
+#[test]
+fn partitioned_member_catches_up() {
+    let mut world = ring(4);
+    world.blackholed.insert(3);
+    for n in 0..30u64 {
+        publish(&mut world, 1, &n.to_be_bytes());
+    }
+    world.run(Duration::from_secs(120));
+    assert_eq!(received(&mut world, 3, 1), []);
+    assert_eq!(received(&mut world, 2, 1).len(), 30);
+    world.blackholed.clear();
+    world.dial(2, 3);
+    run_until_delivered(&mut world, 1, 30);
+}
+
+#[test]
+fn malformed_frames_do_not_disrupt_link_or_delivery() {
+    let mut world = ring(4);
+    publish(&mut world, 1, &0u64.to_be_bytes());
+    run_until_delivered(&mut world, 1, 1);
+    // Member 2 sends malformed frames to member 1 on a relay stream.
+    let end = world.end(2);
+    let key = end.app.parts.relay.neighbours[&id(1)].local.stream;
+    let key = key.or_else(|| open_relay(end));
+    let junk = [&[2][..], &[0xff; 300]].concat();
+    end.transport
+        .stream(key.expect("stream should be open"))
+        .write(&junk)
+        .expect("write should succeed");
+    world.settle();
+    world.until(|world| world.end(1).app.counters().broadcast_garbage == 1);
+    assert!(world.linked(1, 2), "link should stay up");
+    publish(&mut world, 1, &1u64.to_be_bytes());
+    run_until_delivered(&mut world, 1, 2);
+}
+
+#[test]
+fn refused_stream_is_retried_until_peer_is_neighbour() {
+    let mut world = World::new(2);
+    world.end(1).view.ring_neighbours.push(2);
+    world.dial(1, 2);
+    world.until(|world| world.linked(1, 2));
+    publish(&mut world, 1, &0u64.to_be_bytes());
+    world.run(Duration::from_secs(10));
+    assert!(world.end(2).app.counters().streams_refused > 0);
+    assert_eq!(received(&mut world, 2, 1), []);
+    world.end(2).view.ring_neighbours.push(1);
+    run_until_delivered(&mut world, 1, 1);
+}
+
+/// Each side refuses the other's stream during its own backoff, which must not cause a livelock.
+#[test]
+fn neighbours_reconnect_after_staggered_disconnects() {
+    let mut world = ring(2);
+    let delta = world.end(1).app.parts.relay.delta;
+    for n in [1, 2] {
+        let now = world.at();
+        let end = world.end(n);
+        end.session(now).with(|parts, io| parts.relay.disconnect(id(3 - n), io));
+        world.run(delta / 2);
+    }
+    for n in [1, 2] {
+        publish(&mut world, n, &0u64.to_be_bytes());
+    }
+    let before = world.now;
+    run_until_delivered(&mut world, 1, 1);
+    run_until_delivered(&mut world, 2, 1);
+    assert!(
+        world.now.since(before) < Duration::from_secs(20),
+        "should reconnect by the next neighbour refresh"
+    );
+}
+
+#[test]
+fn stream_churn_triggers_at_most_two_resyncs_per_delta() {
+    let mut world = ring(2);
+    publish(&mut world, 1, &0u64.to_be_bytes());
+    run_until_delivered(&mut world, 1, 1);
+    let (delta, before) = (world.end(1).app.parts.relay.delta, world.now);
+    let mut opened = 0;
+    while world.now.since(before) < delta {
+        let end = world.end(2);
+        let key = open_relay(end);
+        if let Some(key) = key {
+            opened += 1;
+            // The stream may have been refused already.
+            end.transport.stream(key).write(&RelayFrame::Again.encode()).ok();
+            world.settle();
+            world.run(RTT);
+            let end = world.end(2);
+            end.app.streams.remove(key);
+            end.transport.stream(key).abandon(Reset::Dropped);
+        }
+        world.settle();
+        world.run(RTT);
+    }
+    let refused = world.end(1).app.counters().streams_refused;
+    assert!(opened > 10 && opened - refused <= 3, "{refused} of {opened} streams were refused");
+}
+
+#[test]
+fn pull_of_unavailable_broadcasts_gets_single_response() {
+    let mut world = ring(2);
+    publish(&mut world, 1, &0u64.to_be_bytes());
+    run_until_delivered(&mut world, 1, 1);
+    let at = world.at();
+    let (now, end) = (at.mono, world.end(1));
+    let validator = ViewValidator { view: &end.view, now: at, network: *end.app.signer.network() };
+    let broadcasts = &mut end.app.parts.relay.broadcasts;
+    let mut responses = Vec::new();
+    for author in [1, 9] {
+        let run_id = RunId { author: id(author), run: 8, name: [0; 8] };
+        broadcasts.receive(now, id(2), RelayFrame::Pull { run_id, first: 5, next: 65 }, &validator);
+        responses.extend(std::iter::from_fn(|| broadcasts.next_content(now, &id(2))));
+    }
+    let is_range = |frame: &RelayFrame| matches!(frame, RelayFrame::Range { .. });
+    assert!(responses.len() == 2 && responses.iter().all(is_range), "{responses:?}");
+}
+
+/// The neighbour never drops a stream itself, and opens a new one as soon as member 1 closes an
+/// earlier one.
+#[test]
+fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
+    let mut world = ring(2);
+    publish(&mut world, 1, &0u64.to_be_bytes());
+    run_until_delivered(&mut world, 1, 1);
+    let (delta, before) = (world.end(1).app.parts.relay.delta, world.now);
+    let (mut opened, mut open) = (0, Vec::new());
+    while world.now.since(before) < delta {
+        let links = &mut world.end(2).transport;
+        if let Some(key) = links.open_raw(id(1)) {
+            opened += 1;
+            open.push(key);
+            let hello = [&[stream_type::RELAY][..], &RelayFrame::Again.encode()].concat();
+            assert_eq!(links.stream(key).write(&hello), Ok(hello.len()));
+        }
+        // Each stream that member 1 closes frees up stream credit.
+        let ended = open.extract_if(.., |key| links.stream(*key).stopped().is_some());
+        for key in ended.collect::<Vec<_>>() {
+            links.stream(key).abandon(Reset::Dropped);
+        }
+        world.settle();
+        world.run(RTT);
+    }
+    let refused = world.end(1).app.counters().streams_refused;
+    // Both the initial stream and the first extra stream are accepted.
+    assert!(opened > 10 && opened - refused <= 4, "{refused} of {opened} streams were refused");
+}
+
+#[test]
+fn stream_credit_does_not_trigger_neighbour_refresh() {
+    let mut world = ring(2);
+    let now = world.at();
+    let end = world.end(1);
+    end.app.parts.relay.refresh_at = Mono::NEVER;
+    end.session(now).on_link_event(&crate::transport::LinkEvent::Available { member: id(2) });
+    assert_eq!(end.app.parts.relay.refresh_at, Mono::NEVER);
+}

@@ -1,0 +1,601 @@
+//! The application layer of a node: requests, message streams, gossip, broadcasts and signatures.
+//!
+//! [`App`] owns the state. A [`Session`] borrows it together with the transport and the view,
+//! routes transport events to the component that owns each QUIC stream, and backs the public
+//! handles [`Requests`] and [`Stream`].
+//!
+//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). Adding a type
+//! requires an [`Owner`] variant, an arm in each match on `Owner` in this file, and an arm in
+//! `Session::accept`. Each type has its own per-peer quota, so that no type can starve another. The
+//! QUIC stream limit is the sum of these quotas
+//! ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
+//!
+//! The crate documentation lists the delivery guarantees. `sim/tests` checks them under packet
+//! loss, partitions and restarts.
+
+mod api;
+mod broadcast;
+mod dials;
+mod directory;
+mod event;
+mod io;
+mod requests;
+mod sign;
+mod stream_type;
+mod streams;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    api::{
+        BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_FORBIDDEN, CODE_NO_HANDLER,
+        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken,
+        StreamError, StreamId, Unfinished,
+    },
+    event::{Broadcast, NodeEvent, StreamEvent},
+    requests::{Requests, Target},
+    sign::{AppSigner, Verdict},
+    streams::{Received, Sent, Stream},
+};
+pub(crate) use self::{broadcast::Quorum, directory::Directory};
+
+use self::{
+    broadcast::Relay,
+    dials::{Dials, LinkUse, LinkUses, Waiter, Waiters},
+    io::{Io, Owner, StreamTable},
+    requests::{Gossip, IncomingRequests, LocalRequests, OutgoingRequests, Purpose},
+    streams::{Framing, LocalStreams, Messages},
+};
+use crate::{
+    diagnostics::{
+        offenders::{Offence, Offenders},
+        stats::{AppCounters, Queue},
+    },
+    limits::*,
+    transport::{LinkEvent, LinkKey, Read, Reset, StreamKey, Transport},
+    types::name::Name,
+};
+use bytes::Bytes;
+use ifrit_core::{MemberId, Mono, Now};
+use std::{collections::VecDeque, fmt, time::Duration};
+
+#[derive(Debug)]
+pub(crate) struct App {
+    signer: AppSigner,
+    parts: Parts,
+    streams: StreamTable,
+    uses: LinkUses,
+    dials: Dials,
+    events: VecDeque<NodeEvent>,
+    counters: AppCounters,
+}
+
+/// The components that use streams. Their shared state is in [`Io`].
+#[derive(Debug)]
+struct Parts {
+    outgoing: OutgoingRequests,
+    incoming: IncomingRequests,
+    local_requests: LocalRequests,
+    local_streams: LocalStreams,
+    gossip: Gossip,
+    messages: Messages,
+    framing: Framing,
+    relay: Relay,
+    /// Whether the node has stopped, in which case new operations fail.
+    is_closed: bool,
+    /// Whether the node is about to stop, in which case it refuses new work from peers.
+    is_draining: bool,
+}
+
+impl Parts {
+    fn fail_waiters(&mut self, waiters: Waiters, io: &mut Io<'_>) {
+        for id in waiters.requests {
+            self.outgoing.end(id, Err(RequestError::Unreachable), io);
+        }
+        for id in waiters.streams {
+            self.messages.fail(id, StreamError::Unreachable, io);
+        }
+    }
+}
+
+impl App {
+    pub(crate) fn new(
+        signer: AppSigner,
+        limits: &Limits,
+        gossip_interval: Option<Duration>,
+    ) -> Self {
+        let parts = Parts {
+            outgoing: OutgoingRequests::new(limits.requests),
+            incoming: IncomingRequests::default(),
+            local_requests: LocalRequests::default(),
+            local_streams: LocalStreams::default(),
+            gossip: Gossip::new(signer.network(), gossip_interval),
+            messages: Messages::default(),
+            framing: Framing::default(),
+            relay: Relay::new(signer.clone(), limits.broadcast_bytes),
+            is_closed: false,
+            is_draining: false,
+        };
+
+        Self {
+            signer,
+            parts,
+            streams: StreamTable::default(),
+            uses: LinkUses::default(),
+            dials: Dials::default(),
+            events: VecDeque::new(),
+            counters: AppCounters::default(),
+        }
+    }
+
+    pub(crate) fn session<'a>(
+        &'a mut self,
+        now: Now,
+        transport: &'a mut Transport,
+        view: &'a dyn Directory,
+        offenders: &'a mut Offenders,
+    ) -> Session<'a> {
+        let Self { parts, streams, uses, dials, events, counters, .. } = self;
+        Session {
+            parts,
+            io: Io { now, transport, view, streams, uses, dials, events, counters, offenders },
+        }
+    }
+
+    pub(crate) fn signer(&self) -> &AppSigner {
+        &self.signer
+    }
+
+    pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
+        self.events.pop_front().or_else(|| {
+            // Wake streams blocked on memory one at a time, so that the application can read each
+            // stream before the next is woken.
+            let id = self.parts.framing.wake_next()?;
+            Some(NodeEvent::Stream(StreamEvent::Readable { id }))
+        })
+    }
+
+    /// Returns the time at which [`Session::wake`] must be called.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let Parts { outgoing, local_requests, messages, relay, gossip, .. } = &self.parts;
+        [
+            outgoing.deadline(),
+            local_requests.deadline(),
+            messages.deadline(),
+            relay.deadline(),
+            gossip.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    /// Returns `true` if a stream has data that was not read in this turn.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.streams.has_readable() || self.parts.messages.has_deferred()
+    }
+
+    /// Returns `true` if requests or streams are waiting for the check of a link.
+    pub(crate) fn has_link_checks(&self) -> bool {
+        self.dials.has_checks()
+    }
+
+    /// Returns `true` if any request or message stream uses this link.
+    pub(crate) fn uses(&self, peer: &MemberId, link: LinkKey) -> bool {
+        self.uses.contains(link) || self.parts.incoming.is_serving(peer, link)
+    }
+
+    /// Returns the peers that requests or message streams have used since the last call.
+    pub(crate) fn take_used(&mut self, transport: &Transport) -> Vec<MemberId> {
+        let Self { streams, uses, parts, .. } = self;
+        let is_used =
+            |peer: &MemberId, link| uses.contains(link) || parts.incoming.is_serving(peer, link);
+        streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
+    }
+
+    /// Handles a view change, which may affect the ring neighbours.
+    pub(crate) fn on_members_changed(&mut self) {
+        self.parts.relay.on_members_changed();
+    }
+
+    /// Records that the network has no other member.
+    pub(crate) fn on_alone(&mut self, now: Mono) {
+        self.parts.relay.broadcasts.on_alone(now);
+    }
+
+    /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too
+    /// large.
+    pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {
+        self.parts.gossip.set(content)
+    }
+
+    /// Returns the accepted work that is not complete yet. Takes O(streams) time.
+    pub(crate) fn unfinished(&self, quorum: &Quorum) -> Unfinished {
+        let Parts { incoming, local_requests, messages, relay, .. } = &self.parts;
+        Unfinished {
+            broadcasts: relay.broadcasts.unconfirmed(quorum),
+            requests: incoming.unfinished() + local_requests.len(),
+            streams: messages.unfinished(),
+            ..Unfinished::default()
+        }
+    }
+
+    /// Resumes broadcast delivery from the positions that an earlier run has saved.
+    pub(crate) fn restore_broadcasts(&mut self, now: Now, saved: &[u8], wants_history: bool) {
+        self.parts.relay.broadcasts.restore(now, saved, wants_history);
+    }
+
+    /// Returns the position up to which each author's broadcasts have been delivered.
+    pub(crate) fn delivered_broadcasts(&self) -> Vec<u8> {
+        self.parts.relay.delivered()
+    }
+
+    pub(crate) fn counters(&self) -> AppCounters {
+        self.counters
+    }
+
+    pub(crate) fn queues(&self) -> [Queue; 3] {
+        let Parts { outgoing, incoming, relay, .. } = &self.parts;
+        [
+            Queue { name: "outgoing requests", depth: outgoing.len(), limit: outgoing.capacity() },
+            Queue {
+                name: "incoming request bytes",
+                depth: incoming.bytes(),
+                limit: REQUEST_BYTES_TOTAL,
+            },
+            Queue {
+                name: "stored broadcast bytes",
+                depth: relay.stored_bytes(),
+                limit: relay.capacity(),
+            },
+        ]
+    }
+
+    /// Returns the number of bytes buffered for incoming requests and for their responses.
+    #[cfg(test)]
+    pub(crate) fn buffered_bytes(&self) -> (usize, usize) {
+        (self.parts.incoming.bytes(), self.parts.incoming.response_bytes())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+}
+
+/// The application layer with access to the transport and the view.
+pub(crate) struct Session<'a> {
+    parts: &'a mut Parts,
+    io: Io<'a>,
+}
+
+impl fmt::Debug for Session<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("now", &self.io.now).finish_non_exhaustive()
+    }
+}
+
+impl<'a> Session<'a> {
+    pub(crate) fn requests(self) -> Requests<'a> {
+        Requests(self)
+    }
+
+    /// Returns a handle to a message stream. Reads are charged to `budget`.
+    pub(crate) fn stream(self, id: StreamId, budget: &'a mut usize) -> Stream<'a> {
+        Stream { session: self, id, budget }
+    }
+
+    /// Opens a message stream. Exactly one [`StreamEvent::Connected`] follows.
+    pub(crate) fn open_stream(&mut self, to: MemberId, name: Name, timeout: Duration) -> StreamId {
+        if to == self.io.transport.me() && !self.parts.is_closed {
+            return self.parts.local_streams.open(to, name, self.io.events);
+        }
+
+        let id = self.parts.messages.open(to, name, timeout, self.parts.is_closed, &mut self.io);
+        self.open_ready();
+        id
+    }
+
+    pub(crate) fn broadcast(&mut self, name: &Name, body: &[u8]) -> Result<u64, BroadcastError> {
+        if self.parts.is_closed {
+            return Err(BroadcastError::Stopped);
+        }
+        self.parts.relay.publish(&mut self.io, name, body)
+    }
+
+    /// Starts a turn: handles expired timers and resumes the streams deferred when the previous
+    /// turn's budget ran out.
+    pub(crate) fn wake(&mut self) {
+        self.parts.outgoing.wake(&mut self.io);
+        self.parts.local_requests.wake(&mut self.io);
+        self.open_ready();
+
+        self.parts.messages.wake(&mut self.io);
+        self.parts.relay.wake(&mut self.io);
+        self.parts.gossip.wake(&mut self.parts.outgoing, &mut self.io);
+        self.open_ready();
+
+        self.parts.messages.resume_deferred(self.io.events);
+    }
+
+    /// Writes pending relay data, so that it shares a packet with the ping that is about to be
+    /// sent.
+    pub(crate) fn on_ping(&mut self, to: MemberId) {
+        self.parts.relay.on_ping(to, &mut self.io);
+    }
+
+    /// Refuses new work from peers, and asks neighbours to confirm the local member's broadcasts.
+    pub(crate) fn drain(&mut self) {
+        self.parts.is_draining = true;
+        self.parts.gossip.set(None);
+        self.parts.relay.drain(&mut self.io);
+    }
+
+    /// Opens the streams whose link has passed its check. Returns the members whose stale link the
+    /// core must check, because requests or streams are waiting for it (R38).
+    pub(crate) fn poll_link_checks(&mut self) -> Vec<MemberId> {
+        let unchecked = self.io.dials.poll_checks(self.io.view);
+        self.open_ready();
+        unchecked
+    }
+
+    /// Forgets the failed dials to a member that is up, has restarted or has moved.
+    pub(crate) fn on_member_changed(&mut self, member: MemberId) {
+        self.io.dials.set_reachable(&member);
+    }
+
+    /// Dials a member again for the requests and streams that have not started, because the core
+    /// has closed the link or cancelled the dial that they were waiting for.
+    pub(crate) fn on_disconnected(&mut self, member: MemberId) {
+        self.io.dials.start_over(&member);
+        self.on_link_event(&LinkEvent::Down { member });
+    }
+
+    /// Fails the requests and streams of a member that is down. After a will or a revocation, its
+    /// link stays open for a moment.
+    pub(crate) fn on_member_down(&mut self, member: MemberId) {
+        let Self { parts, io } = self;
+        let waiters = io.dials.take_waiters(&member);
+        parts.fail_waiters(waiters, io);
+        if io.view.is_revoked(&member) {
+            parts.relay.remove_neighbour(member, io);
+        }
+
+        let links: Vec<_> = io.transport.links_to(&member).collect();
+        let streams: Vec<_> = links.iter().flat_map(|link| io.streams.of_link(*link)).collect();
+        for (key, owner) in streams {
+            match owner {
+                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::In(token) => {
+                    io.transport.stream(key).abandon(Reset::Dropped);
+                    parts.incoming.release(token, io);
+                }
+                Owner::Messages(id) => {
+                    parts.framing.drop_outgoing(id);
+                    parts.framing.drop_incoming(id);
+                    parts.messages.abort(id, io);
+                }
+            }
+        }
+        for link in links {
+            parts.incoming.on_link_lost(link);
+        }
+
+        self.open_ready();
+    }
+
+    /// Fails all current and future outgoing requests and message streams.
+    pub(crate) fn close(&mut self) {
+        self.parts.is_closed = true;
+        self.parts.outgoing.end_all(&mut self.io);
+        self.parts.local_requests.end_all(&mut self.io);
+        self.parts.messages.end_all(&mut self.io);
+        self.parts.local_streams.end_all(self.io.events);
+        self.parts.framing = Framing::default();
+    }
+
+    /// Opens QUIC streams for pending requests and message streams whose target has a link with
+    /// stream credit, and resumes queued responses.
+    fn open_ready(&mut self) {
+        let Self { parts, io } = self;
+        parts.incoming.advance_queues(io);
+
+        while let Some(to) = io.dials.next_ready() {
+            if io.view.is_link_stale(&to) {
+                io.dials.wait_for_check(to);
+                continue;
+            }
+
+            while let Some(link) = io.transport.link_to(&to) {
+                // Once the per-peer limit is reached, further requests wait until an earlier one
+                // completes.
+                let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
+                let is_opened = match io.dials.next(&to, allows_requests) {
+                    Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
+                    Some(Waiter::Stream(id)) => parts.messages.connect(id, to, io),
+                    None => false,
+                };
+                if !is_opened {
+                    break;
+                }
+
+                // Only a served waiter counts as progress. If a new link did, a peer that closes
+                // each link at once could keep the waiters dialling until they time out.
+                io.dials.set_reachable(&to);
+            }
+        }
+    }
+
+    pub(crate) fn on_link_event(&mut self, event: &LinkEvent) {
+        let Self { parts, io } = self;
+        match *event {
+            LinkEvent::Up { member, .. } => {
+                io.dials.set_ready(member);
+                self.open_ready();
+
+                self.parts.relay.refresh_neighbours(&self.io);
+                self.parts.relay.flush_to(member, &mut self.io);
+            }
+            // A single packet can trigger hundreds of these events, so only service the peer that
+            // sent it.
+            LinkEvent::Available { member } => {
+                for link in io.transport.links_to(&member) {
+                    parts.messages.credit.send(member, link, io);
+                }
+                io.dials.set_ready(member);
+                self.open_ready();
+                self.parts.relay.flush_to(member, &mut self.io);
+            }
+            LinkEvent::Stalled { member } => io.dials.on_stalled(&member, io.view),
+            LinkEvent::Down { member } | LinkEvent::Retired { member, .. } => {
+                if let LinkEvent::Retired { link, .. } = *event {
+                    parts.relay.on_link_lost(link, io);
+                }
+
+                let waiters =
+                    io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
+                parts.fail_waiters(waiters, io);
+            }
+            LinkEvent::AddrUp { token, member } => {
+                for id in io.dials.end_dial(token) {
+                    parts.outgoing.set_owner(id, member, io);
+                }
+            }
+            LinkEvent::AddrDown { token } => {
+                for id in io.dials.end_dial(token) {
+                    parts.outgoing.end(id, Err(RequestError::Unreachable), io);
+                }
+            }
+            LinkEvent::Opened { stream, from } => {
+                io.streams.insert(stream, Owner::Unidentified(from));
+                // The transport emits no `Readable` event for data that arrives together with a new
+                // stream.
+                io.streams.mark_readable(stream);
+            }
+            LinkEvent::Readable { stream } => io.streams.mark_readable(stream),
+            LinkEvent::Writable { stream } => self.on_writable(stream),
+            LinkEvent::Finished { stream } => match io.streams.owner(stream) {
+                Some(Owner::Messages(id)) => parts.messages.on_delivered(id, io),
+                None => parts.incoming.on_delivered(stream),
+                Some(_) => self.on_writable(stream),
+            },
+            LinkEvent::Gone { link } => self.on_link_lost(link),
+            LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
+            LinkEvent::Dialing { .. }
+            | LinkEvent::RefusedAsDuplicate
+            | LinkEvent::ClosedByPeer
+            | LinkEvent::Replaceable { .. }
+            | LinkEvent::Datagram { .. }
+            | LinkEvent::Acked { .. }
+            | LinkEvent::Written { .. } => {}
+        }
+
+        self.open_ready();
+    }
+
+    /// Reads up to `budget` bytes from the next readable stream. Returns the work done in bytes, or
+    /// `None` if no stream is readable.
+    pub(crate) fn read(&mut self, budget: usize) -> Option<usize> {
+        let Self { parts, io } = self;
+        let key = io.streams.next_readable()?;
+
+        let read = match io.streams.owner(key) {
+            None => 0,
+            Some(Owner::Unidentified(from)) => self.accept(key, from),
+            Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
+            Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
+            Some(Owner::Messages(id)) => {
+                parts.messages.on_readable(id, io);
+                0
+            }
+            Some(Owner::Relay(from)) => parts.relay.read(from, key, budget, io),
+            Some(Owner::Credit(_)) => parts.messages.read_grants(key, budget, io),
+        };
+
+        self.open_ready();
+        if read > 0 {
+            self.io.streams.mark_readable(key);
+        }
+        Some(read)
+    }
+
+    /// Reads an incoming stream's header and assigns the stream to its owner. Returns the number of
+    /// bytes read.
+    fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
+        let Self { parts, io } = self;
+        let Some(header) = io.streams.header(key) else { return 0 };
+        let (read, parsed) =
+            match io.transport.stream(key).read(stream_type::missing(header), header) {
+                Read::Blocked => return 0,
+                Read::Reset(reason) => {
+                    io.streams.remove(key);
+                    io.transport.stream(key).abandon(reason);
+                    return 0;
+                }
+                Read::Bytes(read) if stream_type::missing(header) > 0 => return read,
+                Read::Bytes(read) => (read, stream_type::parse(header)),
+                Read::Finished => (0, None),
+            };
+
+        let owner = parsed.and_then(|(stream_type, name)| match stream_type {
+            stream_type::RELAY => parts.relay.accept(key, from, io),
+            stream_type::CREDIT => parts.messages.credit.accept(key, from),
+            stream_type::ECHO => parts.incoming.accept(key, from, (Purpose::Echo, name), io),
+            // The remaining types bring new work for the application.
+            _ if parts.is_draining => None,
+            stream_type::REQUEST => parts.incoming.accept(key, from, (Purpose::Request, name), io),
+            stream_type::GOSSIP => parts.incoming.accept(key, from, (Purpose::Gossip, name), io),
+            stream_type::MESSAGES => parts.messages.accept(key, from, name, io),
+            _ => None,
+        });
+
+        if let Some(owner) = owner {
+            io.transport.flow_control(key.link).on_stream_accepted();
+            io.streams.assign(key, from, owner);
+        } else {
+            tracing::trace!(%from, "refusing stream");
+            io.counters.streams_refused += 1;
+            io.streams.remove(key);
+            io.transport.stream(key).abandon(Reset::Refused);
+        }
+        read
+    }
+
+    fn on_writable(&mut self, key: StreamKey) {
+        let Self { parts, io } = self;
+        match io.streams.owner(key) {
+            Some(Owner::In(token)) => parts.incoming.flush(token, io),
+            Some(Owner::Relay(to)) => parts.relay.flush_to(to, io),
+            Some(Owner::Out(id)) => parts.outgoing.write(id, io),
+            Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
+            Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
+            None if io.transport.stream(key).stopped().is_some() => {
+                parts.incoming.on_delivered(key)
+            }
+            Some(Owner::Unidentified(_)) | None => {}
+        }
+    }
+
+    fn on_link_lost(&mut self, link: LinkKey) {
+        let Self { parts, io } = self;
+        for (key, owner) in io.streams.of_link(link) {
+            io.streams.remove(key);
+            match owner {
+                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Lost), io),
+                Owner::In(token) => parts.incoming.release(token, io),
+                Owner::Messages(id) => {
+                    parts.framing.drop_outgoing(id);
+                    parts.framing.drop_incoming(id);
+                    parts.messages.on_lost(id, StreamError::Lost, io);
+                }
+            }
+        }
+
+        io.uses.remove(link);
+        parts.incoming.on_link_lost(link);
+        parts.messages.credit.remove_link(link);
+        parts.relay.on_link_lost(link, io);
+    }
+}

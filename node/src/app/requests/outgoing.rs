@@ -1,0 +1,480 @@
+//! Outgoing requests.
+
+use super::{LocalRequests, Purpose, ledger::Ledger};
+use crate::{
+    app::{
+        Session,
+        api::{Failure, RequestError, RequestId, RequestToken},
+        dials::{AddressError, LinkUse, Waiter},
+        event::NodeEvent,
+        io::{Io, Owner},
+        stream_type::{self, REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+    },
+    limits::*,
+    transport::{Read, Reset, StreamKey},
+    types::name::Name,
+};
+use bytes::{Buf, Bytes};
+use ifrit_core::{MemberId, Mono};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    ops::Range,
+    time::Duration,
+};
+
+/// The recipient of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The application running on the given member.
+    Member(MemberId),
+    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies
+    /// that member.
+    Addr(SocketAddr),
+    /// The given member's node, which echoes the body without involving its application. Use it as
+    /// a ping.
+    Echo(MemberId),
+}
+
+impl Target {
+    /// Returns the recipient's id, if it is known.
+    pub fn member(self) -> Option<MemberId> {
+        match self {
+            Self::Member(member) | Self::Echo(member) => Some(member),
+            Self::Addr(_) => None,
+        }
+    }
+}
+
+impl From<MemberId> for Target {
+    fn from(member: MemberId) -> Self {
+        Self::Member(member)
+    }
+}
+
+impl From<SocketAddr> for Target {
+    fn from(addr: SocketAddr) -> Self {
+        Self::Addr(addr)
+    }
+}
+
+/// Sends, cancels and responds to requests. Created by [`Node::requests`](crate::Node::requests).
+#[derive(Debug)]
+pub struct Requests<'a>(pub(crate) Session<'a>);
+
+impl Requests<'_> {
+    /// Sends a request, and dials the recipient if there is no link to it. Exactly one
+    /// [`NodeEvent::Reply`] follows, within `timeout`.
+    ///
+    /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
+    /// 64 bytes for [`Target::Echo`].
+    pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
+        self.send_named(to, Name::default(), body, timeout)
+    }
+
+    /// Like [`Requests::send`], but addressed to a name on the recipient.
+    pub fn send_named(
+        &mut self,
+        to: impl Into<Target>,
+        name: Name,
+        body: Bytes,
+        timeout: Duration,
+    ) -> RequestId {
+        let Session { parts, io } = &mut self.0;
+        let to = match to.into() {
+            Target::Addr(addr) => {
+                io.transport.member_at(addr).map_or(Target::Addr(addr), Target::Member)
+            }
+            to => to,
+        };
+        let purpose = if matches!(to, Target::Echo(_)) { Purpose::Echo } else { Purpose::Request };
+        let id = parts.outgoing.next_id();
+        tracing::trace!(?id, ?to, len = body.len(), "sending request");
+
+        let queued = if parts.is_closed {
+            Err(RequestError::Cancelled)
+        } else if body.len() > purpose.max() {
+            Err(RequestError::TooLarge { limit: purpose.max() })
+        } else if to.member() == Some(io.transport.me()) {
+            parts.local_requests.send(id, (purpose, name), body, timeout, io)
+        } else {
+            parts.outgoing.enqueue(id, to, (purpose, name), body, timeout, io)
+        };
+        if let Err(error) = queued {
+            io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
+        }
+
+        // Calls `OutgoingRequests::open` as soon as there is a link with stream credit.
+        self.0.open_ready();
+        id
+    }
+
+    /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
+    pub fn cancel(&mut self, id: RequestId) {
+        self.0.parts.local_requests.fail(id, RequestError::Cancelled, &mut self.0.io);
+        self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
+        self.0.open_ready();
+    }
+
+    /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
+    /// already sent.
+    pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
+        let Session { parts, io } = &mut self.0;
+        match LocalRequests::request_of(token) {
+            Some(id) => parts.local_requests.respond(id, response, io),
+            None => parts.incoming.respond(token, response, io),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct OutgoingRequest {
+    to: Target,
+    deadline: Mono,
+    body: Bytes,
+    written: usize,
+    finished: bool,
+    stream: Option<StreamKey>,
+    response: Vec<u8>,
+    /// Number of response bytes charged to the peer.
+    charged: usize,
+    purpose: Purpose,
+    name: Name,
+    #[cfg(test)]
+    is_last_byte_withheld: bool,
+}
+
+impl OutgoingRequest {
+    /// Returns the maximum response size, including the status byte.
+    fn response_max(&self) -> usize {
+        1 + self.purpose.max()
+    }
+
+    /// Returns the range of the body that remains to be written.
+    fn remaining(&self) -> Range<usize> {
+        #[cfg(test)]
+        if self.is_last_byte_withheld {
+            return self.written..self.body.len() - 1;
+        }
+        self.written..self.body.len()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct OutgoingRequests {
+    capacity: usize,
+    next: u64,
+    requests: BTreeMap<RequestId, OutgoingRequest>,
+    deadlines: BTreeSet<(Mono, RequestId)>,
+    /// Total size of all request bodies, in bytes.
+    bytes: usize,
+    /// Memory used by partially received responses.
+    responses: Ledger<RequestId>,
+}
+
+impl OutgoingRequests {
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            next: 0,
+            requests: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            bytes: 0,
+            responses: Ledger::default(),
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        Some(self.deadlines.first()?.0)
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Admits a request and queues it until its recipient has a link with stream credit.
+    fn enqueue(
+        &mut self,
+        id: RequestId,
+        to: Target,
+        (purpose, name): (Purpose, Name),
+        body: Bytes,
+        timeout: Duration,
+        io: &mut Io<'_>,
+    ) -> Result<(), RequestError> {
+        if self.requests.len() >= self.capacity || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
+            return Err(RequestError::Busy);
+        }
+
+        match to {
+            // A ping is still sent, because it serves to check the membership verdict.
+            Target::Member(member) if io.view.is_gone(&member) => {
+                return Err(RequestError::Unreachable);
+            }
+            Target::Member(member) | Target::Echo(member) => {
+                let addrs =
+                    io.dials.admit(io.now, member, io.transport, io.view).map_err(request_error)?;
+                io.dials.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
+            }
+            Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
+        }
+
+        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        self.bytes += body.len();
+        self.deadlines.insert((deadline, id));
+
+        let request = OutgoingRequest {
+            to,
+            deadline,
+            body,
+            written: 0,
+            finished: false,
+            stream: None,
+            response: Vec::new(),
+            charged: 0,
+            purpose,
+            name,
+            #[cfg(test)]
+            is_last_byte_withheld: false,
+        };
+        self.requests.insert(id, request);
+        Ok(())
+    }
+
+    /// Sends gossip to a connected neighbour and waits up to `timeout` for the response.
+    pub(crate) fn gossip(
+        &mut self,
+        to: MemberId,
+        content: Bytes,
+        timeout: Duration,
+        io: &mut Io<'_>,
+    ) {
+        let id = self.next_id();
+        let kind = (Purpose::Gossip, Name::default());
+        let queued = self.enqueue(id, Target::Member(to), kind, content, timeout, io);
+        if let Err(error) = queued {
+            tracing::debug!(%to, %error, "skipping gossip");
+        }
+    }
+
+    /// Sets the recipient of a request sent by address, once the member at that address is known
+    /// and connected.
+    pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
+        if io.view.is_revoked(&to) {
+            self.end(id, Err(RequestError::UnknownMember), io);
+            return;
+        }
+
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.to = Target::Member(to);
+        }
+        io.dials.wait_for_stream(io.now, to, Waiter::Request(id), None, io.transport);
+    }
+
+    fn next_id(&mut self) -> RequestId {
+        let id = RequestId(self.next);
+        self.next += 1;
+        id
+    }
+
+    /// Opens a stream for a request. Returns `true` on success.
+    pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
+        let Some(request) = self.requests.get(&id) else { return false };
+        let purpose = request.purpose;
+        let header = stream_type::header(purpose.stream_type(), &request.name);
+        let Some(stream) = io.open_stream(to, header, Owner::Out(id)) else { return false };
+
+        io.dials.remove_waiter(&to, Waiter::Request(id));
+        io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.stream = Some(stream);
+        }
+        io.counters.requests_out += u64::from(purpose != Purpose::Echo);
+
+        self.write(id, io);
+        true
+    }
+
+    /// Writes as much of a request as flow control allows.
+    pub(crate) fn write(&mut self, id: RequestId, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let Some(stream) = request.stream else { return };
+        if request.finished {
+            // Only the response is outstanding. If the peer refuses the stream, the next read
+            // reports it.
+            io.streams.mark_readable(stream);
+            return;
+        }
+
+        match io.transport.stream(stream).write_part(&request.body, request.remaining()) {
+            Ok(written) => {
+                request.written += written;
+                io.counters.request_bytes_out += written as u64;
+            }
+            Err(_) => {
+                self.end(id, Err(RequestError::Refused), io);
+                return;
+            }
+        }
+
+        request.finished =
+            request.written == request.body.len() && io.transport.stream(stream).is_header_sent();
+        if request.finished {
+            io.transport.stream(stream).finish();
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.requests.values().map(|request| request.response.len()).sum()
+    }
+
+    /// Withholds the last byte of a request so that it stays incomplete.
+    #[cfg(test)]
+    pub(crate) fn withhold_last_byte(&mut self, id: RequestId) {
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.is_last_byte_withheld = true;
+        }
+    }
+
+    /// Reads up to `budget` bytes of the response and returns the number of bytes read.
+    pub(crate) fn read(
+        &mut self,
+        id: RequestId,
+        stream: StreamKey,
+        budget: usize,
+        io: &mut Io<'_>,
+    ) -> usize {
+        let Some(request) = self.requests.get_mut(&id) else { return 0 };
+        match io.transport.stream(stream).read(budget, &mut request.response) {
+            Read::Bytes(read) if request.response.len() <= request.response_max() => {
+                io.counters.request_bytes_in += read as u64;
+                self.charge_response(id, io);
+                return read;
+            }
+            Read::Bytes(_) => self.end(id, Err(RequestError::ResponseTooLarge), io),
+            Read::Finished => {
+                let response = std::mem::take(&mut request.response);
+                self.end(id, parse(response.into()), io);
+            }
+            Read::Reset(Reset::Refused) => self.end(id, Err(RequestError::Refused), io),
+            Read::Reset(_) => self.end(id, Err(RequestError::Lost), io),
+            Read::Blocked => {}
+        }
+        0
+    }
+
+    /// Charges the buffered response bytes to the responder. Exceeding the per-peer limit drops
+    /// this response; exceeding the global limit drops the largest responses. Otherwise a peer that
+    /// receives many requests could exhaust memory with responses that it never completes.
+    fn charge_response(&mut self, id: RequestId, io: &mut Io<'_>) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        // The request has a stream, so its peer is known.
+        let Some(from) = request.to.member() else { return };
+        let before = std::mem::replace(&mut request.charged, request.response.len());
+        self.responses.set(from, id, before, request.charged);
+
+        if self.responses.usage(&from) > RESPONSE_BYTES_FROM_PEER {
+            self.end(id, Err(RequestError::Lost), io);
+        }
+        while self.responses.total() > RESPONSE_BYTES_TOTAL {
+            let Some((_, largest)) = self.responses.largest() else { return };
+            self.end(largest, Err(RequestError::Lost), io);
+        }
+    }
+
+    /// Fails all requests whose deadline has passed.
+    pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
+        while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
+            self.end(id, Err(RequestError::Timeout), io);
+        }
+    }
+
+    pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
+        while let Some((&id, _)) = self.requests.first_key_value() {
+            self.end(id, Err(RequestError::Cancelled), io);
+        }
+    }
+
+    /// Completes a request and reports the result. Does nothing if the request has already
+    /// completed.
+    pub(crate) fn end(
+        &mut self,
+        id: RequestId,
+        result: Result<Bytes, RequestError>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(request) = self.requests.remove(&id) else { return };
+        self.deadlines.remove(&(request.deadline, id));
+        self.bytes -= request.body.len();
+
+        let from = request.to.member();
+        tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
+        if let Some(from) = from {
+            self.responses.set(from, id, request.charged, 0);
+        }
+
+        match (request.stream, request.to) {
+            (Some(stream), _) => {
+                io.streams.remove(stream);
+                // The response may arrive before the request is fully sent, which would leave the
+                // sending half open.
+                if result.is_err() || !request.finished {
+                    io.transport.stream(stream).abandon(Reset::Dropped);
+                }
+                io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
+            }
+            (None, Target::Member(to) | Target::Echo(to)) => {
+                io.dials.remove_waiter(&to, Waiter::Request(id))
+            }
+            (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
+        }
+
+        match (request.purpose, from, result) {
+            (Purpose::Request | Purpose::Echo, from, result) => {
+                io.events.push_back(NodeEvent::Reply { id, from, result });
+            }
+            (Purpose::Gossip, Some(from), Ok(body)) => {
+                io.events.push_back(NodeEvent::GossipReply { from, body })
+            }
+            (Purpose::Gossip, ..) => {}
+        }
+
+        // A waiting request may now fit within the per-peer limit.
+        if let Some(to) = from {
+            io.dials.set_ready(to);
+        }
+    }
+}
+
+/// Returns the error for a request whose recipient cannot be dialled.
+fn request_error(error: AddressError) -> RequestError {
+    match error {
+        AddressError::Unknown => RequestError::UnknownMember,
+        AddressError::Unreachable => RequestError::Unreachable,
+    }
+}
+
+/// Decodes a response. A malformed response is reported as [`RequestError::Lost`].
+pub(super) fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
+    match response.first() {
+        Some(&REPLY_BODY) => {
+            response.advance(1);
+            Ok(response)
+        }
+        Some(&REPLY_FAILURE) => match response[1..].split_first_chunk::<4>() {
+            Some((code, text)) => {
+                let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
+                let text = String::from_utf8_lossy(text).into_owned();
+                Err(RequestError::Remote(Failure { code: u32::from_be_bytes(*code), text }))
+            }
+            None => Err(RequestError::Lost),
+        },
+        Some(&REPLY_TOO_LARGE) => Err(RequestError::ResponseTooLarge),
+        _ => Err(RequestError::Lost),
+    }
+}

@@ -1,0 +1,269 @@
+//! Flow control for message streams. Each window starts small and grows as the application reads.
+//!
+//! QUIC uses one window size for all streams of a link, fixed when the link is established. It must
+//! be as large as any single stream may need ([`STREAM_WINDOW`]). An unread stream must buffer less
+//! than that, or a few such streams would block the link. The reader therefore grants credit, and
+//! the writer stays within it.
+//!
+//! One stream per link and direction carries the grants. A grant is 16 bytes long: the QUIC stream
+//! id (u64, big-endian) and the total number of bytes that may be written to that stream (u64,
+//! big-endian). A peer that exceeds its credit blocks only its own link and uses no additional
+//! memory, because the link's window is the sum of all grants.
+
+use crate::{
+    app::{
+        api::StreamId,
+        io::{Io, Owner},
+        stream_type,
+    },
+    limits::*,
+    transport::{LinkKey, Read, Reset, StreamKey},
+};
+use ifrit_core::MemberId;
+use std::collections::BTreeMap;
+
+/// Size of an encoded grant, in bytes.
+const GRANT_LEN: usize = 16;
+
+/// Encodes a grant that allows a total of `granted` bytes on the QUIC stream with id `stream`.
+pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
+    [stream, granted].map(u64::to_be_bytes).concat()
+}
+
+/// Decodes a grant of [`GRANT_LEN`] bytes into the arguments of [`encode`].
+fn decode(grant: &[u8]) -> (u64, u64) {
+    let word = |at: usize| {
+        u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"))
+    };
+    (word(0), word(8))
+}
+
+/// Flow control state of one stream, for both directions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Window {
+    /// Total bytes granted by the peer.
+    limit: u64,
+    written: u64,
+    /// Total bytes granted to the peer.
+    granted: u64,
+    read: u64,
+    /// Size of the receive window: the number of bytes by which the peer may be ahead of the
+    /// reader.
+    size: u64,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            limit: STREAM_INITIAL_WINDOW,
+            written: 0,
+            granted: STREAM_INITIAL_WINDOW,
+            read: 0,
+            size: STREAM_INITIAL_WINDOW,
+        }
+    }
+}
+
+impl Window {
+    /// Returns the number of bytes that may be written now, up to `bytes`.
+    pub(crate) fn send_capacity(&self, bytes: usize) -> usize {
+        usize::try_from(self.limit - self.written).unwrap_or(usize::MAX).min(bytes)
+    }
+
+    pub(crate) fn on_written(&mut self, bytes: usize) {
+        self.written += bytes as u64;
+    }
+
+    /// Returns the growth of the receive window beyond its initial size, and whether the peer has
+    /// granted more than the initial window.
+    fn usage(&self) -> (u64, bool) {
+        (self.size - STREAM_INITIAL_WINDOW, self.limit > STREAM_INITIAL_WINDOW)
+    }
+}
+
+/// Flow control state of one link.
+#[derive(Debug, Default)]
+struct LinkCredit {
+    /// Total bytes granted to the link's streams in excess of [`STREAM_INITIAL_WINDOW`] each.
+    extra: u64,
+    /// Number of streams for which the peer has granted more than [`STREAM_INITIAL_WINDOW`].
+    extended_streams: u64,
+    /// Grants that have not been sent yet.
+    pending: BTreeMap<StreamKey, u64>,
+    /// Unwritten bytes of the grant that is being sent on `send_stream`.
+    send_buf: Vec<u8>,
+    send_stream: Option<StreamKey>,
+    /// The peer's credit stream. An incomplete grant is buffered in `recv_buf`.
+    recv_stream: Option<StreamKey>,
+    recv_buf: Vec<u8>,
+}
+
+/// Flow control state of all links.
+#[derive(Debug, Default)]
+pub(crate) struct Credit {
+    links: BTreeMap<LinkKey, LinkCredit>,
+    /// Total bytes granted to all streams in excess of [`STREAM_INITIAL_WINDOW`] each.
+    extra: u64,
+}
+
+impl Credit {
+    /// Returns the number of bytes by which a window of the given size may grow.
+    fn max_growth(&self, link: LinkKey, size: u64) -> u64 {
+        let peer_extra = self.links.get(&link).map_or(0, |share| share.extra);
+        let left = (STREAM_EXTRA_WINDOW_TOTAL - self.extra) as usize;
+        let share = fair_share(STREAM_EXTRA_WINDOW_PER_PEER as usize, left, 2) as u64;
+        size.min(STREAM_WINDOW_MAX - size).min(share.saturating_sub(peer_extra))
+    }
+
+    pub(crate) fn remove_link(&mut self, link: LinkKey) {
+        if let Some(share) = self.links.remove(&link) {
+            self.extra -= share.extra;
+        }
+    }
+
+    /// Records that the application has read `read` bytes. Once half of the window is consumed,
+    /// grows the window and grants the peer more credit.
+    pub(crate) fn grant(
+        &mut self,
+        to: MemberId,
+        key: StreamKey,
+        window: &mut Window,
+        read: usize,
+        io: &mut Io<'_>,
+    ) {
+        window.read += read as u64;
+        if window.granted.saturating_sub(window.read) > window.size / 2 {
+            return;
+        }
+
+        let growth = self.max_growth(key.link, window.size);
+        window.size += growth;
+        window.granted = window.read + window.size;
+
+        // The stream's link is still open, so this never recreates the entry of a closed link.
+        let share = self.links.entry(key.link).or_default();
+        share.extra += growth;
+        self.extra += growth;
+        share.pending.insert(key, window.granted);
+
+        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
+        self.send(to, key.link, io);
+    }
+
+    /// Releases the credit of a closed stream for use by other streams.
+    pub(crate) fn release(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
+        let Some(share) = self.links.get_mut(&key.link) else { return };
+        let (extra, is_extended) = window.usage();
+        share.pending.remove(&key);
+        share.extra -= extra;
+        self.extra -= extra;
+        share.extended_streams -= u64::from(is_extended);
+
+        io.transport.flow_control(key.link).scale_send_window(share.extended_streams);
+        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
+    }
+
+    /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer
+    /// refuses the credit stream.
+    pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
+        let Some(share) = self.links.get_mut(&link) else { return };
+        loop {
+            if share.send_buf.is_empty() {
+                let Some((key, granted)) = share.pending.pop_first() else { return };
+                share.send_buf = encode(key.number(), granted);
+            }
+
+            if share.send_stream.is_none() {
+                share.send_stream = io.transport.open_stream_on(link, vec![stream_type::CREDIT]);
+                if let Some(key) = share.send_stream {
+                    io.streams.insert(key, Owner::Credit(to));
+                }
+            }
+            let Some(send_stream) = share.send_stream else { return };
+
+            match io.transport.stream(send_stream).write(&share.send_buf) {
+                Ok(0) => return,
+                Ok(written) => {
+                    share.send_buf.drain(..written);
+                }
+                Err(_) => {
+                    share.pending.clear();
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Accepts the peer's credit stream. Returns `None` if the link already has one.
+    pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId) -> Option<Owner> {
+        let share = self.links.entry(key.link).or_default();
+        if share.recv_stream.is_some() {
+            return None;
+        }
+        share.recv_stream = Some(key);
+        Some(Owner::Credit(from))
+    }
+
+    /// Reads grants from the peer. Returns the number of bytes read and the new send limit of each
+    /// affected stream.
+    pub(crate) fn read(
+        &mut self,
+        key: StreamKey,
+        budget: usize,
+        io: &mut Io<'_>,
+    ) -> (usize, Vec<(StreamId, u64)>) {
+        let none = (0, Vec::new());
+        let Some(share) = self.links.get_mut(&key.link) else { return none };
+        if share.recv_stream != Some(key) {
+            return none;
+        }
+
+        let read = match io.transport.stream(key).read(budget, &mut share.recv_buf) {
+            Read::Bytes(read) => read,
+            Read::Blocked => return none,
+            Read::Finished | Read::Reset(_) => {
+                io.streams.remove(key);
+                io.transport.stream(key).abandon(Reset::Dropped);
+                return none;
+            }
+        };
+
+        let complete_len = share.recv_buf.len() / GRANT_LEN * GRANT_LEN;
+        let complete: Vec<_> = share.recv_buf.drain(..complete_len).collect();
+
+        let mut grants = Vec::new();
+        for grant in complete.chunks_exact(GRANT_LEN) {
+            let (stream, granted) = decode(grant);
+            let owner = key.on_same_link(stream).and_then(|stream| io.streams.owner(stream));
+            if let Some(Owner::Messages(id)) = owner {
+                grants.push((id, granted));
+            }
+        }
+        (read, grants)
+    }
+
+    /// Raises a stream's total send limit to `limit` bytes, as granted by the peer. Returns `true`
+    /// if the limit increased.
+    pub(crate) fn extend(
+        &mut self,
+        link: LinkKey,
+        window: &mut Window,
+        limit: u64,
+        io: &mut Io<'_>,
+    ) -> bool {
+        if limit <= window.limit {
+            return false;
+        }
+
+        let is_first = window.limit == STREAM_INITIAL_WINDOW;
+        window.limit = limit;
+        if is_first && let Some(share) = self.links.get_mut(&link) {
+            share.extended_streams += 1;
+            io.transport.flow_control(link).scale_send_window(share.extended_streams);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;

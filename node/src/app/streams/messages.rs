@@ -1,0 +1,591 @@
+//! State of the application's message streams. Each stream is bidirectional, and its two halves
+//! close independently.
+//!
+//! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block
+//! only that stream.
+
+#[cfg(test)]
+mod tests;
+
+use super::credit::{Credit, Window};
+use crate::{
+    app::{
+        api::{StreamError, StreamId},
+        dials::{AddressError, LinkUse, Waiter},
+        event::{NodeEvent, StreamEvent},
+        io::{Io, Owner},
+        stream_type,
+    },
+    limits::*,
+    transport::{Read, Reset, StreamKey},
+    types::name::Name,
+};
+use bytes::Bytes;
+use ifrit_core::{MemberId, Mono};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StreamRead {
+    /// The given number of bytes was appended to the buffer.
+    Bytes(usize),
+    /// No data is available. Try again after [`StreamEvent::Readable`].
+    Blocked,
+    /// The peer has finished the stream, and all bytes have been read.
+    Finished,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HalfState {
+    Open,
+    /// All bytes have been written, or the end of the stream has been received but not yet
+    /// reported.
+    Finishing,
+    Closed,
+}
+
+#[derive(Debug)]
+struct AppStream {
+    peer: MemberId,
+    name: Name,
+    /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
+    initiator: LinkUse,
+    /// The QUIC stream, or `None` while waiting for a link.
+    key: Option<StreamKey>,
+    sending: HalfState,
+    receiving: HalfState,
+    /// Whether the application finished the stream before its type byte was written.
+    is_finish_pending: bool,
+    /// Whether the last write was incomplete, so that the application is waiting for `Writable`.
+    blocked: bool,
+    /// Whether `Readable` has been reported and the application has not drained the stream since.
+    is_readable_reported: bool,
+    /// Deadline for opening the stream.
+    deadline: Option<Mono>,
+    window: Window,
+}
+
+impl AppStream {
+    fn is_closed(&self) -> bool {
+        self.sending == HalfState::Closed && self.receiving == HalfState::Closed
+    }
+
+    /// Returns `true` if the stream counts towards [`Messages::unfinished`].
+    fn is_unfinished(&self) -> bool {
+        match self.sending {
+            HalfState::Open => self.initiator == LinkUse::RemoteStream || self.is_finish_pending,
+            HalfState::Finishing => true,
+            HalfState::Closed => false,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Messages {
+    next: u64,
+    streams: BTreeMap<StreamId, AppStream>,
+    deadlines: BTreeSet<(Mono, StreamId)>,
+    /// Number of streams per peer, as `[locally opened, remotely opened]`.
+    per_peer: BTreeMap<MemberId, [usize; 2]>,
+    total: [usize; 2],
+    /// Streams that could not be read because the turn's budget was exhausted.
+    deferred: BTreeSet<StreamId>,
+    pub(crate) credit: Credit,
+}
+
+impl Messages {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        Some(self.deadlines.first()?.0)
+    }
+
+    pub(crate) fn peer(&self, id: StreamId, io: &Io<'_>) -> Result<MemberId, StreamError> {
+        Ok(self.streams.get(&id).ok_or_else(|| close_reason(id, io))?.peer)
+    }
+
+    /// Returns an error unless the sending half is open.
+    pub(crate) fn check_sending(&self, id: StreamId, io: &Io<'_>) -> Result<(), StreamError> {
+        let stream = self.streams.get(&id).ok_or_else(|| close_reason(id, io))?;
+        if stream.sending == HalfState::Open { Ok(()) } else { Err(StreamError::Closed) }
+    }
+
+    fn is_full(&self, peer: &MemberId, initiator: LinkUse) -> bool {
+        let side = side_index(initiator);
+        let count = self.per_peer.get(peer).map_or(0, |counts| counts[side]);
+        let left = STREAMS_TOTAL - self.total[side];
+        match initiator {
+            LinkUse::RemoteStream => count >= fair_share(STREAMS_FROM_PEER, left, 2),
+            _ => count >= STREAMS_PER_PEER || left == 0,
+        }
+    }
+
+    fn add(&mut self, peer: MemberId, initiator: LinkUse, key: Option<StreamKey>) -> StreamId {
+        let side = side_index(initiator);
+        self.per_peer.entry(peer).or_default()[side] += 1;
+        self.total[side] += 1;
+
+        let id = self.next_id();
+        let stream = AppStream {
+            peer,
+            name: Name::default(),
+            initiator,
+            key,
+            sending: HalfState::Open,
+            receiving: HalfState::Open,
+            is_finish_pending: false,
+            blocked: false,
+            is_readable_reported: false,
+            deadline: None,
+            window: Window::default(),
+        };
+        self.streams.insert(id, stream);
+        id
+    }
+
+    fn next_id(&mut self) -> StreamId {
+        let id = StreamId(self.next);
+        self.next += 1;
+        id
+    }
+
+    fn remove(&mut self, id: StreamId) -> Option<AppStream> {
+        let stream = self.streams.remove(&id)?;
+        self.deferred.remove(&id);
+        if let Some(at) = stream.deadline {
+            self.deadlines.remove(&(at, id));
+        }
+
+        let side = side_index(stream.initiator);
+        self.total[side] -= 1;
+        if let Some(counts) = self.per_peer.get_mut(&stream.peer) {
+            counts[side] -= 1;
+            if *counts == [0; 2] {
+                self.per_peer.remove(&stream.peer);
+            }
+        }
+        Some(stream)
+    }
+
+    /// Opens a stream to a member. Exactly one `Connected` event follows.
+    pub(crate) fn open(
+        &mut self,
+        to: MemberId,
+        name: Name,
+        timeout: Duration,
+        is_closed: bool,
+        io: &mut Io<'_>,
+    ) -> StreamId {
+        let admitted = match io.dials.admit(io.now, to, io.transport, io.view) {
+            _ if is_closed => Err(StreamError::Stopped),
+            _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
+            // A link to a crashed member can take a minute to time out, and the stream's own
+            // timeout no longer applies once the stream is open.
+            Ok(_) if io.view.is_gone(&to) || !io.view.admits(&to) => Err(StreamError::Unreachable),
+            Ok(addrs) => Ok(addrs),
+            Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
+            Err(AddressError::Unreachable) => Err(StreamError::Unreachable),
+        };
+        let addrs = match admitted {
+            Ok(addrs) => addrs,
+            Err(error) => {
+                let id = self.next_id();
+                let failed = StreamEvent::Connected { id, result: Err(error) };
+                io.events.push_back(NodeEvent::Stream(failed));
+                return id;
+            }
+        };
+
+        let id = self.add(to, LinkUse::LocalStream, None);
+        let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
+        self.deadlines.insert((deadline, id));
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.deadline = Some(deadline);
+            stream.name = name;
+        }
+
+        io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
+        id
+    }
+
+    /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if
+    /// there is no stream credit.
+    pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
+        let Some(stream) = self.streams.get(&id) else { return false };
+        let header = stream_type::header(stream_type::MESSAGES, &stream.name);
+        let Some(key) = io.open_stream(to, header, Owner::Messages(id)) else { return false };
+
+        io.dials.remove_waiter(&to, Waiter::Stream(id));
+        io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.key = Some(key);
+            if let Some(at) = stream.deadline.take() {
+                self.deadlines.remove(&(at, id));
+            }
+        }
+
+        tracing::trace!(?id, %to, "opened stream");
+        io.counters.streams_out += 1;
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Ok(()) }));
+        true
+    }
+
+    /// Removes an outgoing stream that failed to open, and reports the error.
+    pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
+        if let Some(stream) = self.remove(id) {
+            io.dials.remove_waiter(&stream.peer, Waiter::Stream(id));
+            let failed = StreamEvent::Connected { id, result: Err(error) };
+            io.events.push_back(NodeEvent::Stream(failed));
+        }
+    }
+
+    /// Accepts an incoming stream. Returns `None` to refuse it.
+    pub(crate) fn accept(
+        &mut self,
+        key: StreamKey,
+        from: MemberId,
+        name: Name,
+        io: &mut Io<'_>,
+    ) -> Option<Owner> {
+        if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
+            return None;
+        }
+
+        let id = self.add(from, LinkUse::RemoteStream, Some(key));
+        io.uses.begin(io.now, key.link, LinkUse::RemoteStream, io.transport);
+
+        tracing::trace!(?id, %from, "accepted stream");
+        io.counters.streams_in += 1;
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from, name }));
+        Some(Owner::Messages(id))
+    }
+
+    /// Appends up to `max` received bytes, and charges them to the turn's `budget`.
+    pub(crate) fn read(
+        &mut self,
+        id: StreamId,
+        budget: &mut usize,
+        max: usize,
+        into: &mut Vec<u8>,
+        io: &mut Io<'_>,
+    ) -> Result<StreamRead, StreamError> {
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
+        let key = stream.key.ok_or(StreamError::Closed)?;
+        if stream.receiving == HalfState::Closed {
+            return Err(close_reason(id, io));
+        }
+        if *budget == 0 {
+            self.deferred.insert(id);
+            return Ok(StreamRead::Blocked);
+        }
+
+        let (read, outcome) = match stream.receiving {
+            // The end of the stream arrived with the previous read.
+            HalfState::Finishing => (0, Read::Finished),
+            _ => io.transport.stream(key).read_all(max.min(*budget), into),
+        };
+        *budget -= read;
+        io.counters.stream_bytes_in += read as u64;
+
+        if read > 0 {
+            if outcome == Read::Finished {
+                stream.receiving = HalfState::Finishing;
+            } else {
+                self.credit.grant(stream.peer, key, &mut stream.window, read, io);
+            }
+            return Ok(StreamRead::Bytes(read));
+        }
+
+        match outcome {
+            Read::Finished => {
+                stream.receiving = HalfState::Closed;
+                self.remove_if_closed(id, io);
+                Ok(StreamRead::Finished)
+            }
+            Read::Reset(cause) => {
+                stream.receiving = HalfState::Closed;
+                self.remove_if_closed(id, io);
+                Err(cause.into())
+            }
+            Read::Blocked | Read::Bytes(_) => {
+                stream.is_readable_reported = false;
+                Ok(StreamRead::Blocked)
+            }
+        }
+    }
+
+    /// Returns `true` if any stream is waiting for the next turn's budget.
+    pub(crate) fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
+    /// Reports streams that ran out of budget in the previous turn as readable.
+    pub(crate) fn resume_deferred(&mut self, events: &mut VecDeque<NodeEvent>) {
+        for id in std::mem::take(&mut self.deferred) {
+            events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
+        }
+    }
+
+    /// Writes as much of `message` as flow control allows, starting at offset `from`.
+    pub(crate) fn write(
+        &mut self,
+        id: StreamId,
+        message: &Bytes,
+        from: usize,
+        io: &mut Io<'_>,
+    ) -> Result<usize, StreamError> {
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
+        let key = stream.key.ok_or(StreamError::Closed)?;
+        if stream.sending != HalfState::Open || stream.is_finish_pending {
+            return Err(StreamError::Closed);
+        }
+
+        let left = message.len().saturating_sub(from);
+        let begin = message.len() - left;
+        let part = begin..begin + stream.window.send_capacity(left);
+        match io.transport.stream(key).write_part(message, part) {
+            Ok(written) => {
+                stream.window.on_written(written);
+                io.counters.stream_bytes_out += written as u64;
+                stream.blocked = written < left;
+                Ok(written)
+            }
+            Err(cause) => {
+                self.on_stopped(id, io);
+                Err(cause.into())
+            }
+        }
+    }
+
+    /// Closes the sending half after the peer has stopped reading.
+    fn on_stopped(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.sending = HalfState::Closed;
+        if let Some(key) = stream.key {
+            io.transport.stream(key).reset(Reset::Dropped);
+        }
+        self.remove_if_closed(id, io);
+    }
+
+    /// Finishes the sending half. A `Delivered` event reports whether the peer has received all
+    /// data.
+    pub(crate) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
+        let key = stream.key.ok_or(StreamError::Closed)?;
+        if stream.sending != HalfState::Open {
+            return Err(StreamError::Closed);
+        }
+        if let Some(cause) = io.transport.stream(key).stopped() {
+            self.on_stopped(id, io);
+            return Err(cause.into());
+        }
+
+        // The peer cannot dispatch the stream without its type byte, so send that byte before
+        // finishing.
+        stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
+        if !stream.is_finish_pending {
+            stream.sending = HalfState::Finishing;
+            io.transport.stream(key).finish();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(key) = stream.key else {
+            self.fail(id, StreamError::Closed, io);
+            return;
+        };
+
+        if stream.sending != HalfState::Closed {
+            stream.sending = HalfState::Closed;
+            io.transport.stream(key).reset(Reset::Code(code));
+            self.remove_if_closed(id, io);
+        }
+    }
+
+    pub(crate) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(key) = stream.key else {
+            self.fail(id, StreamError::Closed, io);
+            return;
+        };
+
+        if stream.receiving != HalfState::Closed {
+            stream.receiving = HalfState::Closed;
+            io.transport.stream(key).stop(Reset::Code(code));
+            self.remove_if_closed(id, io);
+        }
+    }
+
+    pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
+        if let Some(stream) = self.streams.get_mut(&id)
+            && stream.receiving != HalfState::Closed
+            && !stream.is_readable_reported
+        {
+            stream.is_readable_reported = true;
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
+        }
+    }
+
+    /// Handles a stream becoming writable or being stopped by the peer.
+    pub(crate) fn on_writable(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(key) = stream.key else { return };
+        if stream.sending == HalfState::Closed {
+            return;
+        }
+
+        if let Some(cause) = io.transport.stream(key).stopped() {
+            if stream.sending == HalfState::Finishing || stream.is_finish_pending {
+                let failed = StreamEvent::Delivered { id, result: Err(cause.into()) };
+                io.events.push_back(NodeEvent::Stream(failed));
+                self.on_stopped(id, io);
+            } else if stream.blocked {
+                stream.blocked = false;
+                // The next write returns the error.
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+            }
+            return;
+        }
+
+        // An empty write sends what remains of the header.
+        let _ = io.transport.stream(key).write(&[]);
+        if stream.is_finish_pending && io.transport.stream(key).is_header_sent() {
+            stream.is_finish_pending = false;
+            stream.sending = HalfState::Finishing;
+            io.transport.stream(key).finish();
+        } else if stream.blocked {
+            stream.blocked = false;
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+        }
+    }
+
+    /// Handles the peer's acknowledgement of all written data.
+    pub(crate) fn on_delivered(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if stream.sending == HalfState::Finishing {
+            stream.sending = HalfState::Closed;
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Ok(()) }));
+            self.remove_if_closed(id, io);
+        }
+    }
+
+    /// Reads the peer's grants and reports the streams that have become writable.
+    pub(crate) fn read_grants(&mut self, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
+        let (read, grants) = self.credit.read(key, budget, io);
+        for (id, limit) in grants {
+            let Some(stream) = self.streams.get_mut(&id) else { continue };
+            let is_extended = self.credit.extend(key.link, &mut stream.window, limit, io);
+            if is_extended && stream.blocked {
+                stream.blocked = false;
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
+            }
+        }
+        read
+    }
+
+    fn remove_if_closed(&mut self, id: StreamId, io: &mut Io<'_>) {
+        if !self.streams.get(&id).is_some_and(AppStream::is_closed) {
+            return;
+        }
+
+        let Some(stream) = self.remove(id) else { return };
+        if let Some(key) = stream.key {
+            io.streams.remove(key);
+            self.credit.release(key, &stream.window, io);
+            io.uses.end(io.now, key.link, stream.initiator, io.transport);
+        }
+    }
+
+    /// Handles the loss of a stream's link. The QUIC stream has already been removed from the
+    /// stream table.
+    pub(crate) fn on_lost(&mut self, id: StreamId, cause: StreamError, io: &mut Io<'_>) {
+        if self.remove(id).is_some() {
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
+        }
+    }
+
+    /// Resets a stream whose peer is down, although its link is still open.
+    pub(crate) fn abort(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if let Some(key) = stream.key {
+            io.transport.stream(key).abandon(Reset::Dropped);
+        }
+
+        stream.sending = HalfState::Closed;
+        stream.receiving = HalfState::Closed;
+        self.remove_if_closed(id, io);
+
+        let ended = StreamEvent::Ended { id, reason: StreamError::Lost };
+        io.events.push_back(NodeEvent::Stream(ended));
+    }
+
+    /// Returns the number of incoming streams whose sending half is open, and of finished streams
+    /// whose data has not been acknowledged.
+    pub(crate) fn unfinished(&self) -> usize {
+        self.streams.values().filter(|stream| stream.is_unfinished()).count()
+    }
+
+    /// Fails all streams that could not be opened before their deadline.
+    pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
+        while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
+            self.fail(id, StreamError::Timeout, io);
+        }
+    }
+
+    /// Ends all streams when the node shuts down.
+    pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
+        while let Some((&id, stream)) = self.streams.first_key_value() {
+            match stream.key {
+                Some(key) => {
+                    io.streams.remove(key);
+                    self.on_lost(id, StreamError::Stopped, io);
+                }
+                None => self.fail(id, StreamError::Stopped, io),
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn count(&self) -> [usize; 2] {
+        assert_eq!(self.total[0] + self.total[1], self.streams.len());
+        assert_eq!(self.per_peer.values().flatten().sum::<usize>(), self.streams.len());
+        self.total
+    }
+
+    #[cfg(test)]
+    pub(crate) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
+        self.streams.get_mut(&id).map(|stream| &mut stream.window)
+    }
+}
+
+/// Returns the index of the side that opened a stream in the stream counts of [`Messages`].
+fn side_index(initiator: LinkUse) -> usize {
+    usize::from(initiator == LinkUse::RemoteStream)
+}
+
+/// Returns the error for a stream that no longer exists. The cause may be in an event that the
+/// application has not polled yet.
+fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
+    let reason = |event: &NodeEvent| match event {
+        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: cause }) if *ended == id => {
+            Some(*cause)
+        }
+        NodeEvent::Stream(StreamEvent::Evicted { id: evicted }) if *evicted == id => {
+            Some(StreamError::Busy)
+        }
+        _ => None,
+    };
+    io.events.iter().find_map(reason).unwrap_or(StreamError::Closed)
+}
+
+impl From<Reset> for StreamError {
+    fn from(cause: Reset) -> Self {
+        match cause {
+            Reset::Refused => Self::Refused,
+            Reset::Dropped => Self::Lost,
+            Reset::Code(code) => Self::Reset { code },
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Checks that the examples in WIRE.md match this version's encoding byte for byte.
+
+use super::{
+    Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response,
+    stream_type, streams::encode_grant,
+};
+use crate::{Name, limits::REQUEST_MAX, transport::tests::wire::assert_wire_vector};
+use bytes::Bytes;
+use ifrit_core::{MemberId, records::RunId};
+
+impl Session<'_> {
+    /// Gives a test direct access to the session's components.
+    pub(super) fn with<R>(&mut self, f: impl FnOnce(&mut Parts, &mut Io<'_>) -> R) -> R {
+        f(self.parts, &mut self.io)
+    }
+}
+
+#[test]
+fn stream_encodings_match_wire_md() {
+    let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015, name: [0; 8] };
+    let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
+    assert_wire_vector("stream request", &tagged(Purpose::Request.stream_type(), b"hello"));
+    let name = Name::new("stock").expect("name is valid");
+    let named = [stream_type::header(stream_type::REQUEST, &name), b"hello".to_vec()].concat();
+    assert_wire_vector("stream named-request", &named);
+    assert_wire_vector("stream gossip", &tagged(Purpose::Gossip.stream_type(), b"hello"));
+    assert_wire_vector("stream echo", &tagged(Purpose::Echo.stream_type(), b"hello"));
+    assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
+    assert_wire_vector(
+        "stream relay",
+        &tagged(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()),
+    );
+    assert_wire_vector("stream credit", &tagged(stream_type::CREDIT, &encode_grant(4, 65_536)));
+
+    let response = |response| {
+        let (first, rest) = encode_response(response);
+        tagged(first, &rest)
+    };
+    assert_wire_vector("answer body", &response(Ok(Bytes::from_static(b"world"))));
+    assert_wire_vector("answer failure", &response(Err(Failure::new(404, "no such key"))));
+    assert_wire_vector("answer too-large", &response(Ok(vec![0; REQUEST_MAX + 1].into())));
+
+    assert_wire_vector(
+        "relay range",
+        &RelayFrame::Range { run_id: of, first: 3, next: 5, tip: [9; 8], is_start: true }.encode(),
+    );
+    assert_wire_vector("relay body", &RelayFrame::Body(7, b"a broadcast".to_vec()).encode());
+    assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, first: 3, next: 5 }.encode());
+    assert_wire_vector("relay confirm", &RelayFrame::Confirm { run_id: of }.encode());
+    assert_wire_vector("relay delivered", &RelayFrame::Delivered { run_id: of, next: 5 }.encode());
+    assert_wire_vector("relay ask-age", &RelayFrame::AskAge.encode());
+    assert_wire_vector("relay age", &RelayFrame::Age(7).encode());
+    assert_wire_vector("relay again", &RelayFrame::Again.encode());
+    assert_wire_vector("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
+    assert_wire_vector("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());
+}

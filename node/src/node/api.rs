@@ -1,0 +1,147 @@
+//! Inputs and outputs of a [`Node`](crate::Node).
+
+use super::wills::Wills;
+use crate::{
+    app::NodeEvent,
+    renewal::{CaRequest, CaResponse},
+};
+use ifrit_core::{Command, Mono, WaitReason};
+use std::net::{IpAddr, SocketAddr};
+
+/// An input to a node.
+#[derive(Clone, Debug)]
+pub enum Input<'a> {
+    /// A single UDP datagram. If the OS delivers several coalesced datagrams, split them first.
+    Datagram {
+        /// Source address.
+        from: SocketAddr,
+        /// Local address on which the datagram was received, if known.
+        local: Option<IpAddr>,
+        /// The two ECN bits of the IP header, if known.
+        ecn: Option<u8>,
+        /// The payload.
+        bytes: &'a [u8],
+    },
+    /// The result of an [`Output::Resolve`].
+    Resolved {
+        /// Index of the seed.
+        seed: u16,
+        /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
+        addrs: Vec<SocketAddr>,
+    },
+    /// Confirms that the write requested by an [`Output::Persist`] is durable.
+    Persisted {
+        /// Sequence number of that output.
+        seq: u64,
+    },
+    /// The result of an [`Output::Ca`].
+    Ca(CaResponse),
+    /// The deadline from [`Output::Wait`] has been reached. Waking a node early has no effect.
+    Wake,
+    /// Optional: see [`ifrit_core::Input::RunQueueDelay`].
+    RunQueueDelay(std::time::Duration),
+    /// A command from the application or the operator.
+    Command(Command),
+}
+
+/// State to write to disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Save {
+    /// Exclusive upper bound on the epochs that the member may use from now on (R15).
+    EpochCeiling(u64),
+    /// The view, for [`PersistedState::records`](ifrit_core::PersistedState::records).
+    Records(Vec<u8>),
+    /// The member's renewed certificate, DER-encoded.
+    Certificate(Vec<u8>),
+    /// Wills to send to other members if this process exits without leaving gracefully (R25).
+    Wills(Wills),
+    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must
+    /// be saved before any certificate issued by that root.
+    Root(Vec<u8>),
+    /// The position up to which broadcasts have been delivered, for
+    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved at the first start, and when the
+    /// node stops.
+    Delivered(Vec<u8>),
+}
+
+/// An action that the caller must perform on behalf of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Output<'a> {
+    /// Send UDP datagrams.
+    Datagram {
+        /// Destination address.
+        to: SocketAddr,
+        /// Local address to send from. For a response, this is the address on which the request
+        /// arrived, since the peer accepts responses from no other address.
+        local: Option<IpAddr>,
+        /// The two ECN bits for the IP header.
+        ecn: Option<u8>,
+        /// Segment size. If set, `bytes` holds several datagrams of this length, of which the last
+        /// may be shorter. Use GSO, or send them individually.
+        segment: Option<usize>,
+        /// The payload.
+        bytes: &'a [u8],
+        /// Set if this replies to an unauthenticated packet, whose source address may be spoofed.
+        reply: Option<Reply>,
+    },
+    /// Resolve a seed's name and report the result with [`Input::Resolved`].
+    Resolve {
+        /// Index of the seed.
+        seed: u16,
+        /// Name to resolve, as `host:port`.
+        name: &'a str,
+    },
+    /// Contact the CA with `ifrit_driver::enrol::perform`, on another thread, and report the result with
+    /// [`Input::Ca`]. This renews the certificate, fetches revocations, and keeps the member listed
+    /// as a contact for newcomers.
+    Ca(CaRequest),
+    /// Write state to disk.
+    Persist {
+        /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or
+        /// `None` if the node does not wait for this write.
+        seq: Option<u64>,
+        /// The state to save.
+        what: Save,
+    },
+    /// Deliver an event to the application.
+    Notify(NodeEvent),
+    /// Wait until `until` or the next input, whichever comes first.
+    Wait {
+        /// Time at which to send [`Input::Wake`], or `None` if only an input can create more work.
+        until: Option<Mono>,
+        /// Reason for waiting.
+        why: WaitFor,
+    },
+}
+
+/// The reason that a node is waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum WaitFor {
+    /// No timer is pending, so only an input can create more work.
+    Input,
+    /// Work is left for the next turn, because this turn's budget is exhausted or the core refused
+    /// an input.
+    Backlog,
+    /// A protocol timer in the core.
+    Core(WaitReason),
+    /// A link timer: a retransmission, an acknowledgement or the idle timeout.
+    Link,
+    /// A request's deadline.
+    Request,
+    /// The next renewal or check-in, or the time at which an output's result is overdue.
+    Upkeep,
+}
+
+/// The destination of a reply to an unauthenticated packet.
+///
+/// Linux holds a datagram to an absent host on the local subnet for three seconds. Once half of the socket's
+/// send buffer is in use, give each kind of reply only a small budget, as the drivers do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// An address that a live member advertises. That does not prove that it is reachable.
+    ToMember,
+    /// Any other address.
+    ToStranger,
+}

@@ -1,0 +1,86 @@
+//! Node configuration.
+
+use crate::{
+    limits::Limits,
+    pki::{
+        identity::{Identity, random},
+        invite::Admission,
+    },
+    renewal::Contacts,
+};
+use ifrit_core::{ConfigError, PersistedState, RngSeed, SEEDS_MAX};
+use std::{net::SocketAddr, time::Duration};
+
+/// Configuration for creating a [`Node`](crate::Node). Start from
+/// `Store::node_config` or [`NodeConfig::new`].
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// The member's identity.
+    pub identity: Identity,
+    /// Addresses to advertise to other members; at most
+    /// [`ADDRS_MAX`](ifrit_core::ADDRS_MAX).
+    pub addrs: Vec<SocketAddr>,
+    /// Application-defined bytes that are visible to all members; at most
+    /// [`TAGS_MAX`](ifrit_core::TAGS_MAX).
+    pub tags: Vec<u8>,
+    /// Members to contact first, as `host:port`; at most [`SEEDS_MAX`].
+    pub seeds: Vec<String>,
+    /// Contacts provided by the CA, which fill any remaining seed slots. `None` if there is no CA
+    /// to query, in which case a member without seeds is the first in its network.
+    pub contacts: Option<Contacts>,
+    /// Address of the CA (`host:port`). With `None`, the node never emits
+    /// [`Output::Ca`](crate::Output::Ca), so its certificate eventually expires.
+    pub ca: Option<String>,
+    /// The invite or token with which the member enrolled.
+    pub admission: Option<Admission>,
+    /// State persisted by a previous run.
+    pub stored: PersistedState,
+    /// The last [`Save::Delivered`](crate::Save::Delivered); empty if there is none.
+    pub delivered: Vec<u8>,
+    /// Whether to also receive the retained broadcasts from before the member's first start.
+    pub broadcast_history: bool,
+    /// Interval between rounds of application gossip. Defaults to the network's Δ, and is at least
+    /// 10 ms.
+    pub gossip_interval: Option<Duration>,
+    /// Fresh random seed for this run. Not used for secrets.
+    pub seed: RngSeed,
+    /// Resource limits, which each member chooses independently.
+    pub limits: Limits,
+}
+
+impl NodeConfig {
+    /// Returns the default configuration for `identity`: a random seed, and no addresses, seeds, CA
+    /// or stored state.
+    pub fn new(identity: Identity) -> Self {
+        Self {
+            identity,
+            addrs: Vec::new(),
+            tags: Vec::new(),
+            seeds: Vec::new(),
+            contacts: None,
+            ca: None,
+            admission: None,
+            stored: PersistedState::default(),
+            delivered: Vec::new(),
+            broadcast_history: false,
+            gossip_interval: None,
+            seed: RngSeed(random()),
+            limits: Limits::default(),
+        }
+    }
+}
+
+/// An error that occurred while creating a [`Node`](crate::Node).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NodeError {
+    /// The core rejected the configuration.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The identity could not be used to configure TLS.
+    #[error("invalid TLS identity: {0}")]
+    Tls(String),
+    /// More than [`SEEDS_MAX`] seeds were given.
+    #[error("too many seeds: at most {SEEDS_MAX} are allowed")]
+    TooManySeeds,
+}

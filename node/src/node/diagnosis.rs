@@ -1,0 +1,61 @@
+//! Reports the start and the end of each [`Problem`], and explains the state of members.
+
+use super::{Node, PendingOutput};
+use crate::{Event, Member, Problem, Problems, Summary, app::NodeEvent};
+use ifrit_core::{MemberId, Now, Wall, view::State};
+
+impl Node {
+    /// Returns the faults that this member has diagnosed, and that have not ended.
+    pub fn problems(&self) -> &Problems {
+        &self.problems
+    }
+
+    /// Returns how often each [kind](Event::kind) of [`NodeEvent::Diagnosis`] has occurred, if at all.
+    pub fn diagnosis_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.diagnoses.iter().map(|(kind, count)| (*kind, *count))
+    }
+
+    /// Explains a member's state in words, from the view and the [history](Node::history).
+    pub fn summary(&self, id: MemberId) -> Summary {
+        let view = self.view();
+        let history = self.history.iter().map(|transition| (transition.at, &transition.notice));
+        let name = |id: &MemberId| Member::in_view(*id, &view, State::Expired).display_name();
+        Summary::new(&view, id, history, self.now.mono, &name)
+    }
+
+    /// Returns the time at which the CA last responded to this run of the member, if it has.
+    pub fn ca_heard(&self) -> Option<Wall> {
+        self.ca_heard
+    }
+
+    /// Reports a problem that only the event loop can see, such as [`Event::SaveFailed`]. Unless it
+    /// is open already, it is emitted as [`NodeEvent::Diagnosis`].
+    pub fn report(&mut self, event: Event) {
+        let is_new = self.problems.record(&event, self.now.mono);
+        if is_new {
+            self.emit(event);
+        }
+    }
+
+    /// Ends a problem that was [reported](Node::report), if it is open.
+    pub fn resolve(&mut self, problem: Problem) {
+        if let Some(event) = self.problems.resolve(problem) {
+            self.emit(event);
+        }
+    }
+
+    pub(super) fn emit(&mut self, event: Event) {
+        *self.diagnoses.entry(event.kind()).or_default() += 1;
+        self.pending.push_back(PendingOutput::Notify(NodeEvent::Diagnosis(Box::new(event))));
+    }
+
+    /// Reports what the view and the transport have shown since the last review.
+    pub(super) fn review_problems(&mut self, now: Now) {
+        for event in self.problems.review(&self.protocol.view(), now.mono) {
+            self.emit(event);
+        }
+        if let Some(rejection) = self.transport.take_rejection() {
+            self.emit(rejection);
+        }
+    }
+}

@@ -1,0 +1,715 @@
+//! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
+//! returns outputs.
+
+mod api;
+mod awaited;
+mod config;
+mod diagnosis;
+mod renewal;
+mod seed_links;
+mod seeds;
+#[cfg(test)]
+pub(crate) mod tests;
+mod turn;
+mod wills;
+
+pub use self::{
+    api::{Input, Output, Reply, Save, WaitFor},
+    config::{NodeConfig, NodeError},
+    wills::Wills,
+};
+
+use self::{awaited::Awaited, seed_links::SeedLink, seeds::Seeds};
+use crate::{
+    app::{
+        App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, Stream, StreamId,
+        Unfinished, Verdict,
+    },
+    diagnostics::{
+        history::History,
+        offenders::Offenders,
+        stats::{Counters, Queue},
+    },
+    limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
+    pki::verifier::RingVerifier,
+    renewal::{CaRequest, CaSchedule, Contacts},
+    transport::{self, Packet, provider},
+    types::{name::Name, problems::Problems},
+};
+use bytes::Bytes;
+use ifrit_core::{
+    Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
+    PersistedState, Protocol, Refused, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
+    crypto::Signature, recorder::Recorder, view::View,
+};
+use rustls::crypto::CryptoProvider;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Time for which a peer's packet proves that a local address is reachable. On a LAN, some peer
+/// audits a member about every 10 s (R35).
+const REACHED_RETENTION: Duration = Duration::from_secs(60);
+
+/// An owned [`Output`], queued for the next [`Node::poll`].
+#[derive(Debug)]
+enum PendingOutput {
+    Resolve(u16),
+    Ca(CaRequest),
+    Persist(Option<u64>, Save),
+    Notify(NodeEvent),
+}
+
+/// The protocol core and its optional recorder.
+type CoreParts = (Protocol, Option<Box<Recorder>>);
+
+/// A network member, implemented as a state machine that performs no I/O.
+///
+/// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
+/// [`Output::Wait`], and wake the node at the returned deadline. Every call takes the current time
+/// on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
+#[derive(Debug)]
+pub struct Node {
+    protocol: Protocol,
+    /// Recorder through which every call to the core passes, if this run is being recorded.
+    recorder: Option<Box<Recorder>>,
+    transport: transport::Transport,
+    app: App,
+    seeds: Seeds,
+    ca: CaSchedule,
+    awaited: Awaited,
+    /// Time of the latest request to the CA.
+    ca_requested: Wall,
+    /// Recipients of the messages that have no outcome yet, by token.
+    messages: BTreeMap<u64, MemberId>,
+    next_message: u64,
+    history: History,
+    offenders: Offenders,
+    problems: Problems,
+    /// Number of diagnoses so far, by their kind of event.
+    diagnoses: BTreeMap<&'static str, u64>,
+    /// Time of the last response from the CA.
+    ca_heard: Option<Wall>,
+    pending: VecDeque<PendingOutput>,
+    /// The most recently returned datagram, which the output borrows.
+    packet: Option<Packet>,
+    now: Now,
+    /// Time at which the core must next be woken, for the reason in `core_reason`.
+    core_deadline: Option<Mono>,
+    core_reason: WaitReason,
+    /// Whether the core may have new actions.
+    needs_drain: bool,
+    /// Time of the last input, up to which the core's timers fire. `None` once they have been checked.
+    wake_until: Option<Mono>,
+    /// The same for the timers of the links.
+    may_wake_links: bool,
+    /// Whether the core rejected a link event in this turn, in which case all later events are
+    /// deferred.
+    is_blocked: bool,
+    /// Time at which to retry frames that the core rejected.
+    retry_at: Mono,
+    /// Remaining work budget for streams in this turn.
+    budget: usize,
+    /// Members with a retired link, and the time from which it may be closed.
+    retired: BTreeMap<MemberId, Mono>,
+    /// Time at which the links and the problems are next reviewed.
+    review_at: Mono,
+    /// Members reached through a seed address whose link may still have to move to an advertised
+    /// address.
+    seed_links: BTreeMap<MemberId, SeedLink>,
+    /// Whether the core has yet to be notified that the seeds have changed.
+    has_new_seeds: bool,
+    is_identity_in_use: bool,
+    /// Time at which the member left, until a peer shows that it has received the note.
+    unheard_since: Option<Now>,
+    /// While draining, the time at which the neighbours are next asked to confirm the values.
+    confirm_at: Option<Mono>,
+    stopped: bool,
+    /// Epoch and number of contacts for which wills were last signed (R25).
+    wills_signed_for: Option<(u64, usize)>,
+    /// The local address at which a live member's packet last arrived outside a link, and when.
+    reached: Option<(IpAddr, Mono)>,
+}
+
+impl Node {
+    /// Creates a node. `origin` is the instant that corresponds to [`Mono`]`(0)`.
+    ///
+    /// # Errors
+    /// Returns a [`NodeError`] if the configuration is invalid.
+    pub fn new(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
+        Self::with_provider(config, origin, now, Arc::new(provider()))
+    }
+
+    /// Like [`Node::new`], but with a custom TLS crypto provider, such as the simulator's
+    /// deterministic one. The provider must support TLS 1.3 with AES-128-GCM.
+    #[doc(hidden)]
+    pub fn with_provider(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, NodeError> {
+        Self::build(config, origin, now, provider, |core, me, stored, seed| {
+            Ok((Protocol::new(core, me, stored, seed, now)?, None))
+        })
+    }
+
+    /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay).
+    /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
+    /// 4 MiB accumulate, the recording ends with a gap.
+    ///
+    /// **Keep the recording secret.** Its holder can hide a crash from this member until the run ends,
+    /// and can join an open network.
+    ///
+    /// # Errors
+    /// Returns a [`NodeError`] if the configuration is invalid.
+    pub fn recorded(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
+        Self::recorded_with_provider(config, origin, now, Arc::new(provider()))
+    }
+
+    /// Combines [`Node::recorded`] and [`Node::with_provider`].
+    pub fn recorded_with_provider(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, NodeError> {
+        Self::build(config, origin, now, provider, |core, me, stored, seed| {
+            let (protocol, recorder) =
+                Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
+            Ok((protocol, Some(Box::new(recorder))))
+        })
+    }
+
+    /// The simulator's test hook [`Protocol::disable_audits`].
+    #[doc(hidden)]
+    pub fn disable_audits(&mut self) {
+        self.protocol.disable_audits();
+    }
+
+    /// Returns the recorder, if the run is being recorded.
+    pub fn recorder(&mut self) -> Option<&mut Recorder> {
+        self.recorder.as_deref_mut()
+    }
+
+    fn build(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+        new_protocol: impl FnOnce(
+            Config,
+            LocalIdentity,
+            PersistedState,
+            RngSeed,
+        ) -> Result<CoreParts, ConfigError>,
+    ) -> Result<Self, NodeError> {
+        if config.seeds.len() > SEEDS_MAX {
+            return Err(NodeError::TooManySeeds);
+        }
+
+        let mut app =
+            App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);
+        app.restore_broadcasts(now, &config.delivered, config.broadcast_history);
+
+        let ca = config.ca.filter(|_| !config.identity.root.is_open());
+        // A member with a CA must not assume that it is the first until the CA says so.
+        let contacts = config.contacts.or_else(|| ca.as_ref().map(|_| Contacts::default()));
+        let ca = CaSchedule::new(ca, config.identity.clone(), &config.seed, now.mono)
+            .with_admission(config.admission);
+
+        let transport = transport::Transport::new(
+            &config.identity,
+            config.seed.child("links"),
+            origin,
+            provider,
+        )
+        .map_err(|error| NodeError::Tls(error.to_string()))?;
+
+        let seeds = Seeds::new(config.seeds, contacts, now.mono);
+        let core = Config {
+            has_packets: true,
+            root: config.identity.root.clone(),
+            addrs: config.addrs,
+            tags: config.tags,
+            seeds: seeds.count(),
+            verifier: Arc::new(RingVerifier),
+        };
+        let (protocol, recorder) =
+            new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
+
+        let mut node = Self {
+            protocol,
+            recorder,
+            transport,
+            offenders: Offenders::default(),
+            problems: Problems::default(),
+            diagnoses: BTreeMap::new(),
+            ca_heard: None,
+            app,
+            seeds,
+            ca,
+            awaited: Awaited::default(),
+            ca_requested: now.wall,
+            messages: BTreeMap::new(),
+            next_message: 0,
+            history: History::new(config.limits.history),
+            pending: VecDeque::new(),
+            packet: None,
+            now,
+            core_deadline: None,
+            core_reason: WaitReason::Idle,
+            needs_drain: true,
+            wake_until: None,
+            may_wake_links: false,
+            is_blocked: false,
+            retry_at: Mono(0),
+            budget: TURN_WORK,
+            retired: BTreeMap::new(),
+            review_at: Mono(0),
+            seed_links: BTreeMap::new(),
+            has_new_seeds: false,
+            is_identity_in_use: false,
+            unheard_since: None,
+            confirm_at: None,
+            stopped: false,
+            wills_signed_for: None,
+            reached: None,
+        };
+
+        node.index_member_addrs();
+        if config.delivered.is_empty() {
+            // After a crash, the member must know which broadcasts predate it.
+            node.save_delivered();
+        }
+        Ok(node)
+    }
+
+    /// Registers the addresses of all known members with the transport, which gives their
+    /// handshakes a separate budget.
+    fn index_member_addrs(&mut self) {
+        for member in self.protocol.view().members() {
+            self.transport.acceptor().set_member_addrs(
+                member.id,
+                member.addrs,
+                member.state.is_live(),
+            );
+        }
+    }
+
+    /// Handles one input and begins a new turn.
+    ///
+    /// # Errors
+    /// Only commands can be rejected, and a rejected command has no effect. After
+    /// [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
+    pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        let now = self.begin_turn(now);
+
+        match input {
+            Input::Ca(response) => self.on_ca_response(now, response),
+            Input::Datagram { from, local, bytes, .. }
+                if self.app.signer().network().is_packet(bytes) =>
+            {
+                self.transport.counters_mut().datagrams_in += 1;
+                self.transport.counters_mut().bytes_in += bytes.len() as u64;
+                // Datagrams are unreliable anyway, so a rejected one can be dropped.
+                _ = self.core(now, CoreInput::Packet { from, local, bytes });
+            }
+            Input::Datagram { from, local, ecn, bytes } => {
+                self.transport.handle_datagram(now, from, local, ecn, bytes)
+            }
+            Input::Resolved { seed, addrs } => self.resolved(now, seed, &addrs),
+            Input::Persisted { seq } => return self.core(now, CoreInput::Persisted { seq }),
+            Input::Command(command) => return self.command(now, command),
+            Input::RunQueueDelay(delay) => return self.core(now, CoreInput::RunQueueDelay(delay)),
+            Input::Wake => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether others can reach this member at the local address `ip`, or `None` without evidence.
+    ///
+    /// A packet from a live member within the last minute shows that they can. Otherwise the CA's probe at
+    /// the last check-in decides.
+    pub fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
+        let is_recent = |at| self.now.mono.since(at) <= REACHED_RETENTION;
+        match self.reached {
+            Some((reached, at)) if reached == ip && is_recent(at) => Some(true),
+            _ => self.ca.is_reachable_at(ip),
+        }
+    }
+
+    /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next
+    /// deadline.
+    ///
+    /// Several inputs may precede that, but do not read more before it. Timers fire only after the
+    /// other outputs, so a flood could otherwise keep the member from detecting crashes.
+    pub fn poll(&mut self, now: Now) -> Output<'_> {
+        let now = self.advance(now);
+        loop {
+            if let Some(pending) = self.pending.pop_front() {
+                return self.to_output(pending);
+            }
+            if let Some(event) = self.app.next_event() {
+                return Output::Notify(event);
+            }
+            if let Some(packet) = self.transport.next_packet() {
+                return self.output_packet(now, packet);
+            }
+
+            if self.step(now) {
+                continue;
+            }
+
+            self.poll_ca(now);
+            self.warn_if_unreported(now);
+            if !self.pending.is_empty() {
+                continue;
+            }
+
+            // Wills come last, so that signing them never delays a rebuttal.
+            if let Some(wills) = self.next_wills() {
+                return Output::Persist { seq: None, what: Save::Wills(wills) };
+            }
+
+            let (until, why) = self.next_wakeup(now);
+            return Output::Wait { until, why };
+        }
+    }
+
+    /// Stores `packet`, and returns the output that borrows it.
+    fn output_packet(&mut self, now: Now, packet: Packet) -> Output<'_> {
+        let reply = if !packet.is_reply {
+            None
+        } else if self.transport.acceptor().has_live_member_at(packet.to) {
+            // A reply leaves from the address at which the member's packet arrived.
+            self.reached = packet.local.map(|ip| (ip.to_canonical(), now.mono));
+            Some(Reply::ToMember)
+        } else {
+            Some(Reply::ToStranger)
+        };
+
+        let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
+        Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes, reply }
+    }
+
+    /// Returns a read-only view of the core's state.
+    pub fn view(&self) -> View<'_> {
+        self.protocol.view()
+    }
+
+    /// Returns the protocol core, for use by the simulator's checks.
+    #[doc(hidden)]
+    pub fn protocol(&self) -> &Protocol {
+        &self.protocol
+    }
+
+    /// Returns the counters of the transport and of application traffic.
+    pub fn counters(&self) -> Counters {
+        Counters { transport: self.transport.counters(), app: self.app.counters() }
+    }
+
+    /// Returns the counters of the membership protocol.
+    pub fn core_counters(&self) -> ifrit_core::view::Counters {
+        self.protocol.counters()
+    }
+
+    /// Returns the peers that have violated the protocol.
+    pub fn offenders(&self) -> &Offenders {
+        &self.offenders
+    }
+
+    /// Returns the length and the limit of every queue. Takes O(links) time.
+    pub fn queues(&self) -> Vec<Queue> {
+        let core = self.protocol.view().load().each().map(|(name, depth, limit)| Queue {
+            name,
+            depth,
+            limit,
+        });
+        core.into_iter().chain(self.transport.queues()).chain(self.app.queues()).collect()
+    }
+
+    /// Returns the most recent transitions with their evidence.
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Returns a handle for sending, cancelling and responding to requests.
+    ///
+    /// ```
+    /// # use {ifrit_core::{MemberId, Now}, ifrit_node::{Node, Target}, std::time::Duration};
+    /// # fn example(node: &mut Node, now: Now, peer: MemberId) {
+    /// let timeout = Duration::from_secs(10);
+    /// let hello = node.requests(now).send(peer, "hello".into(), timeout);
+    /// let ping = node.requests(now).send(Target::Echo(peer), "".into(), timeout);
+    /// # }
+    /// ```
+    pub fn requests(&mut self, now: Now) -> Requests<'_> {
+        self.session(now).requests()
+    }
+
+    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to
+    /// any member, with the guarantees of [`CoreInput::Send`]. Exactly one [`NodeEvent::Sent`] with the
+    /// returned token follows.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent. After [`Refused::Backpressure`], retry once a
+    /// `Sent` event has arrived, or after 100 ms.
+    pub fn send(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> Result<u64, Refused> {
+        let now = self.advance(now);
+        if self.stopped {
+            return Err(Refused::Left);
+        }
+
+        let token = self.next_message;
+        self.core(now, CoreInput::Send { to, token, bytes })?;
+
+        self.next_message += 1;
+        self.messages.insert(token, to);
+        Ok(token)
+    }
+
+    /// Sets what happens to incoming messages. By default they are delivered as
+    /// [`NodeEvent::Message`].
+    pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
+        let now = self.advance(now);
+
+        // Once the node is draining, the inbox stays closed.
+        if self.confirm_at.is_none() {
+            // This input is never rejected.
+            let _ = self.core(now, CoreInput::SetInbox(inbox));
+        }
+    }
+
+    /// Opens a message stream, and dials the member if there is no link to it. Exactly one
+    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. If the member refuses the stream, the
+    /// first send or receive fails.
+    pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
+        self.open_named_stream(now, to, Name::default(), timeout)
+    }
+
+    /// Like [`Node::open_stream`], but addressed to a name on the recipient.
+    pub fn open_named_stream(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        name: Name,
+        timeout: Duration,
+    ) -> StreamId {
+        self.session(now).open_stream(to, name, timeout)
+    }
+
+    /// Returns a handle to a message stream.
+    pub fn stream(&mut self, now: Now, id: StreamId) -> Stream<'_> {
+        let now = self.advance(now);
+        self.app
+            .session(now, &mut self.transport, &self.protocol, &mut self.offenders)
+            .stream(id, &mut self.budget)
+    }
+
+    pub(crate) fn session(&mut self, now: Now) -> Session<'_> {
+        let now = self.advance(now);
+        self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
+    }
+
+    /// Signs application data with this member's key. Any member can verify the 64-byte signature
+    /// with [`Node::verify`]. The data is always signed together with a domain separation prefix
+    /// (see [`records`](ifrit_core::records)), so it is safe to sign untrusted input.
+    pub fn sign(&self, bytes: &[u8]) -> Signature {
+        self.app.signer().sign(bytes)
+    }
+
+    /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and
+    /// no network traffic.
+    pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> Verdict {
+        self.app.signer().verify(id, self.view().key(id), bytes, signature)
+    }
+
+    /// Broadcasts `body` to all members and returns its sequence number within this run and name. Each
+    /// member receives this member's broadcasts once and in order for each name, provided that a path of correct
+    /// members connects the two. Members that were partitioned or restarted receive the broadcasts
+    /// that are still retained. `body` is limited to
+    /// [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives no event for
+    /// its own broadcast. Before leaving or stopping, [drain](Node::drain) the node, or its last
+    /// broadcasts may be lost.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent.
+    pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
+        self.broadcast_named(now, &Name::default(), body)
+    }
+
+    /// Like [`Node::broadcast`], but addressed to a name.
+    ///
+    /// # Errors
+    /// If an error is returned, nothing was sent.
+    pub fn broadcast_named(
+        &mut self,
+        now: Now,
+        name: &Name,
+        body: &[u8],
+    ) -> Result<u64, BroadcastError> {
+        if self.ca.is_leaving() {
+            return Err(BroadcastError::Stopped);
+        }
+        self.session(now).broadcast(name, body)
+    }
+
+    /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per
+    /// [interval](NodeConfig::gossip_interval), the payload is sent to the closest live member in
+    /// each direction on one ring, cycling through the rings. The recipients get
+    /// [`NodeEvent::Gossip`], and their responses are reported as [`NodeEvent::GossipReply`]. Lost
+    /// gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other
+    /// members.
+    ///
+    /// # Errors
+    /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.
+    pub fn set_gossip(&mut self, now: Now, content: Option<Bytes>) -> Result<(), Refused> {
+        self.advance(now);
+        if self.app.set_gossip(content) {
+            Ok(())
+        } else {
+            Err(Refused::TooLarge { limit: GOSSIP_MAX })
+        }
+    }
+
+    /// Replaces the configured seeds. Only the first [`SEEDS_MAX`] are used.
+    pub fn set_seeds(&mut self, now: Now, seeds: Vec<String>) {
+        self.seeds.set_configured(seeds);
+        self.on_seeds_changed(now);
+    }
+
+    /// Replaces the contacts provided by the CA. Useful while this member has not joined, is
+    /// [unconfirmed](View::unconfirmed), or does not know one of the contacts.
+    pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
+        self.seeds.set_contacts(contacts, now.mono);
+        self.on_seeds_changed(now);
+    }
+
+    fn on_seeds_changed(&mut self, now: Now) {
+        let now = self.advance(now);
+        // If the core rejects the update because of backpressure, the next turn retries it.
+        self.has_new_seeds = true;
+        self.update_seeds(now);
+    }
+
+    /// Sends `frame` to a member as if the core had produced it. Returns `false` if there is no
+    /// link or the lane is full.
+    ///
+    /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and
+    /// an attacker with this member's key could do the same anyway.
+    #[cfg(any(test, feature = "raw-frames"))]
+    #[doc(hidden)]
+    pub fn send_raw(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        lane: ifrit_core::Lane,
+        frame: &[u8],
+    ) -> bool {
+        let now = self.advance(now);
+        self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
+    }
+
+    /// Notifies the node that its local address has changed, because the socket was rebound or the
+    /// host has moved. Outgoing links survive the change; incoming links are lost and dialled
+    /// again. To advertise the new address, use
+    /// [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
+    pub fn local_address_changed(&mut self, now: Now) {
+        let now = self.advance(now);
+        self.transport.on_local_address_changed(now);
+    }
+
+    /// Prepares to leave or stop without losing work. The node refuses new requests, streams and
+    /// messages, delivers no more broadcasts, and hands its own broadcasts and values over to its neighbours.
+    ///
+    /// Keep running it until [`Node::unfinished`] is empty or your deadline has passed. Then either
+    /// call [`Node::stop`], or first send [`Command::Leave`](ifrit_core::Command::Leave) and wait
+    /// for [`Node::has_left`].
+    pub fn drain(&mut self, now: Now) {
+        // The inbox is closed first, because `set_inbox` has no effect once `confirm_at` is set.
+        self.set_inbox(now, Inbox::Closed);
+        self.confirm_at = Some(now.mono);
+        self.session(now).drain();
+    }
+
+    /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
+    /// only after [`Node::drain`]. Takes O(streams + neighbours) time.
+    pub fn unfinished(&self) -> Unfinished {
+        let view = self.view();
+        let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
+        let peers = self.count_peers();
+        let quorum = Quorum { neighbours, contacts: view.params().contacts, peers };
+
+        // If any peer may be running, the values need a confirmation even without a neighbour.
+        let confirmations = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
+        let values = view.has_unconfirmed_values(confirmations);
+
+        Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
+    }
+
+    /// Counts the other members that may be running. Those that are down may only be on the other
+    /// side of a partition, and before the join there may be any number.
+    fn count_peers(&self) -> usize {
+        let view = self.view();
+        if view.joined() { view.remaining_peers() } else { usize::MAX }
+    }
+
+    /// Returns `true` once a departure is complete: the links are closed, and the CA has been
+    /// notified or has proved unreachable.
+    pub fn has_left(&self) -> bool {
+        self.transport.counters().links == 0 && self.ca.has_left()
+    }
+
+    /// Returns `true` if the member has left, and none of the members that it lists has acknowledged
+    /// that so far.
+    pub fn is_departure_unheard(&self) -> bool {
+        let view = self.view();
+        self.unheard_since.is_some() && view.live_members().any(|id| id != view.me())
+    }
+
+    /// Returns `true` if there has been a sign that another process uses this member's key, and this
+    /// member has not joined since.
+    pub fn is_identity_in_use(&self) -> bool {
+        self.is_identity_in_use
+    }
+
+    /// Closes all links and cancels all requests. The view is saved, so that the next run can find
+    /// other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then
+    /// drop the node.
+    pub fn stop(&mut self, now: Now) {
+        let now = self.advance(now);
+        if !self.stopped {
+            self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));
+            self.save_delivered();
+            // Report the outcomes that the core already knows before giving up on the rest.
+            self.execute_actions(now);
+        }
+
+        for (token, to) in std::mem::take(&mut self.messages) {
+            let result = Err(SendError::Lost);
+            self.pending.push_back(PendingOutput::Notify(NodeEvent::Sent { to, token, result }));
+        }
+
+        self.stopped = true;
+        self.session(now).close();
+        self.transport.close_all(now);
+    }
+
+    fn save_delivered(&mut self) {
+        let delivered = Save::Delivered(self.app.delivered_broadcasts());
+        self.pending.push_back(PendingOutput::Persist(None, delivered));
+    }
+
+    fn to_output(&self, pending: PendingOutput) -> Output<'_> {
+        match pending {
+            PendingOutput::Resolve(seed) => Output::Resolve { seed, name: self.seeds.name(seed) },
+            PendingOutput::Ca(request) => Output::Ca(request),
+            PendingOutput::Persist(seq, what) => Output::Persist { seq, what },
+            PendingOutput::Notify(event) => Output::Notify(event),
+        }
+    }
+}

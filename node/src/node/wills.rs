@@ -1,0 +1,46 @@
+//! Wills: notes signed in advance that report how this process exited (R25).
+
+use crate::app::AppSigner;
+use ifrit_core::{
+    crypto::Signed,
+    records::{Cause, Note},
+};
+use std::net::SocketAddr;
+
+/// The wills that supersede a member's current note. `Store::save`
+/// signs and saves them.
+#[derive(Clone, Debug)]
+pub struct Wills {
+    signer: AppSigner,
+    note: Note,
+    to: Vec<SocketAddr>,
+}
+
+impl Wills {
+    pub(super) fn new(signer: AppSigner, note: Note, to: Vec<SocketAddr>) -> Self {
+        Self { signer, note, to }
+    }
+
+    /// Returns the note that the wills supersede.
+    pub fn note(&self) -> &Note {
+        &self.note
+    }
+
+    /// Returns the addresses to which a will is sent.
+    pub fn contacts(&self) -> &[SocketAddr] {
+        &self.to
+    }
+
+    /// Signs one will for each cause. This is too slow to run in the node's event loop.
+    pub fn sign(&self) -> impl Iterator<Item = (Cause, Signed)> {
+        self.signer.wills(&self.note).into_iter()
+    }
+}
+
+impl PartialEq for Wills {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.note, &self.to) == (&other.note, &other.to)
+    }
+}
+
+impl Eq for Wills {}

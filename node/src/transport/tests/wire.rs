@@ -1,0 +1,36 @@
+//! Checks that the examples in WIRE.md match the actual encoding byte for byte.
+
+use super::world::id;
+use crate::transport::{
+    lane::LaneOut,
+    probe::{id_prefix, word},
+};
+use data_encoding::HEXLOWER;
+use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_REQUEST};
+use std::{fs, path::Path};
+
+/// Asserts that the test vector `name` in WIRE.md equals `bytes`. Each line of a vector starts with
+/// a hex string.
+pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/WIRE.md");
+    let page = fs::read_to_string(path).expect("test must be run from a repository checkout");
+    let example = page
+        .split_once(&format!("\n```vector {name}\n"))
+        .and_then(|(_, rest)| rest.split("\n```").next());
+    let words =
+        example.unwrap_or_default().lines().filter_map(|line| line.split_whitespace().next());
+    assert_eq!(words.collect::<String>(), HEXLOWER.encode(bytes), "{name}");
+}
+
+#[test]
+fn packets_and_lanes_match_wire_vectors() {
+    let network = NetworkId([3; 32]);
+    assert_wire_vector(
+        "packet knock",
+        [word(&network, 0), id_prefix(&id(2)), [9; 8]].as_flattened(),
+    );
+    assert_wire_vector("packet knock-answer", [word(&network, 1), [9; 8]].as_flattened());
+    let mut lane = LaneOut::default();
+    lane.push(&[FRAME_CLOCK_REQUEST]).expect("lane should have capacity");
+    assert_wire_vector("lane records", &lane.all(Lane::Records));
+}
